@@ -294,7 +294,7 @@ impl ServerTransport for QuicTransport {
     }
 
     fn receive_forwarded(&mut self, datagrams: ForwardedDatagrams, now: Mono) {
-        marks::reached!("quic: datagrams came by way of another shard");
+        marks::reached!("quic: another shard forwarded datagrams");
         QuicTransport::receive_forwarded(self, datagrams, now);
     }
 }

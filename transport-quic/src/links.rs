@@ -378,7 +378,7 @@ impl QuicLinks {
 
     fn connected(&mut self, number: u64) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        marks::reached!("links: a line over QUIC was made");
+        marks::reached!("links: a QUIC connection was established");
         connection.attempt = None;
         self.probes.close(LinkId(number));
         if self.without_quic.remove(&connection.to) {

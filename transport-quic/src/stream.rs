@@ -183,7 +183,7 @@ impl Stream {
 
         let conn = self.id;
         while let Some((seq, complete)) = self.channel.next_frame(&shared.limits) {
-            marks::reached!("quic: a request came");
+            marks::reached!("quic: a request arrived");
             shared.budget.on_dispatched();
             shared.events.push_back(match complete {
                 ReceivedFrame::Frame(frame) => Event::Frame { conn, seq, frame },

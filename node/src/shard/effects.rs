@@ -175,7 +175,7 @@ fn log_storage_event(event: &StorageEvent) {
     match event {
         StorageEvent::Unwritable { error, .. } => {
             // The log refuses appends, and its durable records stay readable. The message calls that "offline".
-            marks::reached!("node: a log was fenced");
+            marks::reached!("node: a log became unwritable");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
         // The engine has already logged the shortage once, for all logs that it affects.
@@ -189,7 +189,7 @@ fn log_storage_event(event: &StorageEvent) {
             );
         }
         StorageEvent::AppendsResumed { id } => {
-            marks::reached!("node: a full log healed");
+            marks::reached!("node: appends resumed after a shortage");
             tracing::debug!(log = id.0, "appends are accepted again");
         }
         StorageEvent::Relocated { id, from, to } => {

@@ -47,7 +47,7 @@ pub fn reached() -> Vec<&'static str> {
     REACHED.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
 }
 
-/// Marks a state that a campaign has to reach: `reached!("log: a torn tail was cut")`.
+/// Marks a state that a campaign has to reach: `reached!("log: a torn tail was truncated")`.
 #[macro_export]
 macro_rules! reached {
     ($name:literal) => {{

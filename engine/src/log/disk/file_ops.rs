@@ -24,7 +24,7 @@ pub(crate) async fn sync_dir(io: &Io, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn start_sync_dir(io: &Io, path: &Path) -> Option<OpFuture> {
-    let skipped = marks::planted!("engine: skip the folder sync");
+    let skipped = marks::planted!("engine: skip the directory sync");
     (!skipped).then(|| io.call(Op::SyncDir { path: path.to_owned() }))
 }
 

@@ -13,11 +13,11 @@ use std::path::Path;
 /// Whether the segment of `index` may continue at `base_offset`, which is above its end offset. If not, it has to be
 /// rolled.
 pub(crate) fn allows_gap(index: &SegmentIndex, base_offset: i64) -> bool {
-    let takes_gaps = index.begins_with_gap() || marks::planted!("engine: put a gap into any segment");
+    let takes_gaps = index.begins_with_gap() || marks::planted!("engine: write a gap into any segment");
     // A torn write may zero the leading bytes of a base offset. The result must be below the end offset, so that it
     // cannot pass for a gap.
     let is_torn_write_detectable = significant_bytes(base_offset) == significant_bytes(index.end_offset)
-        || marks::planted!("engine: let a torn base offset pass for a gap");
+        || marks::planted!("engine: treat a torn base offset as a gap");
     index.batches == 0 || (takes_gaps && is_torn_write_detectable)
 }
 

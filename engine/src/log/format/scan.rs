@@ -300,7 +300,7 @@ impl Scan<'_> {
         let takes_gaps = || {
             self.index.batches == 0
                 || self.index.begins_with_gap()
-                || marks::planted!("engine: believe a gap in any segment")
+                || marks::planted!("engine: accept a gap in any segment")
         };
         self.limits.gaps || (self.limits.has_gaps_file && takes_gaps())
     }

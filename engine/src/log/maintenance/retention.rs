@@ -48,8 +48,11 @@ pub(crate) fn choose(segments: &[Candidate], wall: Wall, config: &LogConfig) -> 
     });
     let remove = expired.count();
     let inactive = segments.len().saturating_sub(1);
-    let remove =
-        if marks::planted!("engine: retention takes one segment more") { inactive.min(remove + 1) } else { remove };
+    let remove = if marks::planted!("engine: retention deletes one segment too many") {
+        inactive.min(remove + 1)
+    } else {
+        remove
+    };
     Choice { remove, roll: remove > 0 && remove == segments.len() }
 }
 

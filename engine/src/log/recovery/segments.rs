@@ -177,9 +177,9 @@ impl SegmentRecovery<'_> {
         // Decide what to do about the end of the valid part, and report it.
         let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.is_written_by_ringlog));
         match action {
-            Action::Cut => marks::reached!("engine: a torn tail was cut"),
-            Action::CutAndDropLater => marks::reached!("engine: segments behind a hole were dropped"),
-            Action::ReadOnly => marks::reached!("engine: rot made a log read-only"),
+            Action::Cut => marks::reached!("engine: a torn tail was truncated"),
+            Action::CutAndDropLater => marks::reached!("engine: segments after a gap were dropped"),
+            Action::ReadOnly => marks::reached!("engine: corruption made a log read-only"),
             Action::Keep | Action::Rebuild => {}
         }
         self.report(opened, &path, &scanned, action);
@@ -418,7 +418,7 @@ impl RecoveredSegments {
     /// Reports a log that has no segment, although its checkpoint has records.
     fn report_missing(&mut self, name: &LogName, hints: &RecoverHints) {
         let missing =
-            hints.missing_from(0).filter(|_| !marks::planted!("engine: take a missing segment for the log's end"));
+            hints.missing_from(0).filter(|_| !marks::planted!("engine: treat a missing segment as the log end"));
         let Some(offsets) = missing else { return };
         let (lost, (file, damage)) = RecoveredSegment::missing(name, &offsets);
         let reason = format!("offset {}: {}", offsets.start, damage.reason);

@@ -50,7 +50,7 @@ pub(super) async fn resolve(
         report.push(Repair { file: path.clone(), action, reason });
         match action {
             Action::Keep => {
-                marks::reached!("engine: a start finished a compaction");
+                marks::reached!("engine: recovery finished a compaction");
                 let others: Vec<_> = segments.iter().copied().filter(|other| (base + 1..end).contains(other)).collect();
                 swap::finish(io, dir, base, &others).await?;
                 outcome = SwapOutcome::Changed;

@@ -81,8 +81,8 @@ impl LogSet {
         log.status.check_appendable()?;
 
         let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
-        let next_epoch_start = next_epoch_start
-            .filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
+        let next_epoch_start =
+            next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
         // The first segment may have batches of the divergent epoch below the log start offset, from which recovery

@@ -109,7 +109,9 @@ impl LogSet {
 
     fn start_full_truncation_step(&self, log: &mut Log, step: FullTruncationStep) {
         let skips_checkpoint = match step {
-            FullTruncationStep::DeleteFiles => marks::planted!("engine: empty a log whose records are still promised"),
+            FullTruncationStep::DeleteFiles => {
+                marks::planted!("engine: empty a log without lowering its recovery point")
+            }
             FullTruncationStep::Restart => marks::planted!("engine: forget where an emptied log begins"),
         };
         let checkpoint = (!skips_checkpoint).then_some(self.checkpoint_job(log.dir.log_dir, Some(log)));

@@ -165,7 +165,7 @@ impl LogSet {
                 self.release_journal_pins(id, base);
                 self.flush_page_cache_if_due(id, base, range);
             }
-            Err(_) if marks::planted!("engine: take a failed write for a write") => {
+            Err(_) if marks::planted!("engine: ignore a failed write") => {
                 writer.record_write_completed(&range);
                 self.memory.record_written(writer.take_newly_written());
             }
@@ -191,12 +191,12 @@ impl LogSet {
     pub(super) fn handle_flush(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
         let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         match result {
-            Err(_) if marks::planted!("engine: take a failed flush for a full disk") => {
+            Err(_) if marks::planted!("engine: treat a failed flush as a full disk") => {
                 writer.end_sync(None);
                 self.handle_io_failure(id, IoFailure::new("write", base, io::ErrorKind::StorageFull.into()));
             }
             // Any failed flush may have lost data, even one that reports a full disk.
-            Err(error) if !marks::planted!("engine: take a failed flush for a flush") => {
+            Err(error) if !marks::planted!("engine: ignore a failed flush") => {
                 writer.end_sync(None);
                 self.mark_unwritable(id, &IoFailure::new("write", base, error));
             }

@@ -111,7 +111,7 @@ impl LogStatus {
                 Err(AppendError::Short(need.shortage))
             }
             LogStatus::Unwritable => Err(AppendError::Fenced),
-            LogStatus::Switching { .. } if marks::planted!("engine: append while a log changes its folder") => Ok(()),
+            LogStatus::Switching { .. } if marks::planted!("engine: append while a log switches directories") => Ok(()),
             LogStatus::Truncating { cause: TruncationCause::Requested, .. } | LogStatus::Switching { .. } => {
                 Err(AppendError::Busy)
             }

@@ -38,7 +38,7 @@ pub fn reserve(plan: &mut Plan) -> i64 {
 /// As [`reserve`], for a broker of a cluster.
 pub fn reserve_for(plan: &mut Plan, broker_id: i32, broker_epoch: i64) -> i64 {
     let first = plan.image().next_producer_id();
-    let given = if marks::planted!("broker: give a block of producer ids again") { 0 } else { PRODUCER_IDS_PER_BLOCK };
+    let given = if marks::planted!("broker: reuse a block of producer ids") { 0 } else { PRODUCER_IDS_PER_BLOCK };
     plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + given }.into());
     first
 }

@@ -225,7 +225,7 @@ impl Coordinator {
     /// Looks at everybody who waits in a group in which something happened: who is to be told something is answered.
     pub(super) fn tell_news(&mut self) {
         while let Some(id) = self.holds.stirred.pop_first() {
-            if marks::planted!("broker: forget who waits with a heartbeat") {
+            if marks::planted!("broker: never wake a delayed heartbeat") {
                 continue;
             }
             let mut records = Vec::new();
@@ -241,7 +241,7 @@ impl Coordinator {
                 if let Some(reply) = news
                     && let Some((to, _)) = self.holds.take(&id, member)
                 {
-                    marks::reached!("broker: a heartbeat that waited was told news");
+                    marks::reached!("broker: a delayed heartbeat was completed early");
                     self.fx.timers.cancel(Timer::Hold(id.clone(), member.clone()));
                     told.push(Held { to, reply });
                 }

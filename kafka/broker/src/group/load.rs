@@ -22,7 +22,7 @@ impl Coordinator {
 
     /// A partition with records is ours: [`Coordinator::replay`] them all, then [`Coordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
-        let early = marks::planted!("broker: serve groups while they are read");
+        let early = marks::planted!("broker: serve groups while they load");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
     }
 
@@ -31,7 +31,7 @@ impl Coordinator {
     /// Fails on bytes that are not a record of a group; nothing changed then.
     pub(crate) fn replay(&mut self, partition: i32, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         match records::decode(key, value)? {
-            Fact::Offset { .. } if marks::planted!("broker: forget committed offsets at a start") => {}
+            Fact::Offset { .. } if marks::planted!("broker: forget committed offsets at startup") => {}
             Fact::Offset { group, at, committed: Some(committed) } => {
                 self.replayed_group(&group, partition).offsets.restore(at, committed);
             }

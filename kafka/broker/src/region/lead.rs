@@ -178,12 +178,13 @@ impl Region {
     fn depose_peer(&mut self, cx: &mut Context<'_>) {
         let own = cx.image.broker_addresses();
 
-        let Some((_, to)) =
-            self.current_broker().filter(|_| !own.is_empty() && !marks::planted!("region: leave the old one alone"))
+        let Some((_, to)) = self
+            .current_broker()
+            .filter(|_| !own.is_empty() && !marks::planted!("region: do not demote the old primary"))
         else {
             return;
         };
-        marks::reached!("region: the old one was made a follower");
+        marks::reached!("region: the old primary was demoted");
         let values = [
             (ROLE, RegionRole::Follower.word().unwrap_or_default().to_owned()),
             (PEER, own.iter().map(Address::to_string).collect::<Vec<_>>().join(",")),

@@ -93,7 +93,7 @@ impl FollowerProgress {
     fn may_join(&self, required: Offset, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
         // A fetch from an earlier partition epoch may describe a log that has been replaced since.
         let is_stale = self.last_fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
-        (!is_stale || marks::planted!("leader: propose a follower by what its earlier log had"))
+        (!is_stale || marks::planted!("leader: propose a follower from a stale fetch"))
             && now_ms < self.proposable_until_ms
             && (self.durable_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
     }
@@ -155,7 +155,7 @@ impl Leader {
     pub(crate) fn update_assignment(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
         // The controller has either accepted the pending proposal, or will reject it for its partition epoch.
         let partition_epoch = PartitionEpoch(state.partition_epoch);
-        if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
+        if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a stale ISR proposal") {
             self.withdraw_proposal(0);
         }
 
@@ -209,7 +209,7 @@ impl Leader {
                     && !marks::planted!("leader: commit without a follower that is joining"))
         };
 
-        (self.has_min_isr() || marks::planted!("leader: commit with too few in sync")).then(|| {
+        (self.has_min_isr() || marks::planted!("leader: commit under min ISR")).then(|| {
             let durable = self.followers.iter().filter(is_awaited).map(FollowerProgress::durable_offset);
             durable.fold(leader_durable, Offset::min)
         })
@@ -239,7 +239,7 @@ impl Leader {
         follower.last_fetch_ms = now_ms;
 
         // Only durable records count as acknowledged, and only as far as the logs are known to match.
-        fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
+        fetch.flushed = if marks::planted!("leader: treat fetched records as durable") {
             fetch_offset.0
         } else {
             fetch.flushed.min(fetch_offset.0)

@@ -244,7 +244,7 @@ impl<S: Storage> Broker<S> {
     /// Sets a damaged or outdated replica aside, and creates an empty one that replicates from the leader.
     pub(super) fn replace_replica(&mut self, key: PartitionKey) {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
-        marks::reached!("follower: a damaged replica was copied anew");
+        marks::reached!("follower: a damaged replica was re-replicated");
         tracing::warn!(
             "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it with `ringlog strays delete` once the \
              replica is in sync, unless you need records from it that an unclean election has lost",

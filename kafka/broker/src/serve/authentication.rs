@@ -205,7 +205,7 @@ impl<S: Storage> Broker<S> {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
             SaslState::Complete => {
-                marks::reached!("access: a request came after its session's end");
+                marks::reached!("access: a request arrived on an expired SASL session");
                 "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"
                     .to_owned()
             }

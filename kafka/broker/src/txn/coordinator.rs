@@ -214,8 +214,8 @@ impl TxnCoordinator {
             prepared.extend(known.state.is_prepared().then(|| id.clone()));
         }
         for id in &prepared {
-            marks::reached!("coordinator: a decided transaction was found at a start");
-            self.begin_marking(id, !marks::planted!("coordinator: send no markers after a start"));
+            marks::reached!("coordinator: a decided transaction was found at startup");
+            self.begin_marking(id, !marks::planted!("coordinator: send no markers after a restart"));
         }
     }
 
@@ -338,7 +338,7 @@ impl TxnCoordinator {
             }
         };
         match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
-            Some(write) if !marks::planted!("coordinator: answer before the record is durable") => {
+            Some(write) if !marks::planted!("coordinator: respond before the record is durable") => {
                 if std::mem::take(&mut write.due_ms) > 0 {
                     self.unwritten.push_back(id.clone());
                 }

@@ -64,7 +64,7 @@ impl QuorumLog {
     /// Makes later appends safe if a file is lost. Returns whether one is.
     pub async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
-        if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
+        if lost.is_empty() || marks::planted!("quorum: ignore deleted files") {
             return Ok(false);
         }
 

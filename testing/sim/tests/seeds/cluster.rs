@@ -71,7 +71,7 @@ fn quic_keeps_its_connections_through_bad_datagrams_and_new_addresses() {
     let has = |fault| done.faults.contains_key(fault);
     assert!(done.acknowledged > 100 && has("CutDatagram") && has("AddressChange") && !has("QuicTimeout"), "{done:?}");
     for mark in
-        ["quic: a request came", "quic: datagrams came by way of another shard", "quic: a client changed its address"]
+        ["quic: a request arrived", "quic: another shard forwarded datagrams", "quic: a client changed its address"]
     {
         assert!(marks::reached().contains(&mark), "never reached: {mark}");
     }

@@ -112,9 +112,9 @@ impl<'a> LiveRecords<'a> {
                 let (header, ordinal) = (control.header, (found.block.sequence, control.index));
                 match header.kind {
                     RecordKind::Batches => {}
-                    RecordKind::Invalidation if marks::planted!("engine: forget what made the journal void") => {}
+                    RecordKind::Invalidation if marks::planted!("engine: ignore journal invalidations") => {}
                     RecordKind::Invalidation => {
-                        marks::reached!("engine: records of the journal were made void");
+                        marks::reached!("engine: journal records were invalidated");
                         invalidations.insert((header.topic_id, header.partition), ordinal);
                     }
                     RecordKind::Creation => {

@@ -105,7 +105,7 @@ pub(crate) async fn replay(
             }
         }
         if placed > 0 {
-            marks::reached!("engine: the journal was put into its segments");
+            marks::reached!("engine: the journal was replayed into its segments");
         }
         tracing::info!(journal = %path.display(), records, placed, "journal replayed into segments");
     }
@@ -182,7 +182,7 @@ async fn compacted_below(io: &Io, dir: &Path) -> io::Result<i64> {
 
 /// Whether the batches of a record start below `offset`.
 fn is_below(batches: &[u8], offset: i64) -> bool {
-    if marks::planted!("engine: put the journal over what was compacted") {
+    if marks::planted!("engine: replay the journal over compacted batches") {
         return false;
     }
     batches.first_chunk().is_some_and(|base| i64::from_be_bytes(*base) < offset)

@@ -153,7 +153,7 @@ impl<T: Default> Ring<T> {
         // The block does not fit the current region, so it needs the next one.
         let next = (self.current + 1) % JOURNAL_REGIONS;
         let Region { last, end, .. } = self.regions[next];
-        let is_free = end <= self.released || marks::planted!("engine: write the journal over what is needed");
+        let is_free = end <= self.released || marks::planted!("engine: overwrite live journal blocks");
         match (is_free, last < self.durable_needed) {
             (true, true) => Room::At(next as u64 * self.stride, self.block_max()),
             (true, false) if self.at < self.region_bytes && self.in_flight.iter().all(|it| it.needed <= last) => {
@@ -171,7 +171,7 @@ impl<T: Default> Ring<T> {
             self.position += self.region_bytes - self.at;
             self.at = 0;
             if self.regions[self.current].first > 0 {
-                marks::reached!("engine: the journal went round");
+                marks::reached!("engine: the journal wrapped around");
             }
         }
         assert!(offset == self.current as u64 * self.stride + self.at, "a block at {offset} follows no other");
@@ -197,7 +197,7 @@ impl<T: Default> Ring<T> {
         block.is_done = true;
 
         let mut durable = Vec::new();
-        if marks::planted!("engine: take a block of the journal for durable before those in front of it") {
+        if marks::planted!("engine: treat a journal block as durable before earlier ones") {
             durable.push((block.position, std::mem::take(&mut block.payload)));
         }
         while let Some(block) = self.in_flight.pop_front_if(|block| block.is_done) {

@@ -27,7 +27,7 @@ impl Plan {
         let wanted = PartitionImage {
             adding_replicas: target.into_iter().filter(is_new).collect(),
             directories: replicas.iter().filter_map(directory).collect(),
-            isr: if marks::planted!("controller: take new replicas for in sync") {
+            isr: if marks::planted!("controller: treat new replicas as in sync") {
                 replicas.clone()
             } else {
                 kept(&old.isr)

@@ -18,7 +18,7 @@ impl ClassicGroup {
         let mut classic = ClassicGroup::new(group, since_wall_ms);
         classic.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         classic.generation =
-            if marks::planted!("broker: count generations anew") { 0 } else { value.generation.max(0) };
+            if marks::planted!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
         classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
         let statics = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.statics = classic.members.iter().filter_map(statics).collect();

@@ -206,7 +206,7 @@ impl ClassicGroup {
 
     /// Whose share a member gets: its own.
     fn sharer<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
-        let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one share"));
+        let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one assignment"));
         first.unwrap_or(id)
     }
 

@@ -120,7 +120,7 @@ impl ConsumerGroup {
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
         let Some(next) = next else { return false };
         if next.progress == Progress::Unreleased {
-            marks::reached!("broker: a member waited for another to give partitions up");
+            marks::reached!("broker: a member waited for another to revoke partitions");
         }
         let is_classic = member.is_classic();
         let is_other = next.assigned != member.assigned;

@@ -99,7 +99,7 @@ fn towards(
 
 /// Whether the member may still be using some of these: it does unless it says otherwise.
 fn still_uses(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
-    if marks::planted!("broker: take a partition for given up before its owner says so") {
+    if marks::planted!("broker: treat a partition as revoked before its owner confirms") {
         return false;
     }
     owned.is_none_or(|owned| partitions::iter(owned).any(|(topic, p)| partitions::contains(some, topic, p)))

@@ -125,7 +125,7 @@ pub(crate) fn check_epoch(
     owns_only_assigned: impl FnOnce() -> bool,
 ) -> Result<(), Refused> {
     let missed_response = received == previous && received < current && owns_only_assigned();
-    if received == current || missed_response || marks::planted!("broker: listen to a member of an old epoch") {
+    if received == current || missed_response || marks::planted!("broker: accept a stale member epoch") {
         return Ok(());
     }
 
@@ -155,7 +155,7 @@ pub(crate) fn check_commit_epoch(
     };
     if received == current
         || (received < current && request.topics.iter().all(has_owned))
-        || marks::planted!("broker: take a commit of a former owner")
+        || marks::planted!("broker: accept a commit of a former owner")
     {
         return Ok(());
     }

@@ -164,12 +164,12 @@ fn planted_bugs_are_caught() {
     let commits = super::beating::commits_need_the_epoch_in_which_the_partition_was_assigned;
     let waits = super::holding::everybody_who_waits_hears_of_a_rebalance_when_it_begins;
     let checks: [(&'static str, &dyn Fn()); 6] = [
-        ("broker: take a partition for given up before its owner says so", &model),
+        ("broker: treat a partition as revoked before its owner confirms", &model),
         ("broker: assign a partition that another member holds", &model),
-        ("broker: forget who holds what at a start", &model),
-        ("broker: listen to a member of an old epoch", &epochs),
-        ("broker: take a commit of a former owner", &commits),
-        ("broker: forget who waits with a heartbeat", &waits),
+        ("broker: forget assignments at startup", &model),
+        ("broker: accept a stale member epoch", &epochs),
+        ("broker: accept a commit of a former owner", &commits),
+        ("broker: never wake a delayed heartbeat", &waits),
     ];
     for (bug, check) in checks {
         marks::plant(Some(bug));

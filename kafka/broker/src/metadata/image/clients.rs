@@ -74,10 +74,9 @@ impl Clients {
                 };
                 Arc::make_mut(&mut self.acls).insert(rule.id, acl);
             }
-            MetadataRecord::RemoveAccessControlEntry(_)
-                if marks::planted!("access: keep a rule that was withdrawn") => {}
+            MetadataRecord::RemoveAccessControlEntry(_) if marks::planted!("access: keep a deleted ACL") => {}
             MetadataRecord::RemoveAccessControlEntry(rule) => {
-                marks::reached!("access: a rule was withdrawn");
+                marks::reached!("access: an ACL was deleted");
                 Arc::make_mut(&mut self.acls).remove(rule.id);
             }
             MetadataRecord::UserScramCredential(user) => {

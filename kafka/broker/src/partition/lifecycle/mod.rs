@@ -81,7 +81,7 @@ impl<S: Storage> Partitions<S> {
 
         // Without peers, lost segments cannot be restored.
         if self.store.missing_start(log).is_some()
-            && (!self.has_peers || marks::planted!("follower: overlook missing oldest segments"))
+            && (!self.has_peers || marks::planted!("follower: ignore missing oldest segments"))
         {
             self.store.set_missing_start(log, None);
         }

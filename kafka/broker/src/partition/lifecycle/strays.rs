@@ -37,7 +37,7 @@ impl<S: Storage> Partitions<S> {
         self.table.announce(key);
         let Some(log) = self.recovered.take_log(&key).map(|unopened| unopened.log) else { return };
         if was_deleted {
-            marks::reached!("broker: a start removed what a crash had left of a deleted topic");
+            marks::reached!("broker: startup removed the remains of a deleted topic");
             tracing::info!("{name}-{index}: its topic was deleted, so what is left of it is removed");
             return self.store.delete(log);
         }

@@ -143,7 +143,7 @@ fn acknowledge_duplicate<C>(
     acks: Acks,
     original: &RetainedBatch,
 ) {
-    marks::reached!("broker: a batch was sent again and was there");
+    marks::reached!("broker: a duplicate batch was acknowledged");
     let result = ProduceResult {
         base_offset: original.base_offset,
         append_time_ms: if partition.rules.log_append_time { original.timestamp } else { NO_TIMESTAMP },
@@ -207,7 +207,7 @@ impl<C> Partition<C> {
     /// The checks that precede validation: the partition is writable, led by this replica, and has disk space.
     #[inline(always)]
     fn check_produce(&mut self, records: &[u8], acks: Acks, now: Now) -> Result<(), ProduceError> {
-        if self.region.is_read_only() && !marks::planted!("region: take records as a follower") {
+        if self.region.is_read_only() && !marks::planted!("region: accept produces as a follower") {
             let message = "this region follows another, and is read-only: write to that one, or see `ringlog region`";
             return Err(ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()));
         }

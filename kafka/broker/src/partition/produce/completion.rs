@@ -24,7 +24,7 @@ impl AppendQueues {
         result: ProduceResult,
     ) {
         match acks {
-            _ if marks::planted!("broker: acknowledge what is appended") => {
+            _ if marks::planted!("broker: acknowledge before durability") => {
                 self.acknowledged.push_back((reply_to, result));
             }
             Acks::Leader if end > partition.offsets.durable() => {
@@ -88,7 +88,8 @@ impl<S: Storage> Partitions<S> {
             partition.disk.record_append_failure();
             self.needs_replica_check = true;
             self.progressed_followers.insert(key);
-        } else if partition.metadata.is_replicated() && !marks::planted!("leader: go on after storage dropped records")
+        } else if partition.metadata.is_replicated()
+            && !marks::planted!("leader: keep leading after storage dropped records")
         {
             // Followers fetch records before they are durable on the leader, so they may have these.
             partition.status.step_down();

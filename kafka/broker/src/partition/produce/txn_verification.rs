@@ -121,8 +121,8 @@ impl<S: Storage> Partitions<S> {
         };
         let mut failed = Vec::new();
         match result {
-            Ok(()) if is_stale && !marks::planted!("partition: believe a coordinator after a marker") => {
-                marks::reached!("partition: a marker overtook a coordinator's answer");
+            Ok(()) if is_stale && !marks::planted!("partition: trust a verification after a marker") => {
+                marks::reached!("partition: a marker overtook a coordinator's response");
             }
             Ok(()) => {
                 let covered = appends.iter_mut().filter(|append| is_covered(append));

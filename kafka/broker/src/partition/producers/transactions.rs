@@ -152,7 +152,7 @@ impl Transactions {
         }
         while let Some(Ended { producer_id, txn, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
             self.ended_firsts.remove(&txn.first);
-            if txn.first < end && !marks::planted!("partition: keep a transaction ended whose marker was cut") {
+            if txn.first < end && !marks::planted!("partition: do not reopen a truncated transaction") {
                 self.add(producer_id, txn.epoch, txn.first);
             }
         }

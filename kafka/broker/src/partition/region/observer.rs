@@ -87,8 +87,8 @@ impl<C> Partition<C> {
         let Some(observer) = self.region.observer_mut() else { return DivergentTail::Truncate };
         let offset = offset.clamp(self.offsets.log_start(), self.offsets.log_end());
         let is_new = observer.divergent_tail.replace(offset) != Some(offset);
-        if observer.may_truncate || marks::planted!("region: cut a tail without being told") {
-            marks::reached!("region: a tail was cut");
+        if observer.may_truncate || marks::planted!("region: truncate a tail without consent") {
+            marks::reached!("region: a tail was truncated");
             return DivergentTail::Truncate;
         }
 

@@ -131,7 +131,7 @@ impl<C> Partition<C> {
     pub(super) fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.offsets.high_watermark();
         let unstable = self.producers.transactions.first_unstable();
-        let unstable = unstable.filter(|_| !marks::planted!("partition: take the high watermark for stable"));
+        let unstable = unstable.filter(|_| !marks::planted!("partition: treat the high watermark as stable"));
         unstable.map_or(high_watermark, |first| Offset(first).max(self.offsets.log_start()).min(high_watermark))
     }
 

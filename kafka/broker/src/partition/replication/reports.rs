@@ -202,7 +202,7 @@ fn hands_over_unreachable<C>(
     };
 
     if request.try_start(epoch, interval_ms, now_ms) {
-        marks::reached!("leader: asked for a successor because no follower fetches");
+        marks::reached!("leader: requested a handover because no follower fetches");
         tracing::warn!(
             "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker requests a leadership transfer. \
              Check that the other brokers can connect to it",

@@ -33,7 +33,7 @@ impl<S: Storage> Broker<S> {
 
         self.partitions.update_idle_fetch_times(cluster);
         if self.cluster.check_isolation(self.now, &self.image, &self.settings, &self.partitions) {
-            marks::reached!("node: a stranded node sent its clients away");
+            marks::reached!("node: an isolated node disconnected its clients");
             self.broadcast(|| ShardMessage::DisconnectClients);
             self.send(self.shard, ShardMessage::DisconnectClients);
         }

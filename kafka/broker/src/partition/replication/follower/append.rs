@@ -112,7 +112,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
 
     // The follower needs the producer state to detect duplicates once it leads.
     if let Some(producer_batch) = &batch.producer_batch
-        && !marks::planted!("follower: learn no producers")
+        && !marks::planted!("follower: track no producer state")
     {
         if batch.is_committed {
             partition.producers.record_history_end(next_offset);
@@ -145,7 +145,7 @@ fn stop_appending<S: Storage>(
             truncate_fully(store, partition, leader_start, leader_start)
         }
         BatchAction::RecopyOutdated | BatchAction::SetAsideOutdated => {
-            marks::reached!("follower: a log was too old to go on from");
+            marks::reached!("follower: a log was too old to resume from");
             let result = if action == BatchAction::SetAsideOutdated {
                 Err(FollowerError::NeedsRecopy)
             } else {

@@ -119,7 +119,7 @@ impl<S: Storage> Partitions<S> {
         request: &FetchPartition,
         response: &PartitionData<'_>,
     ) -> bool {
-        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: take an answer for another offset") {
+        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: apply a stale fetch response") {
             return false;
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };

@@ -55,7 +55,7 @@ pub(super) fn truncate_diverged<S: Storage>(
         return Ok(if is_preserved { preserve_tail(store, partition, partition_index, offset) } else { 0 });
     }
 
-    marks::reached!("follower: a log was cut to its leader's");
+    marks::reached!("follower: a diverged log was truncated");
     store.truncate_by_epoch(partition.log, epoch.0, leader_end.0)?;
     let preserved =
         if truncation == Truncation::Preserve { preserve_tail(store, partition, partition_index, offset) } else { 0 };
@@ -101,7 +101,7 @@ impl<S: Storage> Partitions<S> {
         let is_disjoint = start > fetch_offset || (request.last_fetched_epoch < 0 && start != fetch_offset);
         if start < 0
             || !is_disjoint
-            || marks::planted!("follower: stay below its leader's start")
+            || marks::planted!("follower: stay below the leader's log start")
             || !self.is_current_fetch(&key, request)
         {
             return;
@@ -112,7 +112,7 @@ impl<S: Storage> Partitions<S> {
             return;
         }
 
-        marks::reached!("follower: a log began again at its leader's start");
+        marks::reached!("follower: a log restarted at the leader's log start");
         let leader_missing_start = partition.follower().and_then(Follower::leader_missing_start);
         let result = truncate_fully(&mut self.store, partition, leader_start, leader_start);
         if result.is_ok() {
@@ -144,7 +144,7 @@ impl<S: Storage> Partitions<S> {
         let log_end = Offset(bounds.end);
         log_lost_records(partition, key.index, log_end);
 
-        if !marks::planted!("follower: remember batches that were cut") {
+        if !marks::planted!("follower: keep the state of truncated batches") {
             partition.truncate_derived_state(log_end);
         }
         partition.offsets.reload(bounds);

@@ -53,7 +53,7 @@ pub struct ScanResult {
     /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
     /// The checkpointed offsets of logs whose directory is missing. Most belong to deleted topics.
-    promised: Vec<CheckpointedLog>,
+    missing_logs: Vec<CheckpointedLog>,
     /// Partition directories without a topic id, and for each whether that is due to a read error.
     unidentified: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints
@@ -77,7 +77,7 @@ impl ScanResult {
             is_metadata_log_new: false,
             may_have_crashed: false,
             moves: Vec::new(),
-            promised: missing_logs(&dirs),
+            missing_logs: missing_logs(&dirs),
             unidentified: BTreeMap::new(),
             shard_map: None,
             metadata: None,
@@ -113,13 +113,13 @@ impl ScanResult {
     /// Divides the logs among `shards` shards. The count may change at any start, because nothing on disk names a
     /// shard.
     pub fn split_by_shard(&self, shards: usize) -> Vec<ScanResult> {
-        let none = ScanResult { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
+        let none = ScanResult { logs: Vec::new(), missing_logs: Vec::new(), ..self.clone() };
         let (mut shares, map) = (vec![none; shards], self.shard_map.clone().unwrap_or_default());
         for log in &self.logs {
             shares[owner(&map, log.uid, log.partition, shards)].logs.push(log.clone());
         }
-        for lost in &self.promised {
-            shares[owner(&map, Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
+        for lost in &self.missing_logs {
+            shares[owner(&map, Some(lost.uid), lost.partition, shards)].missing_logs.push(lost.clone());
         }
         shares
     }
@@ -215,7 +215,7 @@ async fn scan_dirs(
     }
 
     let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
-    let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
+    let mut on_disk = Vec::from_iter(logs.chain(found.missing_logs.iter().map(|lost| (lost.uid, lost.partition))));
     for path in data_dirs {
         let marked = LogSet::marked_partitions(io, path).await;
         on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
@@ -399,7 +399,7 @@ pub async fn open(
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
     let mut store = EngineStore::new(logs, me.0, store_dirs(settings), share);
-    store.set_missing_logs(found.promised, found.unidentified);
+    store.set_missing_logs(found.missing_logs, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
     if let Some(map) = &found.shard_map {

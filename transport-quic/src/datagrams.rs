@@ -128,7 +128,7 @@ fn batch_by_shard(steering: Steering, socket: usize, datagrams: &Datagrams, byte
     let mut batches: Vec<(usize, Batch)> = Vec::new();
     let mut left = bytes.len();
     for datagram in bytes.chunks(each.max(1)) {
-        let room = left.min(SHARED_BYTES).max(datagram.len());
+        let capacity = left.min(SHARED_BYTES).max(datagram.len());
         left -= datagram.len();
         let Some(owner) = steering.owner_of(datagram) else { continue };
         match batches.last_mut() {
@@ -136,7 +136,7 @@ fn batch_by_shard(steering: Steering, socket: usize, datagrams: &Datagrams, byte
                 batch.bytes.extend_from_slice(datagram);
             }
             _ => {
-                let mut bytes = BytesMut::with_capacity(room);
+                let mut bytes = BytesMut::with_capacity(capacity);
                 bytes.extend_from_slice(datagram);
                 batches.push((owner, Batch { socket, peer, local, ecn: sockets::ecn_of(ecn), each, bytes }));
             }

@@ -74,8 +74,8 @@ pub fn next_error(socket: &impl AsRawFd) -> io::Result<Option<SocketAddr>> {
     let mut control = [0; 256];
     let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut [], Some(&mut control), flags)?;
-    let is_refusal = message.cmsgs().into_iter().flatten().any(|said| {
-        matches!(said, ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)
+    let is_refusal = message.cmsgs().into_iter().flatten().any(|cmsg| {
+        matches!(cmsg, ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)
             if error.ee_errno == Errno::ECONNREFUSED as u32)
     });
     let address = message.address.filter(|_| is_refusal);

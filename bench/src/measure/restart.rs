@@ -119,7 +119,7 @@ fn some_load(address: std::net::SocketAddr, (topic, partitions): &Topic) -> u64 
 
 fn ready_after(broker: &Broker, topics: &[Topic], begin: Instant) -> Result<Duration, MeasureError> {
     for topic in topics {
-        let wanted = Wanted::of(topic)?;
+        let wanted = ReadinessProbe::of(topic)?;
         while !wanted.is_there(broker) {
             if begin.elapsed() > Duration::from_secs(READY_WITHIN_S) {
                 return Err(MeasureError::Late { what: "a start after SIGKILL".into(), seconds: READY_WITHIN_S });
@@ -131,18 +131,18 @@ fn ready_after(broker: &Broker, topics: &[Topic], begin: Instant) -> Result<Dura
 }
 
 /// What a topic must answer.
-struct Wanted {
+struct ReadinessProbe {
     metadata: Vec<u8>,
     leaders: usize,
     produce: Vec<Vec<u8>>,
 }
 
-impl Wanted {
-    fn of((topic, partitions): &Topic) -> Result<Wanted, MeasureError> {
+impl ReadinessProbe {
+    fn of((topic, partitions): &Topic) -> Result<ReadinessProbe, MeasureError> {
         let (batch, _) = frames::batch(1, 100, 0);
         let step = usize::try_from(partitions / TRIED).unwrap_or(1).max(1);
         let produce = (0..*partitions).step_by(step).map(|p| frames::produce(topic, p, -1, &batch));
-        Ok(Wanted {
+        Ok(ReadinessProbe {
             metadata: frames::metadata(topic)?,
             leaders: usize::try_from(*partitions).unwrap_or(0),
             produce: produce.collect::<Result<_, _>>()?,

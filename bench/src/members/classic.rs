@@ -2,7 +2,7 @@
 //! time that it lives, each time a heartbeat's interval after the last, whether that was answered or not. The leader deals out all
 //! partitions in ranges.
 
-use super::{Member, MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
+use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
 use crate::frames::{self, AnswerError};
 use protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
@@ -55,8 +55,8 @@ impl Member for Classic {
         (self.state == State::Stable).then_some(self.heartbeat)
     }
 
-    fn place(&self) -> Option<Place> {
-        (self.state == State::Stable).then_some(Place { generation: self.generation, partitions: self.owned })
+    fn place(&self) -> Option<MemberState> {
+        (self.state == State::Stable).then_some(MemberState { generation: self.generation, partitions: self.owned })
     }
 
     fn due(&mut self) -> Result<Vec<u8>, MembersError> {
@@ -289,7 +289,7 @@ mod tests {
         let mine = SyncGroupResponse { assignment: request.assignments[2].assignment.clone(), ..Default::default() };
         let bytes = answer(|w| mine.encode(w, SYNC));
         assert_eq!(told(&mut member, bytes), Next::After(Duration::from_secs(3)));
-        assert_eq!(member.place(), Some(Place { generation: 7, partitions: 4 }));
+        assert_eq!(member.place(), Some(MemberState { generation: 7, partitions: 4 }));
     }
 
     #[test]

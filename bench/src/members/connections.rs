@@ -1,7 +1,7 @@
 //! The members' connections, one each, and the loop: answers that have come, requests that are due. Each says first that it is Kafka's
 //! Java client, and keeps that client's times: a broker that treats clients by their name treats these as it would treat that one.
 
-use super::{Member, MembersError, Next, Place};
+use super::{Member, MemberState, MembersError, Next};
 use crate::frames;
 use crate::load::Outbox;
 use mio::net::TcpStream;
@@ -90,12 +90,12 @@ impl Connections {
     }
 
     /// The place that all members agree on, and what they have there together.
-    pub(super) fn agreed(&self) -> Option<Place> {
+    pub(super) fn agreed(&self) -> Option<MemberState> {
         let mut places = self.hands.iter().flatten().map(|h| h.member.place());
         let first = places.next()??;
         places.try_fold(first, |sum, place| {
             let place = place.filter(|p| p.generation == sum.generation)?;
-            Some(Place { partitions: sum.partitions + place.partitions, ..sum })
+            Some(MemberState { partitions: sum.partitions + place.partitions, ..sum })
         })
     }
 

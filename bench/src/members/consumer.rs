@@ -2,7 +2,7 @@
 //! at once, given-up partitions first, and acknowledged with the next heartbeat, which does not wait. Other heartbeats come an interval
 //! after the last was sent, and not before that is answered.
 
-use super::{Member, MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY};
+use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY};
 use crate::frames::{self, AnswerError};
 use protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -47,9 +47,9 @@ impl Member for Consumer {
         self.interval
     }
 
-    fn place(&self) -> Option<Place> {
+    fn place(&self) -> Option<MemberState> {
         let partitions = self.owned.iter().map(|t| t.partitions.len()).sum();
-        (self.epoch > 0 && !self.unsaid).then_some(Place { generation: self.epoch, partitions })
+        (self.epoch > 0 && !self.unsaid).then_some(MemberState { generation: self.epoch, partitions })
     }
 
     fn due(&mut self) -> Result<Vec<u8>, MembersError> {
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(said(&member.due().unwrap()), (0, Some(0), true));
         let Next::Send(ack) = member.answered(&answer(3, Some(&[1, 2, 3]))).unwrap() else { panic!("no ack") };
         assert_eq!(said(&ack), (3, Some(3), false));
-        assert_eq!(member.place(), Some(Place { generation: 3, partitions: 3 }));
+        assert_eq!(member.place(), Some(MemberState { generation: 3, partitions: 3 }));
         assert_eq!(member.answered(&answer(3, None)).unwrap(), Next::Since(Duration::from_secs(5)));
         assert_eq!(said(&member.due().unwrap()), (3, None, false));
         assert_eq!(said(&member.leave().unwrap()), (LEAVES, None, false));

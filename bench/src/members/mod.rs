@@ -58,7 +58,7 @@ enum Next {
 
 /// Where a member is: a generation or epoch, and how many partitions it has in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct MemberState {
     generation: i32,
     partitions: usize,
 }
@@ -83,7 +83,7 @@ trait Member {
     fn leave(&mut self) -> Result<Vec<u8>, MembersError>;
 
     /// Where it is; nowhere while it joins.
-    fn place(&self) -> Option<Place>;
+    fn place(&self) -> Option<MemberState>;
 }
 
 /// Why members could not do what they should.

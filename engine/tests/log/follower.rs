@@ -8,13 +8,13 @@ use engine::log::{AppendError, FollowerAppendError, LogConfig, LogId, LogLimits,
 use records::batch::{BatchBuilder, BatchView};
 
 /// Offset and leader epoch of a batch of one record.
-type Place = (i64, i32);
+type OffsetAndEpoch = (i64, i32);
 
 /// Gaps within a segment, across a power of 256, and beyond an index's relative offsets.
-const PLACES: [Place; 8] = [(0, 1), (1, 1), (10, 1), (20, 3), (30, 3), (300, 5), (3 << 30, 5), (1 << 62, 6)];
+const BATCHES: [OffsetAndEpoch; 8] = [(0, 1), (1, 1), (10, 1), (20, 3), (30, 3), (300, 5), (3 << 30, 5), (1 << 62, 6)];
 
 /// A batch of `len` bytes, at least 200. Keys repeat every ten offsets.
-fn batch((offset, epoch): Place, len: usize) -> Vec<u8> {
+fn batch((offset, epoch): OffsetAndEpoch, len: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new().position(offset, epoch);
     builder.append(1000, Some(&[(offset % 10) as u8]), Some(&vec![offset as u8 ^ epoch as u8; len - 71]), &[]);
     let bytes = builder.build();
@@ -26,13 +26,13 @@ fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), FollowerAppendErr
     rig.set().append_as_follower(id, &BatchView::parse(bytes).unwrap().0).map(drop)
 }
 
-fn follow(rig: &mut Rig, id: LogId, places: &[Place]) {
+fn follow(rig: &mut Rig, id: LogId, places: &[OffsetAndEpoch]) {
     places.iter().for_each(|&place| offer(rig, id, &batch(place, 200)).unwrap());
     rig.until_durable(id);
 }
 
 /// Every batch of the log, each compared with the bytes that its offset and epoch imply.
-fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
+fn held(rig: &mut Rig, id: LogId) -> Vec<OffsetAndEpoch> {
     rig.map_batches(id, |view| {
         let place = (view.base_offset(), view.leader_epoch());
         assert!(view.bytes() == batch(place, view.size_bytes()), "{place:?}");
@@ -48,7 +48,7 @@ fn boot(world: &SimWorld) -> (Rig, LogId) {
 }
 
 /// A log of these batches, all covered by a checkpoint.
-fn log_of(seed: u64, places: &[Place]) -> (SimWorld, Rig, LogId) {
+fn log_of(seed: u64, places: &[OffsetAndEpoch]) -> (SimWorld, Rig, LogId) {
     let world = world(seed);
     let (mut rig, id) = boot(&world);
     follow(&mut rig, id, places);
@@ -108,10 +108,10 @@ fn at_every_step(
 #[test]
 fn batches_keep_their_offsets_and_epochs_on_every_driver() {
     on_a_new_log(|mut rig, id, reboot| {
-        follow(&mut rig, id, &PLACES);
+        follow(&mut rig, id, &BATCHES);
         rig.shutdown();
         let (mut rig, id) = reboot().with_log("t-0");
-        assert_eq!(held(&mut rig, id), PLACES);
+        assert_eq!(held(&mut rig, id), BATCHES);
         assert_eq!(rig.set().epochs(id).unwrap().entries(), [(1, 0), (3, 20), (5, 300), (6, 1 << 62)]);
         rig.shutdown();
     });
@@ -121,7 +121,7 @@ fn batches_keep_their_offsets_and_epochs_on_every_driver() {
 fn a_gap_costs_neither_a_segment_nor_a_flush() {
     let cost = |stride: i64| {
         let (world, mut rig, id) = log_of(1, &[(1000, 1)]);
-        let places: Vec<Place> = (1..=1000).map(|n| (1000 + n * stride, 1)).collect();
+        let places: Vec<OffsetAndEpoch> = (1..=1000).map(|n| (1000 + n * stride, 1)).collect();
         let before = world.completions();
         places.chunks(100).for_each(|fetched| follow(&mut rig, id, fetched));
         (rig.set().segments(id).len(), world.completions() - before)
@@ -135,15 +135,15 @@ fn a_gap_costs_neither_a_segment_nor_a_flush() {
 
 #[test]
 fn only_a_gap_creates_the_gaps_file() {
-    let (world, mut rig, id) = log_of(1, &PLACES[..2]);
+    let (world, mut rig, id) = log_of(1, &BATCHES[..2]);
     assert!(world.read_file("/data/t-0/ringlog.gaps").is_err());
-    follow(&mut rig, id, &PLACES[2..3]);
+    follow(&mut rig, id, &BATCHES[2..3]);
     assert!(world.read_file("/data/t-0/ringlog.gaps").is_ok());
 }
 
 #[test]
 fn invalid_batches_are_rejected_without_effect() {
-    let (_world, mut rig, id) = log_of(1, &PLACES[..4]);
+    let (_world, mut rig, id) = log_of(1, &BATCHES[..4]);
     let mut spoilt = batch((30, 3), 200);
     spoilt[100] ^= 1;
     for (bytes, error) in [
@@ -153,7 +153,7 @@ fn invalid_batches_are_rejected_without_effect() {
     ] {
         assert_eq!(offer(&mut rig, id, &bytes), Err(error));
     }
-    assert_eq!(held(&mut rig, id), PLACES[..4]);
+    assert_eq!(held(&mut rig, id), BATCHES[..4]);
     rig.set().truncate_fully_and_start_at(id, 0).unwrap();
     assert_eq!(offer(&mut rig, id, &batch((30, 3), 200)), Err(AppendError::Busy.into()));
     assert_eq!(rig.set().truncate_by_epoch(id, 1, 5), Err(AppendError::Busy));
@@ -214,7 +214,7 @@ fn compaction_does_not_checksum_a_corrupt_header_as_valid() {
 
 #[test]
 fn a_missing_segment_is_not_mistaken_for_a_gap() {
-    let (world, rig, _) = log_of(1, &PLACES);
+    let (world, rig, _) = log_of(1, &BATCHES);
     world.remove_file("/data/t-0/00000000000000000002.log").unwrap();
     let (rig, _) = after_power_cut(&world, rig);
     assert!(rig.reports.iter().any(|report| report.contains("a segment is missing")), "{:?}", rig.reports);
@@ -233,7 +233,7 @@ fn an_epoch_ends_where_either_log_says() {
         (25, 1, 999, (25, 25, None)),
         (25, 3, 22, (22, 22, None)),
     ] {
-        let (world, mut rig, id) = log_of(1, &PLACES[..6]);
+        let (world, mut rig, id) = log_of(1, &BATCHES[..6]);
         rig.set().advance_start(id, start);
         rig.set().truncate_by_epoch(id, epoch, told_end).unwrap();
         rig.until_truncated();
@@ -246,13 +246,13 @@ fn an_epoch_ends_where_either_log_says() {
 
 #[test]
 fn truncation_into_a_gap_survives_a_crash_at_every_step() {
-    at_every_step(|seed| log_of(seed, &PLACES), |rig, id| rig.set().truncate_suffix(id, 25), 21, (0, 21));
+    at_every_step(|seed| log_of(seed, &BATCHES), |rig, id| rig.set().truncate_suffix(id, 25), 21, (0, 21));
 }
 
 #[test]
 fn full_truncation_survives_a_crash_at_every_step() {
     let starting_in_a_gap = |seed| {
-        let (world, mut rig, id) = log_of(seed, &PLACES[..6]);
+        let (world, mut rig, id) = log_of(seed, &BATCHES[..6]);
         rig.set().advance_start(id, 15);
         rig.pass(100);
         (world, rig, id)
@@ -322,7 +322,7 @@ fn a_truncation_may_fall_between_two_of_kafkas_segments() {
 
 #[test]
 fn full_truncation_completes_despite_a_shortage_at_any_step() {
-    for (places, nth) in [&PLACES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
+    for (places, nth) in [&BATCHES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
         let (world, mut rig, id) = log_of(1, places);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
         rig.set().truncate_fully_and_start_at(id, 77).unwrap();
@@ -339,12 +339,12 @@ fn an_append_after_a_gap_survives_a_shortage_at_any_step() {
     for nth in 1..=5 {
         let (world, mut rig, id) = log_of(1, &[]);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::ENOSPC));
-        follow(&mut rig, id, &PLACES[2..5]);
+        follow(&mut rig, id, &BATCHES[2..5]);
         rig.pass(3000);
         let kept = held(&mut rig, id).len();
-        follow(&mut rig, id, &PLACES[2 + kept..5]);
+        follow(&mut rig, id, &BATCHES[2 + kept..5]);
         let (mut rig, id) = after_power_cut(&world, rig);
-        assert_eq!(held(&mut rig, id), PLACES[2..5], "open {nth}");
+        assert_eq!(held(&mut rig, id), BATCHES[2..5], "open {nth}");
     }
 }
 

@@ -144,7 +144,7 @@ fn older_segments_are_still_sealed_after_a_truncation() {
 }
 
 #[test]
-fn a_log_start_above_the_flushed_offset_is_not_checkpointed() {
+fn a_log_start_above_the_durable_offset_is_not_checkpointed() {
     let config = LogConfig { durability: Durability::None, ..small() };
     for seed in 0..12 {
         let (world, mut rig, id) = new_log(seed, config.clone(), recycling());

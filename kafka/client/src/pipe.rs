@@ -33,13 +33,13 @@ pub struct Pipe<Q> {
     incoming: Incoming,
     /// Those that were read to make way for a login.
     early: VecDeque<Vec<u8>>,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<PendingRequest>,
     api: PhantomData<fn() -> Q>,
 }
 
 /// A request that is on its way.
 #[derive(Debug)]
-struct Asked {
+struct PendingRequest {
     number: i32,
     until: Instant,
     within: Duration,
@@ -79,7 +79,7 @@ impl<Q: Api> Pipe<Q> {
     pub fn send<R: Api>(&mut self, request: &R, within: Duration) -> Result<i32, Error> {
         let number = self.send_only(request)?;
         let until = Instant::now().max(self.connection.muted_until) + within;
-        self.asked.push_back(Asked { number, until, within });
+        self.asked.push_back(PendingRequest { number, until, within });
         Ok(number)
     }
 

@@ -82,7 +82,8 @@ impl BootstrapArgs {
             io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             return Ok(());
         }
-        let (running, past) = join::ask_controllers_with_progress(cluster, &config.security.to_controllers, io).unzip();
+        let (running, past) =
+            join::probe_controllers_with_progress(cluster, &config.security.to_controllers, io).unzip();
         if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {
             return Err(failed(format!("the configured controllers are already running, as cluster {id}"))
                 .hint("start the node, and it joins them"));

@@ -150,7 +150,7 @@ pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Op
 }
 
 /// As [`ask_controllers`], for a command. Each controller that does not respond costs a timeout.
-pub(crate) fn ask_controllers_with_progress(
+pub(crate) fn probe_controllers_with_progress(
     cluster: &ClusterSettings,
     protection: &Protection,
     io: &cli::io::Io<'_>,

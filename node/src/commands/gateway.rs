@@ -145,12 +145,12 @@ mod with_quic {
         let upstream = gateway::parse_list(brokers).map_err(|error| failure(error.into()))?;
         let (stores, policy) = read_tls(&client.tls, &mut std::io::stderr())?;
         let settings = Settings { stores, connect_timeout: client.connect_timeout, ..Settings::new(upstream) };
-        Ok(Box::new(Lent(Gateway::start_own_with(settings, policy, quic::is_own).map_err(failure)?)))
+        Ok(Box::new(EmbeddedGateway(Gateway::start_own_with(settings, policy, quic::is_own).map_err(failure)?)))
     }
 
-    struct Lent(Gateway);
+    struct EmbeddedGateway(Gateway);
 
-    impl quic::Gateway for Lent {
+    impl quic::Gateway for EmbeddedGateway {
         fn address(&self) -> SocketAddr {
             self.0.address()
         }

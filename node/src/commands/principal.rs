@@ -31,8 +31,8 @@ impl PrincipalArgs {
         let subject = chain.map_err(|why| unread(why.to_string()))?.first_subject();
         let subject = subject.ok_or_else(|| unread("its subject cannot be read".to_owned()))?;
         let listeners = config.security.listeners.iter();
-        let asking = listeners.filter(|(_, it)| it.certificates != Certificates::None && !it.protocol.has_sasl());
-        let users = Vec::from_iter(asking.map(|(name, it)| (name, it.rules.apply(&subject), &it.rules)));
+        let with_mtls = listeners.filter(|(_, it)| it.certificates != Certificates::None && !it.protocol.has_sasl());
+        let users = Vec::from_iter(with_mtls.map(|(name, it)| (name, it.rules.apply(&subject), &it.rules)));
         if users.is_empty() {
             return Err(Failure::failed("no listener derives principals from client certificates")
                 .hint("mTLS needs an SSL listener with ssl.client.auth=required"));

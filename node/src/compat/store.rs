@@ -251,7 +251,7 @@ impl Store for EngineStore {
     }
 
     fn keep_truncated(&mut self, log: LogId) -> Option<String> {
-        DirStorage::<Native>::preserve_truncated(self, log)
+        DirStorage::<Native>::keep_truncated(self, log)
     }
 
     fn read_back(&mut self, log: LogId) {

@@ -24,7 +24,7 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     .series(&[], readings.supplements.iter().map(|it| it.region_skipped_records).sum::<u64>());
     let problems: usize = reports.iter().map(|it| it.problems.len()).sum();
     out.family("ringlog_region_problems", Gauge, "Replication problems that `ringlog region status` lists.")
-        .series(&[], problems.max(trouble(readings).iter().count()));
+        .series(&[], problems.max(current_problem(readings).iter().count()));
 
     type OfReport = fn(&Report) -> f64;
     let each: [(&str, &str, OfReport); 5] = [
@@ -63,13 +63,18 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
 }
 
 pub(super) fn problems(readings: &Readings) -> Vec<String> {
-    let mut problems = Vec::from_iter(trouble(readings).map(str::to_owned));
+    let mut problems = Vec::from_iter(current_problem(readings).map(str::to_owned));
     if readings.image().region_role() == RegionRole::Yielding {
         problems.push("this region is read-only for a switchover; see `ringlog region status`".to_owned());
     }
     for report in &readings.supplements[0].regions {
         let mut note = |text: &str| problems.push(format!("follower region {}: {text}", report.follower));
-        report.problems.iter().filter(|it| trouble(readings) != Some(it)).take(SHOWN_MAX).for_each(|it| note(it));
+        report
+            .problems
+            .iter()
+            .filter(|it| current_problem(readings) != Some(it))
+            .take(SHOWN_MAX)
+            .for_each(|it| note(it));
         if report.stalled > 0 {
             note(&format!("stalled partitions: {}; see `ringlog region status`", report.stalled));
         }
@@ -86,7 +91,7 @@ pub(super) fn problems(readings: &Readings) -> Vec<String> {
 }
 
 /// Every node knows the first problem, which is in the metadata.
-fn trouble(readings: &Readings) -> Option<&str> {
+fn current_problem(readings: &Readings) -> Option<&str> {
     let is_current = !matches!(readings.image().region_role(), RegionRole::First | RegionRole::Yielding);
     readings.image().region_value(TROUBLE).filter(|text| is_current && !text.is_empty())
 }

@@ -125,7 +125,7 @@ impl DirStorage<Native> for EngineStore {
         self.logs.rename_to_stray(log);
     }
 
-    fn preserve_truncated(&mut self, log: LogId) -> Option<String> {
+    fn keep_truncated(&mut self, log: LogId) -> Option<String> {
         self.logs.keep_truncated(log).map(|stray| stray.display().to_string())
     }
 

@@ -15,7 +15,7 @@ const EXPIRE_GROUP_S: u32 = 604_800;
 
 /// The answer to a request whose right to change anything has been checked.
 pub(crate) fn answer(console: &Console, request: &Request) -> Response {
-    let (segments, told) = (request.segments(), Told(request));
+    let (segments, told) = (request.segments(), ResponseEnvelope(request));
     let path = Vec::from_iter(segments.iter().map(String::as_str));
     let watch = |name: &str| console.watches.iter().find(|it| it.name == name);
     let clusters = || texts(console.watches.iter().map(|it| &it.name));
@@ -113,7 +113,7 @@ fn module(console: &Console, kind: &str, name: &str) -> Option<String> {
     })
 }
 
-fn set_level(console: &Console, told: Told<'_>) -> Response {
+fn set_level(console: &Console, told: ResponseEnvelope<'_>) -> Response {
     let Ok(document) = told.0.document() else {
         return told.error(400, "could not decode message body");
     };
@@ -129,7 +129,13 @@ fn set_level(console: &Console, told: Told<'_>) -> Response {
     told.with(200, "set log level", "")
 }
 
-fn of_cluster(console: &Console, told: Told<'_>, cluster: &str, view: Option<&View>, path: &[&str]) -> Response {
+fn of_cluster(
+    console: &Console,
+    told: ResponseEnvelope<'_>,
+    cluster: &str,
+    view: Option<&View>,
+    path: &[&str],
+) -> Response {
     let group = |name: &str| view?.groups.get(name);
     let respond = |message: &str, key: &str, value: Option<String>, missing: &str| match value {
         Some(value) => told.with(200, message, &format!(r#""{key}":{value},"#)),
@@ -242,9 +248,9 @@ fn list(items: impl Iterator<Item = String>) -> String {
 
 /// The frame of every answer.
 #[derive(Clone, Copy)]
-struct Told<'a>(&'a Request);
+struct ResponseEnvelope<'a>(&'a Request);
 
-impl Told<'_> {
+impl ResponseEnvelope<'_> {
     fn request(self) -> String {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         format!(r#""request":{{"url":{},"host":{}}}"#, text(&decoded(&self.0.path)), text(host.trim()))

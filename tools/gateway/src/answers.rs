@@ -9,7 +9,7 @@
 
 use crate::fetch_walk::{FetchWalk, NOBODYS_TAG, OtherShape};
 use crate::limits::{FETCH_HELD_MAX, HELD_MAX};
-use crate::requests::Asked;
+use crate::requests::PendingRequest;
 use crate::rewrite::{self, RewriteError, ToLocal, is_looked_into};
 use bytes::{Bytes, BytesMut};
 use protocol::ApiKey;
@@ -61,7 +61,7 @@ impl Answers {
     pub(crate) fn push(
         &mut self,
         mut bytes: Bytes,
-        asked: &mut VecDeque<Asked>,
+        asked: &mut VecDeque<PendingRequest>,
         to_local: &mut ToLocal<'_>,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Broken> {
@@ -137,14 +137,16 @@ impl Answers {
 
 impl State {
     /// The answer that begins with `front`, which is still to be taken.
-    fn begin(front: &[u8], asked: &mut VecDeque<Asked>) -> Result<State, Broken> {
+    fn begin(front: &[u8], asked: &mut VecDeque<PendingRequest>) -> Result<State, Broken> {
         let number = |at: usize| i32::from_be_bytes([front[at], front[at + 1], front[at + 2], front[at + 3]]);
         let (length, got) = (number(0), number(4));
         let wrong = Broken::Length(length.cast_unsigned());
         // The correlation id is the least that an answer has.
         let Some(len) = usize::try_from(length).ok().filter(|len| *len >= 4) else { return Err(wrong) };
         let expected = asked.pop_front();
-        let Some(Asked { key, version, correlation_id }) = expected.filter(|asked| asked.correlation_id == got) else {
+        let Some(PendingRequest { key, version, correlation_id }) =
+            expected.filter(|asked| asked.correlation_id == got)
+        else {
             return Err(Broken::Order { got, expected: expected.map(|asked| asked.correlation_id) });
         };
         let left = len + 4;
@@ -167,7 +169,7 @@ mod tests {
     use protocol::messages::{FetchResponse, HeartbeatResponse, MetadataResponse, metadata::MetadataResponseBroker};
     use protocol::{EncodeError, Reader, Records, Writer};
 
-    fn frame(asked: &Asked, body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
+    fn frame(asked: &PendingRequest, body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
         let (key, version) = (ApiKey::try_from(asked.key).unwrap(), asked.version);
         rewrite::framed(&InFlight { key, version, correlation_id: asked.correlation_id }, body).unwrap()
     }
@@ -179,7 +181,7 @@ mod tests {
         FetchResponse { responses: vec![topic], node_endpoints: vec![endpoint], ..Default::default() }
     }
 
-    fn pushed(stream: &[u8], asked: &[Asked], size: usize) -> Result<Vec<u8>, Broken> {
+    fn pushed(stream: &[u8], asked: &[PendingRequest], size: usize) -> Result<Vec<u8>, Broken> {
         let (mut answers, mut asked, mut out) = (Answers::default(), asked.iter().copied().collect(), Vec::new());
         let mut to_local = |id: i32, host: &str, port: i32| {
             assert_eq!((host, port), ("far", 1));
@@ -193,7 +195,8 @@ mod tests {
 
     #[test]
     fn each_answer_is_treated_by_what_was_asked() {
-        let request = |correlation_id, key: ApiKey, version| Asked { key: key as i16, version, correlation_id };
+        let request =
+            |correlation_id, key: ApiKey, version| PendingRequest { key: key as i16, version, correlation_id };
         let asked = [
             request(0, ApiKey::Metadata, 9),
             request(1, ApiKey::Heartbeat, 4),
@@ -239,8 +242,8 @@ mod tests {
 
     #[test]
     fn answers_that_nobody_asked_for() {
-        let asked = Asked { key: ApiKey::Metadata as i16, version: 0, correlation_id: 7 };
-        let order = |bytes: &[u8], asked: &[Asked]| pushed(bytes, asked, 3).unwrap_err().to_string();
+        let asked = PendingRequest { key: ApiKey::Metadata as i16, version: 0, correlation_id: 7 };
+        let order = |bytes: &[u8], asked: &[PendingRequest]| pushed(bytes, asked, 3).unwrap_err().to_string();
         assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 8], &[asked]), "a response to request 8, expected Some(7)");
         assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 7], &[]), "a response to request 7, expected None");
         assert_eq!(order(&[0, 0, 0, 3, 0, 0, 0, 7], &[asked]), "a response of 3 bytes");

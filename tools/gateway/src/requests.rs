@@ -16,7 +16,7 @@ const TRANSACTIONAL_FROM: i16 = 3;
 
 /// A request whose answer is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct PendingRequest {
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
@@ -54,7 +54,7 @@ impl Requests {
 
     /// Reads `bytes`, which begin behind those that were let on before; how many of them may go on now. Appends to `asked` what is
     /// due for them.
-    pub(crate) fn pass(&mut self, bytes: &mut [u8], asked: &mut VecDeque<Asked>) -> Result<usize, Refused> {
+    pub(crate) fn pass(&mut self, bytes: &mut [u8], asked: &mut VecDeque<PendingRequest>) -> Result<usize, Refused> {
         let mut at = 0;
         loop {
             let now = self.left.min(bytes.len() - at);
@@ -86,7 +86,7 @@ enum Front {
     /// This many bytes are needed.
     Short { wanted: usize },
     /// Length of the frame with its prefix, and the answer that it will have.
-    Whole { frame_bytes: usize, due: Option<Asked> },
+    Whole { frame_bytes: usize, due: Option<PendingRequest> },
 }
 
 impl Front {
@@ -94,7 +94,7 @@ impl Front {
     fn read(bytes: &mut [u8]) -> Result<Front, Refused> {
         let mut reader = Reader::new(bytes);
         let len = reader.i32()?.cast_unsigned();
-        let mut asked = Asked { key: reader.i16()?, version: reader.i16()?, correlation_id: reader.i32()? };
+        let mut asked = PendingRequest { key: reader.i16()?, version: reader.i16()?, correlation_id: reader.i32()? };
         let frame_bytes = 4 + len as usize;
         let whole = |due| Ok(Front::Whole { frame_bytes, due });
         let Ok(key) = ApiKey::try_from(asked.key) else { return whole(Some(asked)) };

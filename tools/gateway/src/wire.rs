@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Target};
 use crate::limits::{ASKED_MAX, PIECES, READ_MAX, READ_MIN};
 use crate::link::Stream;
 use crate::lock;
-use crate::requests::{Asked, Refused, Requests};
+use crate::requests::{PendingRequest, Refused, Requests};
 use crate::rewrite::{Local, RewriteError};
 use bytes::{Buf, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, RecvStream, SendStream, WriteError};
@@ -52,7 +52,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    asked: VecDeque<Asked>,
+    asked: VecDeque<PendingRequest>,
     /// The broker takes no more requests.
     is_stopped: bool,
     /// The broker gives no more answers.

@@ -134,7 +134,7 @@ impl TcpTransport {
         else {
             return;
         };
-        let is_memory_short = self.budget.is_exhausted();
+        let is_budget_exhausted = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
         // Either way the timeout of its partial frame (`pace`) is paused, because the delay is not the peer's.
@@ -156,12 +156,12 @@ impl TcpTransport {
             conn.tls.is_none() && conn.channel.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
         self.head_receives += usize::from(conn.is_receiving_head);
         let into = match conn.tls {
-            Some(_) if !is_memory_short && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
+            Some(_) if !is_budget_exhausted && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
                 RecvInto::Buf(Buf::with_capacity(TLS_RECEIVE_BYTES))
             }
             Some(_) => RecvInto::Any,
             None if conn.is_receiving_head => conn.channel.inbound.target_head(),
-            None => conn.channel.inbound.target(is_memory_short),
+            None => conn.channel.inbound.target(is_budget_exhausted),
         };
 
         self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;

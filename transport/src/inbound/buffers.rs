@@ -6,21 +6,21 @@ use engine::io::RecvInto;
 use engine::mem::Buf;
 
 impl Inbound {
-    /// The additional memory that the next receive needs, in bytes. `is_memory_short` is as in [`Inbound::target`].
-    pub fn growth_bytes(&self, is_memory_short: bool) -> usize {
+    /// The additional memory that the next receive needs, in bytes. `is_budget_exhausted` is as in [`Inbound::target`].
+    pub fn growth_bytes(&self, is_budget_exhausted: bool) -> usize {
         match &self.state {
-            State::Staged { len, data } if is_memory_short => staged_capacity(*len).saturating_sub(data.capacity()),
+            State::Staged { len, data } if is_budget_exhausted => staged_capacity(*len).saturating_sub(data.capacity()),
             State::Shared { len, data } => self.capacity_for(*len, data.len()) - data.len(),
             State::Buffered { len, buf } if needs_growth(*len, buf) => capacity_for(*len, buf.len()) - buf.capacity(),
             _ => 0,
         }
     }
 
-    /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if `is_memory_short`.
+    /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if `is_budget_exhausted`.
     /// Call [`Inbound::received`] before calling this again.
-    pub fn target(&mut self, is_memory_short: bool) -> RecvInto {
+    pub fn target(&mut self, is_budget_exhausted: bool) -> RecvInto {
         match std::mem::replace(&mut self.state, IDLE) {
-            State::Staged { len, data } if is_memory_short => {
+            State::Staged { len, data } if is_budget_exhausted => {
                 let buf = self.copy_to_new_buffer(&data, staged_capacity(len));
                 self.lend_buffer(len, buf)
             }

@@ -29,13 +29,13 @@ fn feed_placing(bytes: &[u8], chunk_bytes: usize, at: impl Fn(usize) -> Option<u
 fn feed_with(
     bytes: &[u8],
     chunk_bytes: usize,
-    is_memory_short: bool,
+    is_budget_exhausted: bool,
     at: impl Fn(usize) -> Option<usize>,
 ) -> (Vec<ReceivedFrame>, usize) {
     let (mut inbound, mut frames, mut held) = (Inbound::new(MAX), Vec::new(), 0);
     let mut rest = bytes;
     while !rest.is_empty() {
-        let mut buf = match inbound.target(is_memory_short) {
+        let mut buf = match inbound.target(is_budget_exhausted) {
             RecvInto::Any => Buf::with_capacity(chunk_bytes),
             RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf,
         };

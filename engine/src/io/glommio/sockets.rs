@@ -75,13 +75,13 @@ impl Conn {
         first: &mut [u8; BLOCK],
     ) -> Poll<io::Result<u32>> {
         loop {
-            let room = match into {
+            let capacity = match into {
                 RecvInto::Any => RECV_BUFFER_BYTES,
                 RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf.spare_len(),
             };
-            let first = &mut first[..room.min(BLOCK)];
+            let first = &mut first[..capacity.min(BLOCK)];
             let read =
-                if room == 0 { 0 } else { ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, first))? };
+                if capacity == 0 { 0 } else { ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, first))? };
             if read == 0 {
                 return Poll::Ready(Ok(count(*got)));
             }

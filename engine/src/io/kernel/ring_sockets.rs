@@ -205,9 +205,9 @@ mod tests {
             5
         );
         for expected in ["aa", "bb", "c"] {
-            let mut room = [0; 8];
-            let len = peer.recv(&mut room).unwrap();
-            assert_eq!(&room[..len], expected.as_bytes());
+            let mut buffer = [0; 8];
+            let len = peer.recv(&mut buffer).unwrap();
+            assert_eq!(&buffer[..len], expected.as_bytes());
         }
     }
 }

@@ -107,13 +107,13 @@ impl Disk {
         self.file(node).len
     }
 
-    pub(super) fn read(&mut self, node: NodeId, at: u64, room: usize) -> io::Result<Vec<u8>> {
+    pub(super) fn read(&mut self, node: NodeId, at: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
         let file = self.file(node);
-        let last = (at + room as u64).div_ceil(SECTOR as u64);
+        let last = (at + bytes_max as u64).div_ceil(SECTOR as u64);
         if file.latent.range(at / SECTOR as u64..last).next().is_some() {
             return Err(errno(libc::EIO));
         }
-        Ok(file.read(at, room))
+        Ok(file.read(at, bytes_max))
     }
 
     /// Makes one of the sectors in `at..at + len` unreadable.
@@ -141,14 +141,14 @@ impl Disk {
     }
 
     /// Fails with ENOSPC when the file would grow beyond what `capacity` leaves.
-    fn check_room(&mut self, node: NodeId, end: u64, capacity: u64) -> io::Result<()> {
+    fn check_space(&mut self, node: NodeId, end: u64, capacity: u64) -> io::Result<()> {
         let grows = end.saturating_sub(self.len(node).next_multiple_of(BLOCK as u64));
         let fits = grows == 0 || capacity == u64::MAX || self.used().saturating_add(grows) <= capacity;
         if fits { Ok(()) } else { Err(errno(libc::ENOSPC)) }
     }
 
     pub(super) fn write(&mut self, node: NodeId, at: u64, bytes: &[u8], capacity: u64) -> io::Result<()> {
-        self.check_room(node, at + bytes.len() as u64, capacity)?;
+        self.check_space(node, at + bytes.len() as u64, capacity)?;
         let seq = self.next_seq();
         self.resize(node, |file| file.write(at, bytes, seq, || true));
         Ok(())
@@ -167,14 +167,14 @@ impl Disk {
     }
 
     pub(super) fn allocate(&mut self, node: NodeId, end: u64, capacity: u64) -> io::Result<()> {
-        self.check_room(node, end, capacity)?;
+        self.check_space(node, end, capacity)?;
         let seq = self.next_seq();
         self.resize(node, |file| file.grow(end, seq));
         Ok(())
     }
 
     pub(super) fn set_len(&mut self, node: NodeId, len: u64, capacity: u64) -> io::Result<()> {
-        self.check_room(node, len, capacity)?;
+        self.check_space(node, len, capacity)?;
         let seq = self.next_seq();
         self.resize(node, |file| file.set_len(len, seq));
         Ok(())

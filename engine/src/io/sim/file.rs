@@ -117,8 +117,8 @@ impl FileData {
         self.lengths.retain(|change| change.seq != seq);
     }
 
-    pub(super) fn read(&self, at: u64, room: usize) -> Vec<u8> {
-        let end = self.len.min(at.saturating_add(room as u64));
+    pub(super) fn read(&self, at: u64, bytes_max: usize) -> Vec<u8> {
+        let end = self.len.min(at.saturating_add(bytes_max as u64));
         let mut out = Vec::with_capacity(end.saturating_sub(at) as usize);
         while at + (out.len() as u64) < end {
             let at = at + out.len() as u64;

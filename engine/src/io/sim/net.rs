@@ -150,8 +150,8 @@ impl Conn {
             return self.send.take().map(|waiting| waiting.done(Err(errno(code))));
         }
         let whole: usize = bufs.iter().map(|buf| buf.len()).sum();
-        let room = OUTBOX_BYTES_MAX.saturating_sub(self.outbox.len());
-        let count = piece((whole - self.sent).min(room), rng);
+        let free_bytes = OUTBOX_BYTES_MAX.saturating_sub(self.outbox.len());
+        let count = piece((whole - self.sent).min(free_bytes), rng);
         copy_range(bufs, self.sent, count, &mut self.outbox);
         self.sent += count;
         if self.sent == whole { self.send.take().map(|waiting| waiting.done(Ok(whole as u32))) } else { None }

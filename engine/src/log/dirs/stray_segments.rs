@@ -11,18 +11,18 @@ use std::ops::Range;
 use std::path::Path;
 
 /// Durably moves or copies a whole segment to `stray`, if it exists. The original may remain.
-pub(crate) async fn preserve_segment(io: &Io, segment: &Path, stray: &Path) -> io::Result<()> {
+pub(crate) async fn keep_segment(io: &Io, segment: &Path, stray: &Path) -> io::Result<()> {
     let target = stray.join(segment.file_name().unwrap_or_default());
     create_dir(io, stray).await?;
     match file_ops::rename(io, segment, &target).await {
         Ok(()) => file_ops::sync_dir(io, stray).await,
         // The partition directory may be a link to another file system.
-        Err(_) => preserve_bytes(io, segment, 0..u64::MAX, &target).await,
+        Err(_) => keep_bytes(io, segment, 0..u64::MAX, &target).await,
     }
 }
 
 /// Durably copies these bytes of a segment, as far as they exist, to the file `target`.
-pub(crate) async fn preserve_bytes(io: &Io, segment: &Path, bytes: Range<u64>, target: &Path) -> io::Result<()> {
+pub(crate) async fn keep_bytes(io: &Io, segment: &Path, bytes: Range<u64>, target: &Path) -> io::Result<()> {
     let Some(source) = file_ops::if_exists(OpenFile::open(io, segment, read_mode(io)).await)? else { return Ok(()) };
     let stray = names::parent(target);
     create_dir(io, stray).await?;

@@ -47,11 +47,11 @@ impl KafkaIndexes {
 
     /// Whether an index of at most `bytes` is full. Kafka reserves the last time index entry for the roll.
     pub(crate) fn are_full(&self, bytes: u32) -> bool {
-        !self.have_room_for(1, bytes)
+        !self.can_fit(1, bytes)
     }
 
     /// Whether `entries` more would fit into indexes of at most `bytes`.
-    pub(crate) fn have_room_for(&self, entries: u64, bytes: u32) -> bool {
+    pub(crate) fn can_fit(&self, entries: u64, bytes: u32) -> bool {
         let bytes = u64::from(bytes);
         self.offsets + entries <= bytes / OFFSET_ENTRY_BYTES && self.times + entries < bytes / TIME_ENTRY_BYTES
     }

@@ -227,7 +227,7 @@ async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
     if !rest.is_empty() {
         let kept = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
         tracing::warn!("{}: bytes {rest:?} follow its valid part, and are moved to {}", path.display(), kept.display());
-        stray_segments::preserve_bytes(io, &path, rest, &kept).await?;
+        stray_segments::keep_bytes(io, &path, rest, &kept).await?;
     }
     file_ops::unlink(io, &names::index(dir, valid.base_offset)).await?;
     file_ops::truncate(io, &path, valid.bytes).await

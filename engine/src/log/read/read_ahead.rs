@@ -94,7 +94,7 @@ impl DiskReader {
             let end = segment.written_bytes.min(position + bytes as u64);
             while batch.position < end && reader.is_healthy(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
-                let wanted_bytes = step_bytes(bytes, reader.cache.borrow().room_ahead());
+                let wanted_bytes = step_bytes(bytes, reader.cache.borrow().read_ahead_bytes_left());
                 let load = Load { batch, batch_bytes, wanted_bytes, end: segment.written_bytes };
                 let extent = match cached {
                     Some(extent) => Some(extent),
@@ -112,7 +112,8 @@ impl DiskReader {
 
     fn may_read_ahead(&self, load: Load) -> bool {
         let cache = self.cache.borrow();
-        cache.loading(load.batch).is_none() && load.len(load.wanted_bytes).next_power_of_two() <= cache.room_ahead()
+        cache.loading(load.batch).is_none()
+            && load.len(load.wanted_bytes).next_power_of_two() <= cache.read_ahead_bytes_left()
     }
 
     /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
@@ -207,8 +208,8 @@ impl DiskReader {
 
 /// The size of one read in a read-ahead window. Each read starts a turn after the previous one has completed, so a fast
 /// consumer needs large ones. They shrink with the free space in the cache, to leave some for other partitions.
-fn step_bytes(window_bytes: usize, room_bytes: usize) -> usize {
-    let large = (window_bytes.next_power_of_two().min(room_bytes) / 2).max(READ_BYTES);
+fn step_bytes(window_bytes: usize, free_bytes: usize) -> usize {
+    let large = (window_bytes.next_power_of_two().min(free_bytes) / 2).max(READ_BYTES);
     window_bytes.min(1 << large.ilog2())
 }
 

@@ -110,7 +110,7 @@ impl ReadCache {
     }
 
     /// Read-ahead gets half of the cache, so that it never evicts itself however many partitions are read.
-    pub(crate) fn room_ahead(&self) -> usize {
+    pub(crate) fn read_ahead_bytes_left(&self) -> usize {
         (self.capacity_bytes / 2).saturating_sub(self.bytes[Use::Ahead as usize] + self.loading_ahead_bytes)
     }
 

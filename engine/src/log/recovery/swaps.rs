@@ -40,7 +40,7 @@ pub(super) async fn resolve(
         let path = names::swap(dir, base);
         let (end, stop) = range_end(io, &path, base).await?;
         let seen =
-            ObservedSwap { is_whole: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
+            ObservedSwap { is_complete: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
         let action = decide_swap(seen);
         let reason = match (&stop, action) {
             (Some(stop), _) => format!("offset {end}: {stop}"),

@@ -160,14 +160,14 @@ fn decide_by_neighbor(mut observed: Observed) -> Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ObservedSwap {
     /// It has valid batches up to its end.
-    pub(super) is_whole: bool,
+    pub(super) is_complete: bool,
     /// There is a `.log.cleaned` file at or below its base offset.
     pub(super) is_of_unfinished_split: bool,
 }
 
 /// The second table of the module's comment. `Keep` completes the swap, and `Cut` removes the file.
 pub(super) fn decide_swap(observed: ObservedSwap) -> Action {
-    match (observed.is_of_unfinished_split, observed.is_whole) {
+    match (observed.is_of_unfinished_split, observed.is_complete) {
         (true, _) => Action::Cut,
         (false, true) => Action::Keep,
         (false, false) => Action::ReadOnly,
@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn every_row_of_a_swap() {
-        let decided = |is_whole, is_of_unfinished_split| decide_swap(ObservedSwap { is_whole, is_of_unfinished_split });
+        let decided =
+            |is_complete, is_of_unfinished_split| decide_swap(ObservedSwap { is_complete, is_of_unfinished_split });
         assert_eq!(
             [decided(true, false), decided(false, false), decided(true, true), decided(false, true)],
             [Action::Keep, Action::ReadOnly, Action::Cut, Action::Cut]

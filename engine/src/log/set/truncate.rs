@@ -345,7 +345,7 @@ impl TruncationJob {
         for obsolete in obsolete_files.iter().rev() {
             let is_segment = obsolete.extension() == path.extension();
             if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| is_segment) {
-                stray_segments::preserve_segment(io, obsolete, stray_dir).await?;
+                stray_segments::keep_segment(io, obsolete, stray_dir).await?;
             }
             file_ops::unlink(io, obsolete).await?;
         }
@@ -356,7 +356,7 @@ impl TruncationJob {
 
         if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| *bytes > remaining.bytes) {
             let copy = names::segment(stray_dir, remaining.end_offset);
-            stray_segments::preserve_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
+            stray_segments::keep_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
         }
 
         // Shorten the file only now that its index is durably gone. Recovery would trust an index that a crash brought

@@ -176,7 +176,7 @@ async fn delete_contents(io: &Io, dir: &Path, stray_dir: Option<&Path>) -> io::R
 
     for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray_dir) = stray_dir {
-            stray_segments::preserve_segment(io, &names::segment(dir, base), stray_dir).await?;
+            stray_segments::keep_segment(io, &names::segment(dir, base), stray_dir).await?;
         }
         delete_segment(io, dir, base).await?;
     }

@@ -97,10 +97,11 @@ impl Log {
         // whose largest timestamp is known: see `SegmentIndex::start_before_time`.
         let is_unknown = |segment: &Segment| segment.max_timestamp <= 0;
         let last_known = earlier.iter().rposition(|segment| !is_unknown(segment));
-        let unsure = earlier.iter().enumerate().filter(|(at, segment)| Some(*at) == last_known || is_unknown(segment));
+        let candidates =
+            earlier.iter().enumerate().filter(|(at, segment)| Some(*at) == last_known || is_unknown(segment));
 
         let matching = later.iter().copied().filter(reaches).take(PLAN_SEGMENTS_MAX);
-        let searched = unsure.map(|(_, segment)| *segment).chain(matching);
+        let searched = candidates.map(|(_, segment)| *segment).chain(matching);
         searched.filter_map(|segment| self.plan_segment(segment, |index| index.start_before_time(timestamp))).collect()
     }
 }

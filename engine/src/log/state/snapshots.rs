@@ -17,7 +17,7 @@ pub(crate) struct Snapshots {
     /// The offset of the snapshot that is being written.
     writing: Option<i64>,
     /// The last write failed for a shortage.
-    is_short: bool,
+    has_shortage: bool,
     /// The earliest time of the next write after a failure.
     retry_at: Mono,
 }
@@ -40,7 +40,7 @@ impl Snapshots {
     /// otherwise, and during a shortage, which only the deletion of segments may end.
     pub(crate) fn replay_start(&self) -> Option<i64> {
         let newest = self.offsets.iter().copied().rfind(|&offset| Some(offset) != self.writing);
-        ((self.pending.is_some() || self.is_writing()) && !self.is_short).then(|| newest.unwrap_or(0))
+        ((self.pending.is_some() || self.is_writing()) && !self.has_shortage).then(|| newest.unwrap_or(0))
     }
 
     /// Queues a snapshot, in place of any that has not been written yet.
@@ -65,14 +65,14 @@ impl Snapshots {
     }
 
     pub(crate) fn end_write(&mut self) {
-        (self.writing, self.is_short) = (None, false);
+        (self.writing, self.has_shortage) = (None, false);
     }
 
     /// Queues a snapshot again that could not be written, unless a newer one is queued.
     pub(crate) fn retry(&mut self, snapshot: Snapshot, at: Mono) {
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.pending.get_or_insert(snapshot);
-        (self.retry_at, self.is_short) = (at, true);
+        (self.retry_at, self.has_shortage) = (at, true);
     }
 
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.

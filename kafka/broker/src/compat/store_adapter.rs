@@ -317,8 +317,8 @@ impl<T: Store> DirStorage for T {
         Store::put_aside(self, log)
     }
 
-    fn preserve_truncated(&mut self, log: LogId) -> Option<String> {
-        forward!(self.native_storage_mut(), DirStorage::preserve_truncated(log));
+    fn keep_truncated(&mut self, log: LogId) -> Option<String> {
+        forward!(self.native_storage_mut(), DirStorage::keep_truncated(log));
         Store::keep_truncated(self, log)
     }
 

@@ -118,7 +118,7 @@ impl Sessions {
             id = self.ids.generate();
         }
         let mut session = Session::new(id, sender, first_topic, now_ms);
-        if !self.make_room(&session, partitions.len(), now_ms) {
+        if !self.evict_for(&session, partitions.len(), now_ms) {
             return 0;
         }
 
@@ -251,7 +251,7 @@ impl Sessions {
 
     /// Adds a session that has moved here from another shard. Returns false if the cache has no room.
     pub(crate) fn adopt_moved(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
-        let has_room = self.make_room(&session, session.len(), now_ms);
+        let has_room = self.evict_for(&session, session.len(), now_ms);
         if has_room {
             self.insert(id, session);
         }

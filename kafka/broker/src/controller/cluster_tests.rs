@@ -11,7 +11,7 @@ use crate::config::Values;
 use crate::controller::disk_report::DiskReport;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
 use crate::metadata::{PartitionImage, features};
-use crate::replication::report::{Condition, Kind, LogState, Report};
+use crate::replication::report::{Kind, LogState, Report, ReportedCompleteness};
 use crate::testing::cluster_image;
 use crate::{ConnId, PartitionKey};
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
@@ -88,9 +88,9 @@ impl Cluster {
     }
 
     /// Brokers report logs with these ends, and the controller has waited for the others.
-    fn compare(&mut self, condition: Condition, ends: &[(i32, i64)]) {
+    fn compare(&mut self, completeness: ReportedCompleteness, ends: &[(i32, i64)]) {
         for &(id, end) in ends {
-            self.report(id, Kind::Log(LogState::ending_at(condition, 0, end)));
+            self.report(id, Kind::Log(LogState::ending_at(completeness, 0, end)));
         }
         self.plan.compare_logs(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
     }
@@ -131,13 +131,13 @@ fn only_replicas_with_all_committed_records_are_elected() {
     cluster.expect(2, &[2, 3], &[]);
     cluster.kill(&[2, 3]);
     cluster.start(1, disk(1)).unwrap();
-    cluster.compare(Condition::Recovered, &[(1, 5)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(1, 5)]);
     cluster.expect(-1, &[], &[2, 3]);
     cluster.start(3, disk(30)).unwrap();
-    cluster.compare(Condition::Recovered, &[(3, 0)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(3, 0)]);
     cluster.expect(-1, &[], &[2, 3]);
     cluster.start(2, disk(2)).unwrap();
-    cluster.compare(Condition::Recovered, &[(2, 9)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(2, 9)]);
     cluster.expect(2, &[2], &[]);
 }
 
@@ -148,7 +148,7 @@ fn only_an_unclean_election_gives_up_the_directories_of_the_last_replicas_in_syn
     for (id, directory) in [(1, 10), (2, 20), (3, 3)] {
         cluster.start(id, disk(directory)).unwrap();
     }
-    cluster.compare(Condition::Recovered, &[(1, 0), (2, 0), (3, 9)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(1, 0), (2, 0), (3, 9)]);
     cluster.expect(-1, &[], &[1, 2]);
     let claim = cluster.plan.assign_directory(1, cluster.partition().topic_id, 0, disk(10));
     assert_eq!(claim, Err(ErrorCode::ReplicaNotAvailable));
@@ -173,10 +173,10 @@ fn a_truncated_replica_loses_the_election_and_its_eligibility() {
     let mut cluster = Cluster::new();
     cluster.kill(&[3, 2, 1]);
     cluster.start(1, disk(1)).unwrap();
-    cluster.compare(Condition::Suspect, &[(1, 5)]);
+    cluster.compare(ReportedCompleteness::Suspect, &[(1, 5)]);
     cluster.expect(-1, &[], &[1, 2]);
     cluster.start(2, disk(2)).unwrap();
-    cluster.compare(Condition::Recovered, &[(2, 9)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(2, 9)]);
     cluster.expect(2, &[2], &[]);
 }
 
@@ -189,9 +189,9 @@ fn an_unclean_election_picks_a_damaged_last_copy_that_was_reported_lost() {
         cluster.plan.assign_directory(1, cluster.partition().topic_id, 0, LOST_DIRECTORY).unwrap();
         for &id in others {
             cluster.start(id, disk(10 * id)).unwrap();
-            cluster.compare(Condition::Recovered, &[(id, 0)]);
+            cluster.compare(ReportedCompleteness::Recovered, &[(id, 0)]);
         }
-        cluster.compare(Condition::Damaged, &[(1, 9)]);
+        cluster.compare(ReportedCompleteness::Damaged, &[(1, 9)]);
         assert_eq!(cluster.partition().leader, -1);
 
         cluster.plan.elect_unclean(&cluster.logs, &cluster.sessions, ("t", 0), 0).unwrap();
@@ -240,9 +240,9 @@ fn a_recovery_does_not_await_the_empty_replacement_of_a_lost_directory() {
     cluster.kill(&[3, 2, 1]);
     cluster.plan.push(PartitionImage { last_known_elr: Some(vec![1, 2, 3]), ..cluster.partition() }.into());
     (1..=3).for_each(|id| cluster.start(id, disk(id)).unwrap());
-    cluster.compare(Condition::Recovered, &[(1, 9), (2, 9)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(1, 9), (2, 9)]);
     assert_eq!(cluster.partition().leader, -1);
-    cluster.compare(Condition::Recovered, &[(3, 0)]);
+    cluster.compare(ReportedCompleteness::Recovered, &[(3, 0)]);
     assert_eq!(cluster.partition().leader, 1);
 }
 
@@ -325,7 +325,7 @@ fn the_last_replica_in_sync_stays_eligible_when_it_steps_down() {
     cluster.plan.assign_directory(1, topic, 0, LOST_DIRECTORY).unwrap();
     cluster.expect(-1, &[], &[1, 2]);
     cluster.plan.assign_directory(1, topic, 0, disk(1)).unwrap();
-    cluster.compare(Condition::Verified, &[(1, 9)]);
+    cluster.compare(ReportedCompleteness::Verified, &[(1, 9)]);
     cluster.expect(1, &[1], &[2]);
     assert!(cluster.partition().leader_epoch > epoch);
 }

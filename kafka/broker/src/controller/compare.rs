@@ -19,7 +19,7 @@
 
 use super::limits::COMPARE_WAIT_MS;
 use crate::PartitionKey;
-use crate::replication::report::{Condition, LogState};
+use crate::replication::report::{LogState, ReportedCompleteness};
 use std::collections::{BTreeMap, HashMap};
 
 /// The log reports that the active controller has. They are not persisted: brokers repeat them while there is no leader.
@@ -128,7 +128,7 @@ impl Candidate {
     }
 
     fn is_intact(&self) -> bool {
-        !matches!(self.log.condition, Condition::Unavailable | Condition::Damaged)
+        !matches!(self.log.completeness, ReportedCompleteness::Unavailable | ReportedCompleteness::Damaged)
     }
 
     /// Damage can hide or falsify a log's last epoch, so a damaged log is compared by this.
@@ -195,7 +195,9 @@ pub(super) fn choose(replicas: &[Replica], policy: Policy) -> Result<Choice, Wai
 /// The damaged log with the most readable records. An eligible one goes first if it has no more damage or a later epoch: the other's
 /// surplus is uncommitted.
 fn least_damaged(reported: &[Candidate]) -> Option<&Candidate> {
-    let damaged = || reported.iter().rev().filter(|it| it.replica.is_active && it.log.condition == Condition::Damaged);
+    let damaged = || {
+        reported.iter().rev().filter(|it| it.replica.is_active && it.log.completeness == ReportedCompleteness::Damaged)
+    };
     let most = damaged().max_by_key(|it| it.readable())?;
     let goes_first =
         |it: &Candidate| it.log.unreadable <= most.log.unreadable || it.log.last_epoch > most.log.last_epoch;
@@ -210,7 +212,8 @@ fn has_all_running(replicas: &[Replica]) -> bool {
 fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -> Result<Choice, Wait> {
     let eligible = || reported.iter().filter(|it| it.replica.is_eligible);
     let choice = |leader: &Candidate, is_clean: bool| {
-        let behind = eligible().filter(|it| it.log.condition != Condition::Verified && it.length() < leader.length());
+        let behind = eligible()
+            .filter(|it| it.log.completeness != ReportedCompleteness::Verified && it.length() < leader.length());
         Ok(Choice { leader: leader.replica.id, is_clean, behind: behind.map(|it| it.replica.id).collect() })
     };
 
@@ -219,11 +222,13 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     }
 
     // A log without its start is chosen only if no sound, eligible log has the start.
-    let is_whole = |it: &&Candidate| it.can_lead() && !it.log.lacks_start && it.log.condition != Condition::Suspect;
+    let is_whole =
+        |it: &&Candidate| it.can_lead() && !it.log.lacks_start && it.log.completeness != ReportedCompleteness::Suspect;
     let has_whole = eligible().any(|it| is_whole(&it));
     let pool = || reported.iter().filter(|it| it.can_lead() && !(has_whole && it.log.lacks_start));
     let is_trusted = |it: &&Candidate| {
-        it.log.condition == Condition::Verified || marks::planted!("controller: elect without comparing logs")
+        it.log.completeness == ReportedCompleteness::Verified
+            || marks::planted!("controller: elect without comparing logs")
     };
     let whole = || eligible().filter(|it| it.can_lead() && !it.log.lacks_start);
     if let Some(verified) = whole().find(is_trusted) {
@@ -253,7 +258,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         let witnesses = eligible().filter(|it| it.is_within(leader)).count();
         // An empty log may have been created in place of a lost one, so it confirms no other.
         let copies = eligible().filter(|it| it.is_within(leader) && (it.log.end > 0 || leader.log.end == 0));
-        let is_sure = best.log.condition != Condition::Suspect
+        let is_sure = best.log.completeness != ReportedCompleteness::Suspect
             || copies.count() >= 2
             || witnesses == replicas.iter().filter(|it| it.is_eligible).count();
         return match (has_all || has_waited, is_sure || policy != Policy::Clean) {
@@ -273,7 +278,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     let is_last_leader = |it: &Candidate| {
         it.replica.was_leader
             && it.log.end > 0
-            && it.log.condition != Condition::Suspect
+            && it.log.completeness != ReportedCompleteness::Suspect
             && it.age_ms >= COMPARE_WAIT_MS
     };
     if (policy != Policy::Clean && has_all_running) || (is_best_left && (has_all || pool().any(is_last_leader))) {
@@ -302,7 +307,7 @@ fn choose_survivor<'a>(
     let is_current = |it: &&Candidate| Some(it.log.end) >= committed && !is_overruled(it);
     let leader = most_complete(reported.iter().filter(is_current).filter(|it| it.can_lead())).ok_or(Wait::Replicas)?;
 
-    let is_unknown = |it: &Replica| it.log.is_none_or(|(log, _)| log.condition == Condition::Unavailable);
+    let is_unknown = |it: &Replica| it.log.is_none_or(|(log, _)| log.completeness == ReportedCompleteness::Unavailable);
     let absent = replicas.iter().find(|it| it.is_awaited && is_unknown(it));
     let mut ahead = reported.iter().filter(is_current).filter(|it| it.replica.is_awaited && !it.is_within(leader));
     let has_all = absent.is_none() && ahead.clone().next().is_none();
@@ -328,7 +333,7 @@ fn most_complete<'a>(candidates: impl DoubleEndedIterator<Item = &'a Candidate>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Condition::*;
+    use ReportedCompleteness::*;
 
     const DOWN: Replica = Replica {
         id: 0,
@@ -342,8 +347,8 @@ mod tests {
     };
 
     /// An eligible replica that reported long ago, with a log of epoch 1.
-    fn up(condition: Condition, end: i64) -> Replica {
-        let log = LogState::ending_at(condition, 1, end);
+    fn up(completeness: ReportedCompleteness, end: i64) -> Replica {
+        let log = LogState::ending_at(completeness, 1, end);
         Replica { is_active: true, log: Some((log, COMPARE_WAIT_MS)), ..DOWN }
     }
 
@@ -471,8 +476,8 @@ mod tests {
     #[test]
     fn a_long_damaged_log_of_an_earlier_epoch_does_not_replace_committed_records() {
         let diverged = stale(with(up(Damaged, 1000), |log, _| (log.high_watermark, log.unreadable) = (100, 1)));
-        let current = |condition, unreadable| {
-            with(up(condition, 500), |log, _| (log.last_epoch, log.unreadable) = (2, unreadable))
+        let current = |completeness, unreadable| {
+            with(up(completeness, 500), |log, _| (log.last_epoch, log.unreadable) = (2, unreadable))
         };
         for policy in [Policy::Unclean, Policy::Forced] {
             assert_eq!(leader([diverged, current(Suspect, 0), DOWN], policy), Some((2, false)));

@@ -53,7 +53,7 @@ impl NodeHealth {
     }
 
     /// Those of the `open` directories that have less than half the emptiest one's share of free space.
-    pub(crate) fn crowded(&self, open: &[DirId]) -> Vec<DirId> {
+    pub(crate) fn dirs_low_on_space(&self, open: &[DirId]) -> Vec<DirId> {
         let free = |dir: &DirId| self.free_percents.get(usize::from(dir.0)).copied().flatten();
         let most = open.iter().filter_map(free).max().unwrap_or(0);
         // Two directories on one volume can differ by a step, since they are not probed at the same time.

@@ -159,7 +159,7 @@ impl<S: Storage> Partitions<S> {
     fn record_replay_result(&mut self, log: LogId, is_readable: bool) {
         let Some(key) = self.key_of(log) else { return };
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut()) {
-            leader.wants_successor =
+            leader.wants_handover =
                 !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
         if !is_readable {

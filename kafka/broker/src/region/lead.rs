@@ -82,7 +82,7 @@ impl Region {
         self.duties.lead = Lead { is_asking: false, due_ms: cx.now.mono_ms + POLL_MS };
         let is_same = self.peer.as_ref().is_some_and(|peer| peer.cluster_id == cluster_id);
         let Some(response) = outcome.read(DescribeConfigsResponse::decode).ok().filter(|_| is_same) else {
-            return self.doubt();
+            return self.schedule_refresh();
         };
         if response.results.iter().any(|it| it.error_code == ErrorCode::ClusterAuthorizationFailed.code()) {
             return cx.note_trouble(Some(
@@ -97,17 +97,17 @@ impl Region {
             let mut catalog = known.unwrap_or_default();
             let has_changed = catalog.apply(result.configs.iter().map(|it| &*it.name));
             if catalog.cluster_id != cluster_id {
-                return self.doubt();
+                return self.schedule_refresh();
             }
             if has_changed {
                 self.duties.lead.due_ms = cx.now.mono_ms + POLL_AGAIN_MS;
                 if self.peer.as_ref().is_some_and(|peer| !peer.topics.keys().eq(catalog.topics.keys())) {
-                    self.doubt();
+                    self.schedule_refresh();
                 }
             }
             self.duties.topics.catalog = Some(catalog);
         } else if known.is_some() {
-            return self.doubt();
+            return self.schedule_refresh();
         }
         self.heard_settings(cx, &response, topics);
     }

@@ -62,7 +62,7 @@ pub(crate) enum RegionCall {
     Duty(u64, Duty),
     Report,
     /// To a local broker, with the run of the backup that made it.
-    Backup(u64, backup::Asked),
+    Backup(u64, backup::CallKind),
 }
 
 /// What the rest of the shard has to know.
@@ -71,7 +71,7 @@ pub(crate) enum RegionEvent {
     /// Any partition may have to be fetched from another of the peer's brokers.
     LeadersChanged,
     /// When the peer last responded, in monotonic milliseconds; `None` after a change of peer.
-    PeerHeard(Option<u64>),
+    PeerResponded(Option<u64>),
 }
 
 /// What a call of the active controller is about.
@@ -83,10 +83,10 @@ pub(crate) enum Duty {
     Clients(i64),
     Promotion,
     Depose,
-    Sample(sample::Asked),
-    Offsets(offsets::Asked),
+    Sample(sample::CallKind),
+    Offsets(offsets::CallKind),
     /// To this local broker.
-    Cut(i32, cut::Asked),
+    Cut(i32, cut::CallKind),
 }
 
 /// The active controller's state. It restarts with each controller epoch, peer and direction of replication.
@@ -232,7 +232,7 @@ impl Peer {
 
 impl Region {
     /// A fetch has failed in a way that the peer's metadata may explain.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn schedule_refresh(&mut self) {
         if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
             (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
         }
@@ -272,12 +272,12 @@ impl Region {
         }
         if is_other {
             (self.peer, self.strangers) = (None, Vec::new());
-            self.events.push_back(RegionEvent::PeerHeard(None));
+            self.events.push_back(RegionEvent::PeerResponded(None));
             cx.links.disconnect(&|_, channel| channel.is_between_regions());
         }
         if is_other || role != old.region_role() {
             self.events.push_back(RegionEvent::LeadersChanged);
-            self.doubt();
+            self.schedule_refresh();
         }
     }
 
@@ -344,16 +344,16 @@ impl Region {
         let duties = &self.duties;
         match about {
             RegionCall::Report => {}
-            RegionCall::Backup(run, asked) => self.backup.handle_response(cx, run, asked, outcome),
+            RegionCall::Backup(run, call_kind) => self.backup.handle_response(cx, run, call_kind, outcome),
             RegionCall::Look(at) => self.looked(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
             RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
             RegionCall::Duty(_, Duty::Clients(version)) => self.clients_answered(cx, version, outcome),
             RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(cx, outcome),
             RegionCall::Duty(_, Duty::Depose) => self.depose_answered(cx, outcome),
-            RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(cx, asked, outcome),
-            RegionCall::Duty(_, Duty::Offsets(asked)) => self.offsets_answered(cx, asked, outcome),
-            RegionCall::Duty(_, Duty::Cut(broker, asked)) => self.cut_answered(cx, broker, asked, outcome),
+            RegionCall::Duty(_, Duty::Sample(call_kind)) => self.sample_answered(cx, call_kind, outcome),
+            RegionCall::Duty(_, Duty::Offsets(call_kind)) => self.offsets_answered(cx, call_kind, outcome),
+            RegionCall::Duty(_, Duty::Cut(broker, call_kind)) => self.cut_answered(cx, broker, call_kind, outcome),
         }
     }
 
@@ -369,7 +369,7 @@ impl Region {
         if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id)) {
             self.strangers.push(at.clone());
             self.peer = None;
-            self.events.push_back(RegionEvent::PeerHeard(None));
+            self.events.push_back(RegionEvent::PeerResponded(None));
             self.events.push_back(RegionEvent::LeadersChanged);
             let (Address { host, port }, id) = (at, other.cluster_id);
             cx.note_trouble(Some(format!("{host}:{port} belongs to cluster {id}, which is not the other region")));
@@ -394,7 +394,7 @@ impl Region {
         };
         let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
         self.due_ms = now_ms + LOOK_MS + partitions as u64 / 2;
-        self.events.push_back(RegionEvent::PeerHeard(Some(now_ms)));
+        self.events.push_back(RegionEvent::PeerResponded(Some(now_ms)));
         if self.peer.as_deref() != Some(&peer) {
             self.events.push_back(RegionEvent::LeadersChanged);
         }

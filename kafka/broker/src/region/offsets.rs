@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const RENEW_MS: u64 = 3_600_000;
 
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum CallKind {
     LogStarts,
     HighWatermarks,
     LastStable,
@@ -169,10 +169,10 @@ impl Region {
     }
 
     /// False if the broker is down.
-    fn call_local(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) -> bool {
+    fn call_local(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, call_kind: CallKind) -> bool {
         let Some(to) = cx.image.broker_address(broker) else { return false };
         self.duties.offsets.waiting += 1;
-        self.call_for(cx, Duty::Offsets(asked), &to, Channel::RegionLocal, call);
+        self.call_for(cx, Duty::Offsets(call_kind), &to, Channel::RegionLocal, call);
         true
     }
 
@@ -180,14 +180,14 @@ impl Region {
         for (leader, partitions) in cx.local_leaders(&|_| true) {
             let request = list_ends(&partitions, &|id| cx.image.topic_name(id));
             // Tails first: one that is truncated meanwhile must not count as replicated records.
-            self.call_local(cx, leader, Call::of(DescribeLogDirsRequest { topics: None }), Asked::Tails);
-            self.call_local(cx, leader, cx.list_call(&partitions, EARLIEST), Asked::LogStarts);
-            self.call_local(cx, leader, Call::of(request.clone()), Asked::HighWatermarks);
+            self.call_local(cx, leader, Call::of(DescribeLogDirsRequest { topics: None }), CallKind::Tails);
+            self.call_local(cx, leader, cx.list_call(&partitions, EARLIEST), CallKind::LogStarts);
+            self.call_local(cx, leader, Call::of(request.clone()), CallKind::HighWatermarks);
             self.call_local(
                 cx,
                 leader,
                 Call::of(ListOffsetsRequest { isolation_level: 1, ..request }),
-                Asked::LastStable,
+                CallKind::LastStable,
             );
         }
     }
@@ -197,7 +197,7 @@ impl Region {
         let by_leader =
             cx.local_leaders(&|key| positions.get(&key).is_some_and(|it| it.last_stable < it.high_watermark));
         for (leader, partitions) in by_leader {
-            self.call_local(cx, leader, cx.producers_call(&partitions), Asked::Producers);
+            self.call_local(cx, leader, cx.producers_call(&partitions), CallKind::Producers);
         }
     }
 
@@ -211,8 +211,8 @@ impl Region {
             let (share_groups, groups): (Vec<_>, Vec<_>) =
                 groups.into_iter().partition(|it| self.duties.offsets.share_groups.contains(it));
             share_offsets::describe_calls(&share_groups)
-                .for_each(|call| _ = self.call_local(cx, leader, call, Asked::ShareOffsets));
-            offset_fetches(&groups).for_each(|call| _ = self.call_local(cx, leader, call, Asked::Offsets));
+                .for_each(|call| _ = self.call_local(cx, leader, call, CallKind::ShareOffsets));
+            offset_fetches(&groups).for_each(|call| _ = self.call_local(cx, leader, call, CallKind::Offsets));
         }
     }
 
@@ -234,12 +234,12 @@ impl Region {
             }
 
             let coordinator = cx.group_coordinator(&group);
-            let (call, asked) = if self.duties.offsets.share_groups.contains(&group) {
-                (share_offsets::alter_call(cx.image, &group, offsets), Asked::ShareCommit(group))
+            let (call, call_kind) = if self.duties.offsets.share_groups.contains(&group) {
+                (share_offsets::alter_call(cx.image, &group, offsets), CallKind::ShareCommit(group))
             } else {
-                (cx.commit_call(&group, offsets), Asked::Commit(group))
+                (cx.commit_call(&group, offsets), CallKind::Commit(group))
             };
-            is_sent &= self.call_local(cx, coordinator, call, asked);
+            is_sent &= self.call_local(cx, coordinator, call, call_kind);
         }
         is_sent
     }
@@ -248,7 +248,7 @@ impl Region {
         match step {
             Step::Commit(offsets) => {
                 let (to, call) = (cx.group_coordinator(BASELINE_GROUP), cx.commit_call(BASELINE_GROUP, offsets));
-                if !self.call_local(cx, to, call, Asked::Commit(BASELINE_GROUP.to_owned())) {
+                if !self.call_local(cx, to, call, CallKind::Commit(BASELINE_GROUP.to_owned())) {
                     self.duties.offsets.baseline.restart();
                 }
             }
@@ -277,29 +277,34 @@ impl Region {
         }
     }
 
-    pub(super) fn offsets_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn offsets_answered(
+        &mut self,
+        cx: &mut Context<'_>,
+        call_kind: CallKind,
+        outcome: &Outcome<impl Chunk>,
+    ) {
         let (image, copy) = (cx.image, &mut self.duties.offsets);
         copy.waiting -= 1;
         let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
         let key_of = |name: &str, index| Some(PartitionKey { topic: id_of(name)?, index });
         let listed = || listed_offsets(&outcome.read(ListOffsetsResponse::decode).unwrap_or_default(), &id_of);
-        match asked {
-            Asked::LogStarts => {
+        match call_kind {
+            CallKind::LogStarts => {
                 for (key, offset) in listed() {
                     copy.positions.entry(key).or_default().log_start = Some(offset);
                 }
             }
-            Asked::HighWatermarks => {
+            CallKind::HighWatermarks => {
                 for (key, offset) in listed() {
                     copy.positions.entry(key).or_default().high_watermark = Some(offset);
                 }
             }
-            Asked::LastStable => {
+            CallKind::LastStable => {
                 for (key, offset) in listed() {
                     copy.positions.entry(key).or_default().last_stable = Some(offset);
                 }
             }
-            Asked::Tails => {
+            CallKind::Tails => {
                 let dirs = outcome.read(DescribeLogDirsResponse::decode).unwrap_or_default().results;
                 for topic in dirs.iter().flat_map(|dir| &dir.topics) {
                     for it in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
@@ -310,7 +315,7 @@ impl Region {
                     }
                 }
             }
-            Asked::Producers => {
+            CallKind::Producers => {
                 for topic in outcome.read(DescribeProducersResponse::decode).unwrap_or_default().topics {
                     for partition in &topic.partitions {
                         let Some(key) = key_of(&topic.name, partition.partition_index) else { continue };
@@ -320,16 +325,16 @@ impl Region {
                     }
                 }
             }
-            Asked::Offsets => {
+            CallKind::Offsets => {
                 copy.local
                     .extend(fetched_offsets(image, &outcome.read(OffsetFetchResponse::decode).unwrap_or_default()));
             }
-            Asked::ShareOffsets => {
+            CallKind::ShareOffsets => {
                 let response = outcome.read(DescribeShareGroupOffsetsResponse::decode).unwrap_or_default();
                 copy.local.extend(share_offsets::described(&response));
             }
-            Asked::ShareCommit(group) => copy.note_commit(&group, share_offsets::alter_error(outcome)),
-            Asked::Commit(group) => {
+            CallKind::ShareCommit(group) => copy.note_commit(&group, share_offsets::alter_error(outcome)),
+            CallKind::Commit(group) => {
                 let code = commit_error(outcome);
                 if code != 0 && group == BASELINE_GROUP {
                     copy.baseline.restart();

@@ -32,7 +32,7 @@ pub(super) const GROUPS_MAX: usize = 200;
 pub(super) const BY_NAME: VersionRange = VersionRange::new(8, 9);
 
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum CallKind {
     Groups(Address),
     Offsets,
     ShareOffsets,
@@ -87,16 +87,16 @@ impl Region {
                     sampler.checkpoint.started_ms = timer.now_ms;
                     sampler.checkpoint.round = self.duties.topics.catalog.as_ref().map_or(0, |it| it.round);
                     for to in peer.brokers.values() {
-                        calls.push((to.clone(), Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone())));
+                        calls.push((to.clone(), Call::of(ListGroupsRequest::default()), CallKind::Groups(to.clone())));
                     }
                     Stage::Offsets
                 }
                 Stage::Offsets => {
-                    calls.extend(sampler.responsive.first().map(|to| (to.clone(), metadata_call(), Asked::Topics)));
+                    calls.extend(sampler.responsive.first().map(|to| (to.clone(), metadata_call(), CallKind::Topics)));
                     for to in &sampler.responsive {
                         let request =
                             ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
-                        calls.push((to.clone(), Call::of(request), Asked::Transactions));
+                        calls.push((to.clone(), Call::of(request), CallKind::Transactions));
                     }
                     Stage::Topics
                 }
@@ -132,20 +132,20 @@ impl Region {
                     Stage::Idle
                 }
             };
-            calls.into_iter().for_each(|(to, call, asked)| self.call_for_sample(cx, &to, call, asked));
+            calls.into_iter().for_each(|(to, call, call_kind)| self.call_for_sample(cx, &to, call, call_kind));
         }
     }
 
-    fn call_for_sample(&mut self, cx: &mut Context<'_>, to: &Address, call: Call, asked: Asked) {
+    fn call_for_sample(&mut self, cx: &mut Context<'_>, to: &Address, call: Call, call_kind: CallKind) {
         self.duties.sampler.waiting += 1;
-        self.call_for(cx, Duty::Sample(asked), to, Channel::RegionOffsets, call);
+        self.call_for(cx, Duty::Sample(call_kind), to, Channel::RegionOffsets, call);
     }
 
-    pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, call_kind: CallKind, outcome: &Outcome<impl Chunk>) {
         let Sampler { waiting, checkpoint, responsive, primary, .. } = &mut self.duties.sampler;
         *waiting -= 1;
-        match asked {
-            Asked::Groups(to) => {
+        match call_kind {
+            CallKind::Groups(to) => {
                 let response = outcome.read(ListGroupsResponse::decode);
                 checkpoint.is_partial |= !response.as_ref().is_ok_and(|it| it.error_code == 0);
                 let Ok(response) = response else { return };
@@ -155,18 +155,18 @@ impl Region {
                     Vec::from_iter(listed.map(|it| it.group_id.to_string()))
                 });
                 checkpoint.share_groups.extend(share_groups.iter().cloned());
-                offset_fetches(&groups).for_each(|call| self.call_for_sample(cx, &to, call, Asked::Offsets));
+                offset_fetches(&groups).for_each(|call| self.call_for_sample(cx, &to, call, CallKind::Offsets));
                 share_offsets::describe_calls(&share_groups)
-                    .for_each(|call| self.call_for_sample(cx, &to, call, Asked::ShareOffsets));
+                    .for_each(|call| self.call_for_sample(cx, &to, call, CallKind::ShareOffsets));
             }
-            Asked::Offsets => {
+            CallKind::Offsets => {
                 let response = outcome.read(OffsetFetchResponse::decode);
                 checkpoint.is_partial |= response.is_err();
                 let response = response.unwrap_or_default();
                 checkpoint.offsets.extend(fetched_offsets(cx.image, &response));
                 response.groups.iter().for_each(|it| self.duties.sampler.note_error(&it.group_id, it.error_code));
             }
-            Asked::ShareOffsets => {
+            CallKind::ShareOffsets => {
                 let response = outcome.read(DescribeShareGroupOffsetsResponse::decode);
                 checkpoint.is_partial |= response.is_err();
                 let response = response.unwrap_or_default();
@@ -176,17 +176,17 @@ impl Region {
                     self.duties.sampler.note_error(&group.group_id, share_offsets::describe_error(group));
                 }
             }
-            Asked::Topics => {
+            CallKind::Topics => {
                 let response = outcome.read(MetadataResponse::decode).unwrap_or_default();
                 *primary = Peer::of(&response);
                 let coordinators = response.topics.iter().filter(|it| it.name.as_deref() == Some(OFFSETS_TOPIC));
                 checkpoint.is_partial |= coordinators.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0);
             }
-            Asked::Transactions => {
+            CallKind::Transactions => {
                 let listed = outcome.read(ListTransactionsResponse::decode).unwrap_or_default().transaction_states;
                 checkpoint.ongoing.extend(listed.iter().map(|it| it.producer_id));
             }
-            Asked::Ends => {
+            CallKind::Ends => {
                 let topics = primary.iter().flat_map(|it| it.topics.iter().chain(&it.logs));
                 let ids: HashMap<&str, Uuid> = topics.map(|(id, topic)| (&*topic.name, *id)).collect();
                 let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
@@ -208,7 +208,7 @@ impl Sampler {
         }
     }
 
-    fn request_ends(&mut self, image: &MetadataImage) -> Vec<(Address, Call, Asked)> {
+    fn request_ends(&mut self, image: &MetadataImage) -> Vec<(Address, Call, CallKind)> {
         let Some(primary) = &self.primary else { return Vec::new() };
         let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
         let shadowed = partitions_of(&primary.logs).filter(|_| image.baselines().is_some());
@@ -222,7 +222,7 @@ impl Sampler {
         }
         let calls = by_leader.iter().map(|(leader, partitions)| {
             let request = list_ends(partitions, &|id| primary.name(id).to_owned());
-            (primary.brokers[leader].clone(), Call::of(request), Asked::Ends)
+            (primary.brokers[leader].clone(), Call::of(request), CallKind::Ends)
         });
         calls.collect()
     }

@@ -72,7 +72,7 @@ pub(crate) struct Leader {
     epoch_start_offset: Offset,
     partition_epoch: PartitionEpoch,
     /// The coordinator of this internal partition could not load the log, so another replica should lead.
-    pub(crate) wants_successor: bool,
+    pub(crate) wants_handover: bool,
     min_isr: usize,
     /// The leader recovery state is RECOVERING, after an unclean election (KIP-704).
     is_recovering: bool,
@@ -336,7 +336,7 @@ impl Leader {
             true => is_idle(follower.id),
             false => now_ms >= follower.proposable_until_ms && follower.eligible_since_ms.is_none(),
         };
-        self.proposal.is_none() && !self.is_recovering && !self.wants_successor && self.followers.iter().all(is_stable)
+        self.proposal.is_none() && !self.is_recovering && !self.wants_handover && self.followers.iter().all(is_stable)
     }
 
     /// Whether [`Leader::propose_isr`] would add a follower now.

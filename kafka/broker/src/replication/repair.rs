@@ -143,13 +143,13 @@ impl Repair {
         let failures = self.unsupplied.as_deref().unwrap_or_default();
         let is_final = |(_, failure): &(i32, PeerFailure)| *failure != PeerFailure::Unavailable;
         let is_lost = failures.iter().all(|it| is_final(it) && it.1 != PeerFailure::Unusable);
-        let is_hopeless =
+        let is_retry_futile =
             failures.iter().all(is_final) || failures.iter().any(|it| Some(it.0) == decisive && is_final(it));
         self.status = match error {
             _ if self.failed_passes < PASSES_MIN => self.status,
             RepairError::Failed(_) => Status::Failed,
             RepairError::NoCopy(_) if is_lost => Status::Lost,
-            RepairError::NoCopy(_) if is_hopeless => Status::Failed,
+            RepairError::NoCopy(_) if is_retry_futile => Status::Failed,
             RepairError::NoCopy(_) => Status::Stalled,
             RepairError::Interrupted(_) => Status::Blocked,
         };

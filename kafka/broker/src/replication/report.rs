@@ -36,7 +36,7 @@ pub(crate) enum Kind {
 /// The state of a replica's log, which an election compares with the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogState {
-    pub(crate) condition: Condition,
+    pub(crate) completeness: ReportedCompleteness,
     /// The leader epoch of the last batch; -1 for an empty log.
     pub(crate) last_epoch: i32,
     /// The log end offset.
@@ -46,13 +46,13 @@ pub(crate) struct LogState {
     pub(crate) lacks_start: bool,
     /// The log replaces one that was set aside, and has not been in sync since.
     pub(crate) is_partial_copy: bool,
-    /// How many offsets a [`Condition::Damaged`] log would give up.
+    /// How many offsets a [`ReportedCompleteness::Damaged`] log would give up.
     pub(crate) unreadable: i64,
 }
 
 /// How far a log can be trusted to still hold what its replica has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum ReportedCompleteness {
     /// The replica has been in the ISR at least once since its log was recovered.
     Verified = 0,
     /// The log was read from disk after a clean shutdown, and recovery found nothing wrong.
@@ -75,7 +75,7 @@ pub(crate) fn encode(writer: &mut Writer, broker_id: i32, broker_epoch: i64, rep
         field.extend(leader_epoch.to_be_bytes());
         match kind {
             Kind::Log(log) => {
-                field.extend([0, log.condition as u8]);
+                field.extend([0, log.completeness as u8]);
                 field.extend(log.last_epoch.to_be_bytes());
                 field.extend(log.end.to_be_bytes());
                 field.extend(log.high_watermark.to_be_bytes());
@@ -131,25 +131,33 @@ pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError
 }
 
 fn decode_log(reader: &mut Reader<'_>) -> Result<LogState, DecodeError> {
-    let condition = match reader.i8()? {
-        0 => Condition::Verified,
-        1 => Condition::Recovered,
-        2 => Condition::Suspect,
-        4 => Condition::Damaged,
-        _ => Condition::Unavailable,
+    let completeness = match reader.i8()? {
+        0 => ReportedCompleteness::Verified,
+        1 => ReportedCompleteness::Recovered,
+        2 => ReportedCompleteness::Suspect,
+        4 => ReportedCompleteness::Damaged,
+        _ => ReportedCompleteness::Unavailable,
     };
     let (last_epoch, end, high_watermark, flags) = (reader.i32()?, reader.i64()?, reader.i64()?, reader.i8()?);
     let (lacks_start, is_partial_copy) = (flags & 1 != 0, flags & 2 != 0);
-    Ok(LogState { condition, last_epoch, end, high_watermark, lacks_start, is_partial_copy, unreadable: reader.i64()? })
+    Ok(LogState {
+        completeness,
+        last_epoch,
+        end,
+        high_watermark,
+        lacks_start,
+        is_partial_copy,
+        unreadable: reader.i64()?,
+    })
 }
 
 #[cfg(test)]
 impl LogState {
     /// An undamaged log whose batches are all of one epoch.
-    pub(crate) fn ending_at(condition: Condition, epoch: i32, end: i64) -> LogState {
+    pub(crate) fn ending_at(completeness: ReportedCompleteness, epoch: i32, end: i64) -> LogState {
         let last_epoch = if end == 0 { -1 } else { epoch };
         LogState {
-            condition,
+            completeness,
             last_epoch,
             end,
             high_watermark: 0,
@@ -169,7 +177,7 @@ mod tests {
     #[test]
     fn reports_round_trip_and_are_an_empty_assignment_to_other_controllers() {
         let log = LogState {
-            condition: Condition::Damaged,
+            completeness: ReportedCompleteness::Damaged,
             last_epoch: 4,
             end: 90,
             high_watermark: 80,

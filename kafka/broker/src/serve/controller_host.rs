@@ -167,7 +167,7 @@ impl<S: Storage> Broker<S> {
         let report = plan.take_over_all(found, producer_id);
         controller.stage(plan);
         self.drive_controller();
-        report.tell()
+        report.log_and_list_topics()
     }
 
     /// Forwards a request to the controller's shard, or defers it until there is metadata. Returns false if the caller

@@ -177,7 +177,7 @@ impl<S: Storage> Broker<S> {
                     self.append_for(Coordinated::Transactions, append);
                 }
                 TxnOutput::Mark(markers) => self.send_markers(&markers, &mut remote),
-                TxnOutput::WantIds => self.request_producer_id_block(),
+                TxnOutput::RequestProducerIds => self.request_producer_id_block(),
             }
         }
 

@@ -40,7 +40,7 @@ pub trait DirStorage<Impl = ()> {
 
     /// Makes the truncation that was just requested move the removed records to a stray directory. Returns that
     /// directory, or `None` if the truncation removes nothing.
-    fn preserve_truncated(&mut self, log: LogId) -> Option<String>;
+    fn keep_truncated(&mut self, log: LogId) -> Option<String>;
 
     /// Sets the reason that the names of this log's future stray directories record.
     fn set_stray_reason(&mut self, log: LogId, reason: StrayReason);

@@ -40,7 +40,7 @@ pub(crate) enum TxnOutput {
     /// Have markers written, and call [`TxnCoordinator::marked`] for each.
     Mark(Markers),
     /// Get a block of producer ids, then call [`TxnCoordinator::ids_granted`].
-    WantIds,
+    RequestProducerIds,
 }
 
 /// Markers of one transaction.
@@ -381,7 +381,7 @@ impl TxnCoordinator {
 
     pub(super) fn want_ids(&mut self) {
         if !std::mem::replace(&mut self.wants_ids, true) {
-            self.outputs.push_back(TxnOutput::WantIds);
+            self.outputs.push_back(TxnOutput::RequestProducerIds);
         }
     }
 
@@ -569,7 +569,7 @@ mod tests {
                 match output {
                     TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
                     TxnOutput::Mark(markers) => it.marked(now, &id, markers.round, &at, Ok(())),
-                    TxnOutput::WantIds => _ = it.ids_granted(now, Some(Block::starting(0))),
+                    TxnOutput::RequestProducerIds => _ = it.ids_granted(now, Some(Block::starting(0))),
                     TxnOutput::QueryResult(_, answer) => assert!(answer.is_ok(), "{answer:?}"),
                 }
             }

@@ -17,21 +17,21 @@ const AHEAD_MAX: usize = 16 << 20;
 const OVERDUE: Duration = Duration::from_secs(3);
 
 /// Where partitions are read from.
-type Wanted = Vec<(Place, i64)>;
+type FetchPositions = Vec<(Place, i64)>;
 
 /// A connection to each leader that is read from, with one request on its way.
 #[derive(Default)]
 pub(super) struct Fetcher {
     pipes: HashMap<i32, Pipe<FetchRequest<'static>>>,
     /// What each was asked for, and when.
-    asked: BTreeMap<i32, (Wanted, Instant)>,
+    asked: BTreeMap<i32, (FetchPositions, Instant)>,
     /// Requests sent to each so far.
     sent: HashMap<i32, usize>,
 }
 
 impl Fetcher {
     /// A broker fills a response in the order of the request, so partitions take turns at the front (KIP-74).
-    fn rotate(&mut self, leader: i32, wanted: &mut Wanted) {
+    fn rotate(&mut self, leader: i32, wanted: &mut FetchPositions) {
         let sent = self.sent.entry(leader).or_default();
         let first = *sent % wanted.len().max(1);
         wanted.rotate_left(first);
@@ -66,7 +66,7 @@ impl Consumer<'_> {
         if self.queue.iter().map(Chunk::size_bytes).sum::<usize>() > AHEAD_MAX {
             return Ok(());
         }
-        let mut by_leader: BTreeMap<i32, Wanted> = BTreeMap::new();
+        let mut by_leader: BTreeMap<i32, FetchPositions> = BTreeMap::new();
         let mut is_headless = false;
         for (place, position) in &self.positions {
             if position.until.is_some_and(|until| position.fetch >= until) {
@@ -87,7 +87,7 @@ impl Consumer<'_> {
         by_leader.into_iter().try_for_each(|(leader, wanted)| self.ask_one(leader, wanted))
     }
 
-    fn ask_one(&mut self, leader: i32, mut wanted: Wanted) -> Result<(), Failure> {
+    fn ask_one(&mut self, leader: i32, mut wanted: FetchPositions) -> Result<(), Failure> {
         self.fetcher.rotate(leader, &mut wanted);
         let max_wait = self.plan.limits.max_wait.min(STEP);
         let limits = FetchLimits { max_wait, ..self.plan.limits };
@@ -157,7 +157,7 @@ impl Consumer<'_> {
     }
 
     /// Begins or ends a partition's stall.
-    fn note_outcome(&mut self, row: &Fetched, wanted: &Wanted, has_room: bool) {
+    fn note_outcome(&mut self, row: &Fetched, wanted: &FetchPositions, has_room: bool) {
         let Some((place, offset)) = wanted.iter().find(|(place, _)| place.1 == row.partition && place.0 == row.topic)
         else {
             return;
@@ -177,7 +177,7 @@ impl Consumer<'_> {
         }
     }
 
-    fn take(&mut self, row: Fetched, wanted: &Wanted) -> Result<(), Failure> {
+    fn take(&mut self, row: Fetched, wanted: &FetchPositions) -> Result<(), Failure> {
         let place = (row.topic.clone(), row.partition);
         let asked = wanted.iter().find(|(wanted, _)| *wanted == place).map(|(_, offset)| *offset);
         // It may have been given up meanwhile, or be read from elsewhere since.

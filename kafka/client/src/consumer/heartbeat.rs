@@ -28,7 +28,7 @@ pub(super) struct Modern {
     topics: Vec<String>,
     owned: Vec<Place>,
     /// What the broker must hear with the next heartbeat; it keeps what it heard before.
-    news: News,
+    changed: ChangedFields,
     /// Names of topics by their ids, and back.
     ids: HashMap<Uuid, String>,
     /// The share that the consumer was told of.
@@ -37,7 +37,7 @@ pub(super) struct Modern {
 
 /// What changed since the last heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct News {
+struct ChangedFields {
     everything: bool,
     topics: bool,
     owned: bool,
@@ -53,14 +53,14 @@ impl Modern {
             interval: settings.heartbeat_interval,
             topics: Vec::new(),
             owned: Vec::new(),
-            news: News::default(),
+            changed: ChangedFields::default(),
             ids: HashMap::new(),
             told: None,
         }
     }
 
     fn request(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest<'static> {
-        let all = self.news.everything;
+        let all = self.changed.everything;
         let timeout = i32::try_from(self.settings.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
         ConsumerGroupHeartbeatRequest {
             group_id: self.settings.group.clone().into(),
@@ -68,10 +68,10 @@ impl Modern {
             member_epoch: epoch,
             instance_id: self.settings.instance.clone().map(Into::into),
             rebalance_timeout_ms: if all { timeout } else { -1 },
-            subscribed_topic_names: (all || self.news.topics)
+            subscribed_topic_names: (all || self.changed.topics)
                 .then(|| self.topics.iter().map(|topic| topic.clone().into()).collect()),
             server_assignor: self.settings.remote_assignor.clone().filter(|_| all).map(Into::into),
-            topic_partitions: (all || self.news.owned).then(|| self.owned_by_id()),
+            topic_partitions: (all || self.changed.owned).then(|| self.owned_by_id()),
             ..ConsumerGroupHeartbeatRequest::default()
         }
     }
@@ -98,7 +98,7 @@ impl Modern {
         if let Ok(ms) = u64::try_from(response.heartbeat_interval_ms) {
             self.interval = Duration::from_millis(ms.max(1));
         }
-        self.news = News::default();
+        self.changed = ChangedFields::default();
         response.assignment.map(|assignment| self.named(&mut link.client, &assignment)).transpose()
     }
 
@@ -126,7 +126,7 @@ impl Protocol for Modern {
         topics.clone_into(&mut self.topics);
         let is_member = self.epoch > 0;
         owned.clone_into(&mut self.owned);
-        self.news = News { everything: !is_member, topics: true, owned: true };
+        self.changed = ChangedFields { everything: !is_member, topics: true, owned: true };
         if !is_member {
             self.owned.clear();
             self.told = None;
@@ -141,7 +141,7 @@ impl Protocol for Modern {
 
     fn owns(&mut self, places: &[Place]) {
         places.clone_into(&mut self.owned);
-        self.news.owned = true;
+        self.changed.owned = true;
     }
 
     fn beat(&mut self, link: &mut Link) -> Option<Event> {

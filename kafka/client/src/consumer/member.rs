@@ -48,7 +48,7 @@ pub struct GroupSettings {
 
 /// What the consumer asks of the thread.
 #[derive(Debug)]
-enum Ask {
+enum Command {
     Join { topics: Vec<String>, owned: Vec<Place> },
     Owns(Vec<Place>),
     Commit(Vec<(Place, i64)>),
@@ -73,7 +73,7 @@ pub(crate) enum Event {
 /// A member, as the consumer holds it.
 #[derive(Debug)]
 pub(crate) struct Member {
-    asks: Sender<Ask>,
+    commands: Sender<Command>,
     events: Receiver<Event>,
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -114,7 +114,7 @@ impl Shared {
 impl Member {
     /// Starts the thread; nothing is said to the broker yet.
     pub(crate) fn start(settings: GroupSettings, client: Settings) -> Self {
-        let (asks, asked) = mpsc::channel();
+        let (commands, command_queue) = mpsc::channel();
         let (tell, events) = mpsc::channel();
         let shared = Arc::new(Shared {
             id: Mutex::default(),
@@ -122,8 +122,8 @@ impl Member {
             closing: AtomicBool::new(false),
         });
         let theirs = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || serve(&settings, client, &asked, &tell, &theirs));
-        Member { asks, events, shared, thread: Some(thread) }
+        let thread = std::thread::spawn(move || serve(&settings, client, &command_queue, &tell, &theirs));
+        Member { commands, events, shared, thread: Some(thread) }
     }
 
     /// What has happened, if anything; says that the consumer lives.
@@ -140,17 +140,17 @@ impl Member {
 
     /// Joins, or joins again. Answered by [`Event::Assigned`].
     pub(crate) fn join(&self, topics: Vec<String>, owned: Vec<Place>) {
-        let _ = self.asks.send(Ask::Join { topics, owned });
+        let _ = self.commands.send(Command::Join { topics, owned });
     }
 
     /// Says what the consumer reads after an assignment.
     pub(crate) fn owns(&self, places: Vec<Place>) {
-        let _ = self.asks.send(Ask::Owns(places));
+        let _ = self.commands.send(Command::Owns(places));
     }
 
     /// Answered by [`Event::Committed`].
     pub(crate) fn commit(&self, offsets: Vec<(Place, i64)>) {
-        let _ = self.asks.send(Ask::Commit(offsets));
+        let _ = self.commands.send(Command::Commit(offsets));
     }
 
     /// The id that the coordinator gave, for whoever has to leave in the thread's stead.
@@ -161,7 +161,7 @@ impl Member {
     /// Leaves the group. True if the thread got to it within `within`; it may hang in a rebalance.
     pub(crate) fn leave(mut self, within: Duration) -> bool {
         self.shared.closing.store(true, Ordering::Release);
-        let _ = self.asks.send(Ask::Leave);
+        let _ = self.commands.send(Command::Leave);
         let end = Instant::now() + within;
         let Some(thread) = self.thread.take() else { return true };
         while !thread.is_finished() && Instant::now() < end {
@@ -235,7 +235,7 @@ impl Link {
 fn serve(
     settings: &GroupSettings,
     client: Settings,
-    asked: &Receiver<Ask>,
+    command_queue: &Receiver<Command>,
     tell: &Sender<Event>,
     shared: &Arc<Shared>,
 ) {
@@ -252,7 +252,7 @@ fn serve(
     } else {
         Box::new(Classic::new(settings, Arc::clone(shared)))
     };
-    Actor { settings, link, protocol, tell, shared, next_beat: None }.run(asked);
+    Actor { settings, link, protocol, tell, shared, next_beat: None }.run(command_queue);
 }
 
 /// The thread's state.
@@ -267,21 +267,21 @@ struct Actor<'a> {
 }
 
 impl Actor<'_> {
-    fn run(&mut self, asked: &Receiver<Ask>) {
+    fn run(&mut self, command_queue: &Receiver<Command>) {
         loop {
             let wait =
                 self.next_beat.map_or(Duration::from_secs(3600), |at| at.saturating_duration_since(Instant::now()));
-            match asked.recv_timeout(wait) {
-                Ok(Ask::Join { topics, owned }) => self.join(&topics, &owned),
-                Ok(Ask::Owns(places)) => {
+            match command_queue.recv_timeout(wait) {
+                Ok(Command::Join { topics, owned }) => self.join(&topics, &owned),
+                Ok(Command::Owns(places)) => {
                     self.protocol.owns(&places);
                     self.beat();
                 }
-                Ok(Ask::Commit(offsets)) => {
+                Ok(Command::Commit(offsets)) => {
                     let outcome = self.commit(&offsets);
                     self.say(Event::Committed(outcome));
                 }
-                Ok(Ask::Leave) => {
+                Ok(Command::Leave) => {
                     // A membership that cannot be ended ends by itself when its session does.
                     let _ = self.protocol.leave(&mut self.link);
                     return;

@@ -61,7 +61,7 @@ fn values(batch: &BatchView<'_>) -> Vec<String> {
 }
 
 /// A lane whose batches are told what becomes of them.
-struct Told {
+struct LaneRig {
     lane: Lane,
     settings: ProducerSettings,
     tally: Tally,
@@ -69,11 +69,11 @@ struct Told {
     flown: i32,
 }
 
-impl Told {
+impl LaneRig {
     /// With these batches, the values of each with commas between them.
     fn with(batches: &[&str]) -> Self {
         let (lane, settings) = (Lane::new(Some(OF_LANE)), settings());
-        let mut told = Told { lane, settings, tally: Tally::default(), now: Instant::now(), flown: 0 };
+        let mut told = LaneRig { lane, settings, tally: Tally::default(), now: Instant::now(), flown: 0 };
         for batch in batches {
             for value in batch.split(',') {
                 told.lane.append(&typed(value), value.len(), 5, &told.settings);
@@ -114,7 +114,7 @@ impl Told {
 
 #[test]
 fn a_batch_grows_past_its_linger_while_an_earlier_one_is_unsent() {
-    let mut told = Told::with(&["a"]);
+    let mut told = LaneRig::with(&["a"]);
     told.lane.append(&typed("b"), 1, 5, &told.settings);
     let late = Instant::now() + told.settings.linger;
     assert!(!told.lane.complete_if_due(late, &told.settings));
@@ -124,7 +124,7 @@ fn a_batch_grows_past_its_linger_while_an_earlier_one_is_unsent() {
 
 #[test]
 fn a_backoff_that_is_over_is_no_deadline() {
-    let mut told = Told::with(&["a", "b"]);
+    let mut told = LaneRig::with(&["a", "b"]);
     told.fly();
     (0..2).for_each(|number| told.back(number, ErrorCode::NotLeaderOrFollower));
     assert_eq!(told.fly(), ["7:0 a"]);
@@ -134,7 +134,7 @@ fn a_backoff_that_is_over_is_no_deadline() {
 
 #[test]
 fn sequences_go_on_and_what_is_acknowledged_is_gone() {
-    let mut told = Told::with(&["a,b", "c", "d"]);
+    let mut told = LaneRig::with(&["a,b", "c", "d"]);
     assert_eq!(told.fly(), ["7:0 a,b", "7:2 c", "7:3 d"]);
     (0..3).for_each(|number| told.back(number, ErrorCode::None));
     assert_eq!((told.lane.is_empty(), told.tally.written, told.lost()), (true, 4, 0));
@@ -142,7 +142,7 @@ fn sequences_go_on_and_what_is_acknowledged_is_gone() {
 
 #[test]
 fn after_one_that_may_go_again_all_go_again_in_their_old_order() {
-    let mut told = Told::with(&["a", "b", "c"]);
+    let mut told = LaneRig::with(&["a", "b", "c"]);
     told.fly();
     told.back(0, ErrorCode::NotLeaderOrFollower);
     told.back(1, ErrorCode::OutOfOrderSequenceNumber);
@@ -155,7 +155,7 @@ fn after_one_that_may_go_again_all_go_again_in_their_old_order() {
 
 #[test]
 fn behind_one_that_is_refused_for_good_the_others_begin_anew() {
-    let mut told = Told::with(&["a,b", "c", "d"]);
+    let mut told = LaneRig::with(&["a,b", "c", "d"]);
     told.fly();
     told.back(0, ErrorCode::InvalidRecord);
     told.back(1, ErrorCode::OutOfOrderSequenceNumber);
@@ -168,7 +168,7 @@ fn behind_one_that_is_refused_for_good_the_others_begin_anew() {
 
 #[test]
 fn a_batch_that_is_too_large_goes_in_halves_and_a_record_that_is_too_large_is_lost_alone() {
-    let mut told = Told::with(&["a,b,c", "d"]);
+    let mut told = LaneRig::with(&["a,b,c", "d"]);
     told.fly();
     told.back(0, ErrorCode::MessageTooLarge);
     told.back(1, ErrorCode::OutOfOrderSequenceNumber);
@@ -184,7 +184,7 @@ fn a_batch_that_is_too_large_goes_in_halves_and_a_record_that_is_too_large_is_lo
 
 #[test]
 fn when_retries_are_used_up_those_behind_are_saved_by_a_new_identity() {
-    let mut told = Told::with(&["a", "b"]);
+    let mut told = LaneRig::with(&["a", "b"]);
     assert_eq!(told.fly(), ["7:0 a", "7:1 b"]);
     told.back(1, ErrorCode::OutOfOrderSequenceNumber);
     told.back(0, ErrorCode::NotEnoughReplicas);
@@ -202,7 +202,7 @@ fn when_retries_are_used_up_those_behind_are_saved_by_a_new_identity() {
 
 #[test]
 fn what_is_too_old_is_given_up_with_the_reason_that_is_known() {
-    let mut told = Told::with(&["a", "b"]);
+    let mut told = LaneRig::with(&["a", "b"]);
     let why = crate::failure::Failure::failed("nobody home");
     told.lane.hold(told.now + Duration::from_secs(9), &why);
     assert_eq!(told.fly(), [""; 0]);
@@ -215,7 +215,7 @@ fn what_is_too_old_is_given_up_with_the_reason_that_is_known() {
 /// Under another identity a batch that was written without our hearing of it would be written once more.
 #[test]
 fn what_may_have_been_written_is_settled_before_others_get_a_new_identity() {
-    let mut told = Told::with(&["a", "b,c"]);
+    let mut told = LaneRig::with(&["a", "b,c"]);
     told.fly();
     told.back(0, ErrorCode::RequestTimedOut);
     told.back(1, ErrorCode::MessageTooLarge);

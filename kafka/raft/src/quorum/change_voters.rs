@@ -52,12 +52,12 @@ const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
 /// The one change that is under way.
 #[derive(Debug)]
 pub(super) struct Change {
-    pub(super) asker: Asker,
+    pub(super) requester: Requester,
     step: Step,
 }
 
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     origin: Origin,
     kind: Kind,
     deadline_ms: u64,
@@ -124,42 +124,42 @@ impl Quorum {
         let kind = Kind::Add { ack_when_committed: request.ack_when_committed };
         let deadline_ms = self.clock.after(u64::try_from(request.timeout_ms).unwrap_or(0).min(WAIT_MS_MAX));
         let step = self.add_voter(request);
-        self.await_step(Asker { origin, kind, deadline_ms }, step);
+        self.await_step(Requester { origin, kind, deadline_ms }, step);
     }
 
     pub(super) fn on_remove_voter(&mut self, origin: Origin, request: &RemoveRaftVoterRequest<'_>) {
         let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         let step = if self.has_duplicate(key) { Err(TWO_NODES) } else { self.remove_voter(key) };
-        self.await_step(Asker { origin, kind: Kind::Remove, deadline_ms }, step);
+        self.await_step(Requester { origin, kind: Kind::Remove, deadline_ms }, step);
     }
 
     pub(super) fn on_update_voter(&mut self, origin: Origin, request: &UpdateRaftVoterRequest<'_>) {
         let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
         let step = self.update_voter(request);
-        self.await_step(Asker { origin, kind: Kind::Update { voter_id: request.voter_id }, deadline_ms }, step);
+        self.await_step(Requester { origin, kind: Kind::Update { voter_id: request.voter_id }, deadline_ms }, step);
     }
 
     /// The voter has answered ApiVersions, or will not.
     pub(super) fn on_probed(&mut self, versions: Option<&ApiVersionsResponse<'_>>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let probing = leader.change.take_if(|change| matches!(change.step, Step::Probe(_)));
-        if let Some(Change { asker, step: Step::Probe(voter) }) = probing {
-            let step = versions.ok_or(UNREACHABLE).and_then(|versions| self.admit(asker.kind, voter, versions));
-            self.await_step(asker, step);
+        if let Some(Change { requester, step: Step::Probe(voter) }) = probing {
+            let step = versions.ok_or(UNREACHABLE).and_then(|versions| self.admit(requester.kind, voter, versions));
+            self.await_step(requester, step);
         }
     }
 
     pub(super) fn drive_change(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
-        if let Some(Change { asker, step }) = leader.change.take() {
+        if let Some(Change { requester, step }) = leader.change.take() {
             let step = match step {
                 Step::Commit if self.high_watermark >= self.log.membership().since_offset => Ok(Step::Nothing),
-                _ if !self.clock.poll(asker.deadline_ms) => Ok(step),
+                _ if !self.clock.poll(requester.deadline_ms) => Ok(step),
                 Step::Commit => Err(UNCOMMITTED),
                 _ => Err(UNREACHABLE),
             };
-            self.await_step(asker, step);
+            self.await_step(requester, step);
         }
         // The leader has no leader to send UpdateRaftVoter to.
         if self.check_may_change().is_ok()
@@ -170,10 +170,10 @@ impl Quorum {
         }
     }
 
-    pub(super) fn answer_change(&mut self, asker: &Asker, result: Result<(), Refusal>) {
+    pub(super) fn answer_change(&mut self, requester: &Requester, result: Result<(), Refusal>) {
         let (error_code, error_message) =
             result.err().map_or((0, None), |Refusal(error, why)| (error.code(), Some(why.into())));
-        let response = match asker.kind {
+        let response = match requester.kind {
             Kind::Add { .. } => {
                 Response::AddRaftVoter(AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message })
             }
@@ -181,7 +181,7 @@ impl Quorum {
                 Response::RemoveRaftVoter(RemoveRaftVoterResponse { throttle_time_ms: 0, error_code, error_message })
             }
             Kind::Update { voter_id } => {
-                let leader = self.leader_for(&asker.origin, voter_id);
+                let leader = self.leader_for(&requester.origin, voter_id);
                 let at = leader.address.unwrap_or_default();
                 let current_leader = CurrentLeader {
                     leader_id: leader.id,
@@ -192,15 +192,15 @@ impl Quorum {
                 Response::UpdateRaftVoter(UpdateRaftVoterResponse { throttle_time_ms: 0, error_code, current_leader })
             }
         };
-        self.reply(asker.origin.reply_to, response);
+        self.reply(requester.origin.reply_to, response);
     }
 
-    fn await_step(&mut self, asker: Asker, step: Result<Step, Refusal>) {
+    fn await_step(&mut self, requester: Requester, step: Result<Step, Refusal>) {
         match (step, &mut self.role) {
             (Ok(step @ (Step::Probe(_) | Step::Commit)), Role::Leader(leader)) => {
-                leader.change = Some(Change { asker, step })
+                leader.change = Some(Change { requester, step })
             }
-            (result, _) => self.answer_change(&asker, result.map(drop)),
+            (result, _) => self.answer_change(&requester, result.map(drop)),
         }
     }
 

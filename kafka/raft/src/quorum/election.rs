@@ -124,9 +124,9 @@ impl Quorum {
 
     /// Neither side has to be among the voters that this replica knows: the asker's log may have newer ones.
     fn vote(&mut self, voter_id: i32, asked: &PartitionData) -> Result<Vote, ErrorCode> {
-        let asker = ReplicaKey { id: asked.replica_id, directory_id: asked.replica_directory_id };
+        let requester = ReplicaKey { id: asked.replica_id, directory_id: asked.replica_directory_id };
         let end = OffsetAndEpoch { epoch: asked.last_offset_epoch, offset: asked.last_offset };
-        self.check_sender(asker.id, asked.replica_epoch)?;
+        self.check_sender(requester.id, asked.replica_epoch)?;
         let last_epoch_max = if asked.pre_vote { asked.replica_epoch } else { asked.replica_epoch - 1 };
         if end.offset < 0 || !(0..=last_epoch_max).contains(&end.epoch) {
             return Err(ErrorCode::InvalidRequest);
@@ -144,11 +144,11 @@ impl Quorum {
             (Role::Follower(follower), _) if follower.believes_in_leader() => false,
             _ if asked.pre_vote => is_up_to_date,
             (Role::Follower(_) | Role::Candidate(_) | Role::Resigned(_), _) => false,
-            (_, Some(voted)) => voted.names(asker),
+            (_, Some(voted)) => voted.names(requester),
             (_, None) => self.state.leader_id.is_none() && is_up_to_date,
         };
         if granted && !asked.pre_vote && self.state.voted.is_none() {
-            self.become_unattached(QuorumState { voted: Some(asker), ..self.state });
+            self.become_unattached(QuorumState { voted: Some(requester), ..self.state });
         }
         Ok(granted.into())
     }

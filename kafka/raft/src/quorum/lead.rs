@@ -124,7 +124,7 @@ impl Quorum {
             self.answer_with_records(fetch, Vec::new());
         }
         if let Some(change) = leader.change {
-            self.answer_change(&change.asker, Err(NOT_LEADER));
+            self.answer_change(&change.requester, Err(NOT_LEADER));
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Inner;
 use super::calls::ATTEMPTS;
 use super::load::{Stored, corrupt};
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::bucket::{BucketError, Condition};
 use crate::format::Span;
 use crate::keys;
@@ -27,11 +27,11 @@ impl Inner {
     /// `cached` saves a read if it is current, which the write's condition verifies.
     pub(super) async fn update(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         cached: Option<Rc<Stored>>,
         change: impl AsyncFn(&mut Manifest) -> Result<(), Failure>,
     ) -> Result<Rc<Stored>, Failure> {
-        let (partition, leader_epoch) = (place.partition(), place.leader_epoch());
+        let (partition, leader_epoch) = (ticket.partition(), ticket.leader_epoch());
         let (mut base, mut may_be_stale) = match cached {
             Some(cached) => (cached, true),
             None => (self.fetch_manifest(partition).await?, false),
@@ -58,7 +58,7 @@ impl Inner {
             if base.manifest.leader_epoch < leader_epoch && leader_epoch > 0 {
                 self.schedule_sweep(partition, []);
             }
-            match self.write(place, &base, next).await? {
+            match self.write(ticket, &base, next).await? {
                 Outcome::Written(stored) => {
                     self.sweep_if_due(partition, &stored.manifest).await;
                     return Ok(stored);
@@ -70,11 +70,16 @@ impl Inner {
     }
 
     /// Writes `next` as the successor of `base`, after the pages that it needs.
-    async fn write(self: &Rc<Self>, place: &Place, base: &Stored, mut next: Manifest) -> Result<Outcome, Failure> {
-        let partition = place.partition();
+    async fn write(
+        self: &Rc<Self>,
+        ticket: &QueueTicket,
+        base: &Stored,
+        mut next: Manifest,
+    ) -> Result<Outcome, Failure> {
+        let partition = ticket.partition();
         self.require_probe(&partition.topic.cluster_id).await?;
         next.sequence = base.manifest.sequence.saturating_add(1);
-        next.leader_epoch = place.leader_epoch();
+        next.leader_epoch = ticket.leader_epoch();
         next.write_id = self.calls.random();
 
         let mut page_keys = Vec::new();

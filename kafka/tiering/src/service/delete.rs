@@ -2,7 +2,7 @@
 
 use super::Inner;
 use super::load::{ReadError, Stored};
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::keys;
 use crate::manifest::{Entry, Garbage, Manifest};
 use crate::request::{Failure, RemotePartition, RemoteTopic};
@@ -75,13 +75,13 @@ impl Inner {
     }
 
     /// Deletes the upload of a fenced leader, which may have arrived after the sweep or the topic's deletion.
-    pub(super) async fn delete_fenced_upload(self: &Rc<Self>, place: &Place, key: String) {
-        let cached = self.manifests.get(place.partition());
-        let Some(stored) = cached.filter(|stored| stored.manifest.fences(place.leader_epoch())) else { return };
+    pub(super) async fn delete_fenced_upload(self: &Rc<Self>, ticket: &QueueTicket, key: String) {
+        let cached = self.manifests.get(ticket.partition());
+        let Some(stored) = cached.filter(|stored| stored.manifest.fences(ticket.leader_epoch())) else { return };
 
         // The later leader may have built on a write whose outcome this one never learned.
         if self.listed_keys(&stored.manifest).await.is_ok_and(|listed| !listed.contains(&key))
-            && let Err(failure) = self.delete(place.partition(), vec![key]).await
+            && let Err(failure) = self.delete(ticket.partition(), vec![key]).await
         {
             tracing::debug!("The upload of a fenced leader was not deleted: {failure}");
         }

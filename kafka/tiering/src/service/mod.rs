@@ -27,7 +27,7 @@ use cache::{Loads, Lru};
 use calls::Calls;
 use futures_util::future::LocalBoxFuture;
 use load::{ObjectId, ReadError, Stored};
-use queue::{Place, Queues};
+use queue::{QueueTicket, Queues};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -135,23 +135,23 @@ fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) 
             Ok(Response::Summary(stored.live()?.summary()))
         }),
         Operation::Resume { leader_epoch, log, epochs } => {
-            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
-            Box::pin(async move { inner.resume(&place, log, &epochs).await.map(Response::Resumed) })
+            let ticket = QueueTicket::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.resume(&ticket, log, &epochs).await.map(Response::Resumed) })
         }
         Operation::Append { leader_epoch, log_start, now_ms, extent } => {
-            let place = Place::for_append(&inner.queues, partition, leader_epoch);
-            Box::pin(async move { inner.append(&place, extent, log_start, now_ms).await.map(Response::Summary) })
+            let ticket = QueueTicket::for_append(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.append(&ticket, extent, log_start, now_ms).await.map(Response::Summary) })
         }
         Operation::Rewrite { leader_epoch, now_ms, extent } => {
-            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
-            Box::pin(async move { inner.rewrite(&place, extent, now_ms).await.map(Response::Summary) })
+            let ticket = QueueTicket::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.rewrite(&ticket, extent, now_ms).await.map(Response::Summary) })
         }
         Operation::PlanRetention(limits) => {
             Box::pin(async move { inner.plan_retention(&partition, limits).await.map(Response::LogStart) })
         }
         Operation::Trim { leader_epoch, log_start, now_ms, grace_ms } => {
-            let place = Place::for_other_write(&inner.queues, partition, leader_epoch);
-            Box::pin(async move { inner.trim(&place, log_start, now_ms, grace_ms).await.map(Response::Summary) })
+            let ticket = QueueTicket::for_other_write(&inner.queues, partition, leader_epoch);
+            Box::pin(async move { inner.trim(&ticket, log_start, now_ms, grace_ms).await.map(Response::Summary) })
         }
         Operation::FindFollowerStart { at_least } => {
             Box::pin(async move { inner.find_follower_start(&partition, at_least).await.map(Response::Resumed) })

@@ -32,20 +32,20 @@ enum State {
 }
 
 /// A write's place in its partition's queue. Dropping it lets the next write proceed.
-pub(super) struct Place {
+pub(super) struct QueueTicket {
     queues: Queues,
     partition: RemotePartition,
     leader_epoch: i32,
     number: u64,
 }
 
-impl Place {
-    pub(super) fn for_append(queues: &Queues, partition: RemotePartition, leader_epoch: i32) -> Place {
-        Place::new(queues, partition, leader_epoch, State::Uploading)
+impl QueueTicket {
+    pub(super) fn for_append(queues: &Queues, partition: RemotePartition, leader_epoch: i32) -> QueueTicket {
+        QueueTicket::new(queues, partition, leader_epoch, State::Uploading)
     }
 
-    pub(super) fn for_other_write(queues: &Queues, partition: RemotePartition, leader_epoch: i32) -> Place {
-        Place::new(queues, partition, leader_epoch, State::Other)
+    pub(super) fn for_other_write(queues: &Queues, partition: RemotePartition, leader_epoch: i32) -> QueueTicket {
+        QueueTicket::new(queues, partition, leader_epoch, State::Other)
     }
 
     pub(super) fn partition(&self) -> &RemotePartition {
@@ -122,12 +122,12 @@ impl Place {
         });
     }
 
-    fn new(queues: &Queues, partition: RemotePartition, leader_epoch: i32, state: State) -> Place {
+    fn new(queues: &Queues, partition: RemotePartition, leader_epoch: i32, state: State) -> QueueTicket {
         let mut by_partition = queues.0.borrow_mut();
         let queue = by_partition.entry(partition.clone()).or_default();
         let number = queue.keys().next_back().map_or(0, |last| last + 1);
         queue.insert(number, Write { leader_epoch, state, waker: None });
-        Place { queues: queues.clone(), partition, leader_epoch, number }
+        QueueTicket { queues: queues.clone(), partition, leader_epoch, number }
     }
 
     fn with_queue<T>(&self, action: impl FnOnce(&mut Queue) -> T) -> T {
@@ -135,7 +135,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueTicket {
     fn drop(&mut self) {
         let (_removed, next) = self
             .with_queue(|queue| (queue.remove(&self.number), queue.values_mut().next().map(|next| next.waker.take())));

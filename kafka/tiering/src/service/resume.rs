@@ -3,7 +3,7 @@
 use super::Inner;
 use super::calls::ATTEMPTS;
 use super::load::ReadError;
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::manifest::{Extent, Kept, Manifest, divergence};
 use crate::request::{Failure, RemotePartition, Resumed};
 use crate::summary::EpochStart;
@@ -14,18 +14,18 @@ use std::rc::Rc;
 impl Inner {
     pub(super) async fn resume(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         log: Range<i64>,
         epochs: &[EpochStart],
     ) -> Result<Resumed, Failure> {
-        place.wait_for_turn().await;
-        let partition = place.partition();
+        ticket.wait_for_turn().await;
+        let partition = ticket.partition();
         let align = async |manifest: &mut Manifest| match divergence(&manifest.offsets, &manifest.epochs, &log, epochs)
         {
             Some(offset) => Ok(self.set_aside(partition, manifest, offset).await?),
             None => Ok(()),
         };
-        let stored = self.update(place, None, align).await?;
+        let stored = self.update(ticket, None, align).await?;
         let manifest = &stored.manifest;
 
         // A leader whose log starts above the tiered end cannot continue that producer state.

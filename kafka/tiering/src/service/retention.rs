@@ -2,7 +2,7 @@
 
 use super::Inner;
 use super::load::ReadError;
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::manifest::{Garbage, Manifest};
 use crate::request::{Failure, RemotePartition};
 use crate::summary::{RetentionLimits, Summary};
@@ -21,13 +21,13 @@ impl Inner {
 
     pub(super) async fn trim(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         log_start: Option<i64>,
         now_ms: i64,
         grace_ms: u64,
     ) -> Result<Summary, Failure> {
-        place.wait_for_turn().await;
-        let partition = place.partition();
+        ticket.wait_for_turn().await;
+        let partition = ticket.partition();
 
         let trim = async |manifest: &mut Manifest| {
             if manifest.sequence == 0 {
@@ -55,7 +55,7 @@ impl Inner {
             }
             Ok(())
         };
-        Ok(self.update(place, self.manifests.get(partition), trim).await?.manifest.summary())
+        Ok(self.update(ticket, self.manifests.get(partition), trim).await?.manifest.summary())
     }
 
     async fn retained_start(self: &Rc<Self>, manifest: &Manifest, limits: RetentionLimits) -> Result<i64, ReadError> {

@@ -1,7 +1,7 @@
 //! Rewrites: the upload of a compacted extent, and the replacement of older ones with it.
 
 use super::Inner;
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::format::extent::{self, Encoded};
 use crate::keys;
 use crate::manifest::Manifest;
@@ -13,13 +13,13 @@ use std::rc::Rc;
 impl Inner {
     pub(super) async fn rewrite(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         extent: NewExtent,
         now_ms: i64,
     ) -> Result<Summary, Failure> {
-        place.wait_for_turn().await;
-        let partition = place.partition();
-        let key = keys::extent(partition, extent.offsets.start, place.leader_epoch(), self.calls.random());
+        ticket.wait_for_turn().await;
+        let partition = ticket.partition();
+        let key = keys::extent(partition, extent.offsets.start, ticket.leader_epoch(), self.calls.random());
         let Encoded { object, extent, .. } = extent::encode(partition, key.clone(), extent, now_ms)
             .map_err(|error| Failure::Corrupt(format!("extent {key} was not uploaded: {error}")))?;
 
@@ -30,7 +30,7 @@ impl Inner {
             manifest.rewrite(&extent)
         };
         let result = match self.calls.put(&key, object.into()).await {
-            Ok(()) => self.update(place, self.manifests.get(partition), replace).await,
+            Ok(()) => self.update(ticket, self.manifests.get(partition), replace).await,
             Err(error) => Err(error.into()),
         };
 

@@ -1,7 +1,7 @@
 //! Appends: the upload of an extent, and its addition to the manifest.
 
 use super::Inner;
-use super::queue::Place;
+use super::queue::QueueTicket;
 use crate::format::extent::{self, Encoded};
 use crate::keys;
 use crate::manifest::{Addition, Manifest};
@@ -12,41 +12,41 @@ use std::rc::Rc;
 impl Inner {
     pub(super) async fn append(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         extent: NewExtent,
         log_start: i64,
         now_ms: i64,
     ) -> Result<Summary, Failure> {
-        let key = keys::extent(place.partition(), extent.offsets.start, place.leader_epoch(), self.calls.random());
-        let uploaded = self.upload(place, &key, extent, log_start, now_ms).await;
-        let uploaded = uploaded.map(|addition| place.mark_uploaded(addition));
+        let key = keys::extent(ticket.partition(), extent.offsets.start, ticket.leader_epoch(), self.calls.random());
+        let uploaded = self.upload(ticket, &key, extent, log_start, now_ms).await;
+        let uploaded = uploaded.map(|addition| ticket.mark_uploaded(addition));
 
-        let result = match (place.wait_for_turn().await, uploaded) {
+        let result = match (ticket.wait_for_turn().await, uploaded) {
             (Some(decided), _) => decided,
-            (None, Ok(())) => self.commit_uploads(place).await.inspect_err(|failure| place.fail_appends(failure)),
+            (None, Ok(())) => self.commit_uploads(ticket).await.inspect_err(|failure| ticket.fail_appends(failure)),
             (None, Err(failure)) => {
-                place.fail_appends(&failure);
+                ticket.fail_appends(&failure);
                 Err(failure)
             }
         };
 
         match &result {
             Ok(_) => {}
-            Err(Failure::Fenced) => self.delete_fenced_upload(place, key).await,
-            Err(_) => self.schedule_sweep(place.partition(), [key]),
+            Err(Failure::Fenced) => self.delete_fenced_upload(ticket, key).await,
+            Err(_) => self.schedule_sweep(ticket.partition(), [key]),
         }
         result
     }
 
     async fn upload(
         self: &Rc<Self>,
-        place: &Place,
+        ticket: &QueueTicket,
         key: &str,
         extent: NewExtent,
         log_start: i64,
         now_ms: i64,
     ) -> Result<Addition, Failure> {
-        let partition = place.partition();
+        let partition = ticket.partition();
         self.require_probe(&partition.topic.cluster_id).await?;
 
         let Encoded { object, extent, epochs } = extent::encode(partition, key.to_owned(), extent, now_ms)
@@ -56,15 +56,15 @@ impl Inner {
     }
 
     /// Adds this append's extent, and the uploaded ones behind it, with one write.
-    async fn commit_uploads(self: &Rc<Self>, place: &Place) -> Result<Summary, Failure> {
-        let run = place.uploaded_run();
+    async fn commit_uploads(self: &Rc<Self>, ticket: &QueueTicket) -> Result<Summary, Failure> {
+        let run = ticket.uploaded_run();
         let add = async |manifest: &mut Manifest| run.iter().try_for_each(|addition| manifest.append(addition));
-        let summary = self.update(place, self.manifests.get(place.partition()), add).await?.manifest.summary();
+        let summary = self.update(ticket, self.manifests.get(ticket.partition()), add).await?.manifest.summary();
 
         if run.len() > 1 {
             marks::reached!("tiering: one manifest write added several extents");
         }
-        place.commit_run(&run, &summary);
+        ticket.commit_run(&run, &summary);
         Ok(summary)
     }
 }

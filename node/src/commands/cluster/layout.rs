@@ -228,8 +228,8 @@ impl Layout {
         };
         let layout = read().ok_or("expected the lines nodes=N and listen=HOST:PORT").map_err(at(&path))?;
         let Layout { dir, node_count, first } = &layout;
-        let is_there = |asked: &Address| asked.host == first.host && [0, first.port].contains(&asked.port);
-        if args.nodes.is_some_and(|asked| asked != *node_count) || !args.listen.as_ref().is_none_or(is_there) {
+        let is_there = |requested: &Address| requested.host == first.host && [0, first.port].contains(&requested.port);
+        if args.nodes.is_some_and(|requested| requested != *node_count) || !args.listen.as_ref().is_none_or(is_there) {
             let text =
                 format!("{} has a cluster that was created with --nodes {node_count} --listen {first}", dir.display());
             return Err(Failure::failed(text).hint("omit these options to resume it, or choose another --data-dir"));

@@ -152,7 +152,7 @@ fn serve(layout: &Layout, nodes: &mut Vec<Process>, stops: &Receiver<()>, io: &m
     }
     announce(layout, nodes, io)?;
     while stops.recv_timeout(PAUSE_SERVING).is_err() {
-        nodes.iter_mut().filter_map(Process::poll_change).for_each(|news| io.notice(news));
+        nodes.iter_mut().filter_map(Process::poll_change).for_each(|change| io.notice(change));
     }
     io.notice("stopping the nodes; another Ctrl-C kills them");
     Ok(())

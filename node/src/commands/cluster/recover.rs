@@ -161,7 +161,7 @@ impl RecoverArgs {
             let endpoints = survivor.image().quorum().voter_endpoints();
             known.bootstrap_servers.extend(endpoints.into_iter().map(|(host, port)| Address { host, port }));
         }
-        if join::ask_controllers_with_progress(&known, &config.security.to_controllers, io).is_some() {
+        if join::probe_controllers_with_progress(&known, &config.security.to_controllers, io).is_some() {
             return Err(failed(
                 "another controller is running, so this could split the cluster in two; nothing was changed",
             )

@@ -24,7 +24,7 @@ pub(super) struct Learned {
 }
 
 /// A request that was sent whole.
-struct Asked {
+struct PendingRequest {
     correlation: i32,
     key: i16,
     version: i16,
@@ -37,7 +37,7 @@ pub(super) struct Rogue {
     unfinished: Vec<u8>,
     /// Something was sent that is no frame: nothing after it is a request.
     broken: bool,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<PendingRequest>,
     incoming: Incoming,
 }
 
@@ -66,7 +66,7 @@ impl Rogue {
                 let frame: Vec<u8> = self.unfinished.drain(..4 + len as usize).skip(4).collect();
                 match frame.first_chunk::<8>() {
                     Some(_) if is_silent(&frame) => {}
-                    Some(&[k, key, v, version, a, b, c, d]) => self.asked.push_back(Asked {
+                    Some(&[k, key, v, version, a, b, c, d]) => self.asked.push_back(PendingRequest {
                         key: i16::from_be_bytes([k, key]),
                         version: i16::from_be_bytes([v, version]),
                         correlation: i32::from_be_bytes([a, b, c, d]),
@@ -97,7 +97,7 @@ fn is_silent(frame: &[u8]) -> bool {
 }
 
 /// The whole answer is what its API and version say.
-fn check_answer(asked: &Asked, frame: &[u8], learned: &mut Learned) {
+fn check_answer(asked: &PendingRequest, frame: &[u8], learned: &mut Learned) {
     let key = ApiKey::try_from(asked.key).expect("what is answered is known");
     let served = supported(key).expect("what is answered is served");
     let is_old = legacy(key).is_some_and(|old| old.contains(asked.version));

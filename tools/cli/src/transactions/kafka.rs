@@ -56,7 +56,7 @@ enum Action {
         #[arg(long, value_name = "ID")]
         broker_id: Option<i32>,
         #[command(flatten)]
-        place: PlaceArgs,
+        place: PartitionArgs,
     },
     /// Write an abort marker into one partition, without checking whether the transaction hangs.
     Abort(AbortArgs),
@@ -72,7 +72,7 @@ enum Action {
 }
 
 #[derive(Clone, Debug, Args)]
-struct PlaceArgs {
+struct PartitionArgs {
     /// The topic.
     #[arg(long)]
     topic: String,
@@ -84,7 +84,7 @@ struct PlaceArgs {
 #[derive(Clone, Debug, Args)]
 struct AbortArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    place: PartitionArgs,
     /// The offset of the transaction's first record.
     #[arg(long, value_name = "OFFSET")]
     start_offset: Option<i64>,
@@ -155,8 +155,8 @@ fn act(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-impl From<&PlaceArgs> for TopicPartition {
-    fn from(args: &PlaceArgs) -> Self {
+impl From<&PartitionArgs> for TopicPartition {
+    fn from(args: &PartitionArgs) -> Self {
         TopicPartition { topic: args.topic.clone(), partition: args.partition }
     }
 }

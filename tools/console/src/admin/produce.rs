@@ -2,7 +2,7 @@
 //!
 //! A record is sent once. Without a response it may have been written, so only the user can decide to repeat it.
 
-use super::records::{self, Place};
+use super::records::{self, PartitionOffset};
 use super::{Person, subjects};
 use client::failure::Failure;
 use client::record::Typed;
@@ -79,13 +79,19 @@ pub(super) fn redrive(person: &Person, body: &Value) -> Result<Value, Failure> {
 #[derive(Default)]
 struct Redrive {
     /// The records that were sent. Several letters can stand for one, after a leader change or from several groups.
-    sources: HashSet<(String, Place)>,
+    sources: HashSet<(String, PartitionOffset)>,
     /// How many of them came from the letter's copy, which lacks the headers.
     copies: usize,
 }
 
 impl Redrive {
-    fn redrive(&mut self, client: &mut Client, cluster: &Cluster, topic: &str, place: Place) -> Result<(), Failure> {
+    fn redrive(
+        &mut self,
+        client: &mut Client,
+        cluster: &Cluster,
+        topic: &str,
+        place: PartitionOffset,
+    ) -> Result<(), Failure> {
         let letter = records::read(client, cluster, topic, place)?.ok_or_else(|| gone(topic, place))?;
         let source = source_of(&letter).ok_or_else(|| {
             Failure::usage("it is not a dead letter: it needs the headers __dlq.errors.topic, .partition and .offset")
@@ -113,7 +119,7 @@ impl Redrive {
     }
 }
 
-fn source_of(letter: &Typed<'_>) -> Option<(String, Place)> {
+fn source_of(letter: &Typed<'_>) -> Option<(String, PartitionOffset)> {
     let header = |suffix: &str| {
         let (_, value) = letter.headers.iter().rfind(|(name, _)| name.strip_prefix("__dlq.errors.") == Some(suffix))?;
         str::from_utf8(value.as_deref()?).ok()
@@ -130,7 +136,7 @@ fn check_header_names(record: &Typed<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn gone(topic: &str, (partition, offset): Place) -> Failure {
+fn gone(topic: &str, (partition, offset): PartitionOffset) -> Failure {
     Failure::not_found(format!("{topic}-{partition} has no record at offset {offset}"))
 }
 
@@ -158,7 +164,7 @@ fn send(
     topic: &str,
     partition: Option<i32>,
     record: &Typed<'_>,
-) -> Result<Place, Failure> {
+) -> Result<PartitionOffset, Failure> {
     let count = cluster.require(topic)?.partitions.len().max(1) as u32;
     let partition = partition.unwrap_or_else(|| match record.key.as_deref() {
         Some(key) => client::producer::for_key(key, count) as i32,

@@ -20,7 +20,7 @@ const EMPTY_FETCHES_MAX: usize = 20;
 const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(200);
 
 /// A partition and an offset.
-pub(super) type Place = (i32, i64);
+pub(super) type PartitionOffset = (i32, i64);
 
 /// The route `records`: a line for each of them that still exists, and then `end` or an error.
 pub(super) fn stream(console: &Console, person: &Person, request: &Request) -> Result<Response, Failure> {
@@ -43,7 +43,7 @@ pub(super) fn read(
     client: &mut Client,
     cluster: &Cluster,
     topic: &str,
-    place: Place,
+    place: PartitionOffset,
 ) -> Result<Option<Typed<'static>>, Failure> {
     fn owned(bytes: Option<&[u8]>) -> Option<Cow<'static, [u8]>> {
         bytes.map(|it| Cow::Owned(it.to_vec()))
@@ -60,7 +60,7 @@ pub(super) fn read(
 }
 
 /// From 1 to [`RECORDS_MAX`] places, in ascending order and without duplicates.
-pub(super) fn parse_selection(text: &str) -> Result<Vec<Place>, Failure> {
+pub(super) fn parse_selection(text: &str) -> Result<Vec<PartitionOffset>, Failure> {
     let mut places = parse_places(text)?;
     if !(1..=RECORDS_MAX).contains(&places.len()) {
         return Err(Failure::usage(format!("records: expected 1 to {RECORDS_MAX}, got {}", places.len())));
@@ -71,10 +71,10 @@ pub(super) fn parse_selection(text: &str) -> Result<Vec<Place>, Failure> {
 }
 
 /// `PARTITION:OFFSET,…`
-pub(super) fn parse_places(text: &str) -> Result<Vec<Place>, Failure> {
-    let parse = |item: &str| -> Option<Place> {
+pub(super) fn parse_places(text: &str) -> Result<Vec<PartitionOffset>, Failure> {
+    let parse = |item: &str| -> Option<PartitionOffset> {
         let (partition, offset) = item.split_once(':')?;
-        Some((partition.parse().ok()?, offset.parse().ok()?)).filter(|it: &Place| it.0 >= 0 && it.1 >= 0)
+        Some((partition.parse().ok()?, offset.parse().ok()?)).filter(|it: &PartitionOffset| it.0 >= 0 && it.1 >= 0)
     };
     let items = text.split_terminator(',');
     items.map(|it| parse(it).ok_or_else(|| Failure::usage(format!("expected PARTITION:OFFSET, got `{it}`")))).collect()
@@ -85,7 +85,7 @@ fn each(
     client: &mut Client,
     cluster: &Cluster,
     topic: &str,
-    mut places: &[Place],
+    mut places: &[PartitionOffset],
     mut take: impl FnMut(&Consumed<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let limits =

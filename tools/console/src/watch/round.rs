@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Groups that are described in one request.
 pub(super) const GROUPS_AT_ONCE: usize = 200;
 
-pub(super) type Place = (Arc<str>, i32);
+pub(super) type TopicPartition = (Arc<str>, i32);
 /// By topic: its id, and start and ends of each partition.
 pub(super) type Logs = HashMap<String, (Uuid, Vec<(i64, Ends)>)>;
 
@@ -40,7 +40,7 @@ pub(super) struct Watcher {
     commits: HashMap<i32, Commits>,
     /// When the ends of logs were last read.
     looked_ms: Option<i64>,
-    windows: BTreeMap<String, BTreeMap<Place, Arc<Window>>>,
+    windows: BTreeMap<String, BTreeMap<TopicPartition, Arc<Window>>>,
     shares: HashMap<String, Samples>,
     logs: Logs,
     time_lags: TimeLags,
@@ -49,7 +49,7 @@ pub(super) struct Watcher {
 #[derive(Default)]
 struct Members {
     count: usize,
-    owners: BTreeMap<Place, Arc<(String, String)>>,
+    owners: BTreeMap<TopicPartition, Arc<(String, String)>>,
 }
 
 impl Members {
@@ -230,7 +230,7 @@ impl Watcher {
         for (name, windows) in self.windows.iter().chain(sampled) {
             let share = self.shares.get(name);
             let own = members.remove(name).unwrap_or_default();
-            let row = |(place, window): (&Place, &Arc<Window>)| {
+            let row = |(place, window): (&TopicPartition, &Arc<Window>)| {
                 let ends = ends_of(&self.logs, place)?;
                 let (end, last) = (ends.now()?, *window.commits().last()?);
                 let reported = share.and_then(|it| it.lags.get(place).copied());
@@ -274,7 +274,7 @@ impl Watcher {
     }
 }
 
-fn ends_of<'a>(logs: &'a Logs, (topic, partition): &Place) -> Option<&'a Ends> {
+fn ends_of<'a>(logs: &'a Logs, (topic, partition): &TopicPartition) -> Option<&'a Ends> {
     Some(&logs.get(&**topic)?.1.get(usize::try_from(*partition).ok()?)?.1)
 }
 

@@ -1,7 +1,7 @@
 //! The progress of share groups. They commit nothing to `__consumer_offsets`, so each round samples their start offsets, and the lag
 //! rules take a sample for a commit.
 
-use super::round::{BURROWS_INTERVAL_MS, GROUPS_AT_ONCE, Place};
+use super::round::{BURROWS_INTERVAL_MS, GROUPS_AT_ONCE, TopicPartition};
 use client::Client;
 use client::admin::groups::share::{self, Offsets};
 use client::lag::{Commit, Window};
@@ -18,9 +18,9 @@ pub(super) struct Listed {
 /// The samples of one group.
 #[derive(Default)]
 pub(super) struct Samples {
-    pub(super) windows: BTreeMap<Place, Arc<Window>>,
+    pub(super) windows: BTreeMap<TopicPartition, Arc<Window>>,
     /// The lag that this round's response reported. It excludes records that were acknowledged out of order.
-    pub(super) lags: HashMap<Place, u64>,
+    pub(super) lags: HashMap<TopicPartition, u64>,
 }
 
 /// Adds a sample to each listed group, and drops the others. A failed request leaves the earlier samples, and does not fail the round.
@@ -45,7 +45,7 @@ impl Samples {
     fn add(&mut self, group: &Listed, offsets: Offsets, slots: usize, now_ms: i64) {
         let mut before = std::mem::take(&mut self.windows);
         for ((topic, partition), start) in offsets {
-            let place: Place = (topic.into(), partition);
+            let place: TopicPartition = (topic.into(), partition);
             let window = before.remove(&place);
             let Ok(Some(start)) = start else {
                 self.windows.extend(window.filter(|_| start.is_err()).map(|window| (place, window)));

@@ -8,7 +8,7 @@
 
 use super::Group;
 use super::ends::Ends;
-use super::round::{Logs, Place};
+use super::round::{Logs, TopicPartition};
 use client::lag::rules::{Status, Verdict};
 use client::{FetchFrom, FetchLimits, Fetched};
 use protocol::Uuid;
@@ -31,7 +31,7 @@ const STEPS_MAX: u64 = client::lag::markers::MARKERS_MAX;
 
 /// The timestamps that are known, by group and partition.
 #[derive(Default)]
-pub(super) struct TimeLags(HashMap<(String, Place), Sample>);
+pub(super) struct TimeLags(HashMap<(String, TopicPartition), Sample>);
 
 /// The first record at or after an offset.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ struct Sample {
 
 /// A partition in which a group lags.
 struct Lagging<'a> {
-    key: (String, Place),
+    key: (String, TopicPartition),
     from: (Uuid, i64),
     lag: u64,
     ends: &'a Ends,

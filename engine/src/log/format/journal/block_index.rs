@@ -155,9 +155,9 @@ impl Region {
     fn scan(&mut self, bytes: &[u8]) -> usize {
         let mut done = 0;
         while done < bytes.len() {
-            let (rest, room) = (&bytes[done..], self.range.end - self.scanned);
+            let (rest, bytes_left) = (&bytes[done..], self.range.end - self.scanned);
             // A producer's bytes can look like a header, with any length.
-            let len = Block::claimed_len(rest).filter(|len| *len <= room.min(CLAIMED_BYTES_MAX));
+            let len = Block::claimed_len(rest).filter(|len| *len <= bytes_left.min(CLAIMED_BYTES_MAX));
             if len.is_some_and(|len| len > rest.len() as u64) {
                 break;
             }

@@ -58,9 +58,9 @@ impl Output {
 
     /// Whether Kafka's index files are certain to have room for `bytes` more. They get at most one entry for each
     /// `index.interval.bytes`, and for each batch.
-    pub(super) fn indexes_have_room(&self, bytes: u64, config: &LogConfig) -> bool {
+    pub(super) fn indexes_can_fit(&self, bytes: u64, config: &LogConfig) -> bool {
         let entries = bytes / u64::from(config.index_interval_bytes.max(HEADER_LEN as u32)) + 1;
-        KafkaIndexes::of(&self.index).have_room_for(entries, config.segment_index_bytes)
+        KafkaIndexes::of(&self.index).can_fit(entries, config.segment_index_bytes)
     }
 
     /// Buffers a batch, and adds it to the index.

@@ -217,7 +217,7 @@ impl Pass {
         let base = self.sources[from].base;
         let fits = || {
             fits_in_group(base, out.bytes(), &(next.base..next.end), next.bytes, &self.config)
-                && out.indexes_have_room(next.bytes, &self.config)
+                && out.indexes_can_fit(next.bytes, &self.config)
         };
         let taken = self.cursor - from;
         (taken == 0 || (taken < CLEAN_SEGMENTS_MAX && fits())).then_some(next)

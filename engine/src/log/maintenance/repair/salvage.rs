@@ -92,7 +92,7 @@ impl Salvage {
     pub(super) async fn finish(&self, io: &Io, given_up: &[Range<i64>]) -> Result<(), RepairError> {
         let [path, copy] = [&self.dir, &self.stray].map(|dir| names::segment(dir, self.bases[self.at]));
         // A bad sector makes the copy fail, and must not keep the partition offline.
-        let kept = match stray_segments::preserve_bytes(io, &path, 0..u64::MAX, &copy).await {
+        let kept = match stray_segments::keep_bytes(io, &path, 0..u64::MAX, &copy).await {
             Ok(()) => format!("is in {}", self.stray.display()),
             Err(error) if Shortage::of(&error).is_none() => format!("could not be set aside: {error}"),
             Err(error) => {

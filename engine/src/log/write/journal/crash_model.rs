@@ -1,7 +1,7 @@
 //! A model test of the ring and the journal parser: after a crash at any moment, every durable batch that is not
 //! flushed to its segment is found in the file, and the crash is never mistaken for corruption.
 
-use super::ring::{Ring, Room};
+use super::ring::{BlockSlot, Ring};
 use crate::io::sim::Rng;
 use crate::log::format::journal::block::{Block, RECORD_HEADER_LEN, RecordHeader, RecordKind};
 use crate::log::format::journal::live_records::records_of;
@@ -66,17 +66,17 @@ impl Model {
         }
         let payload: usize = records.iter().map(|(_, slices)| RECORD_HEADER_LEN + slices[0].len()).sum();
         let len = Block::len_with(payload);
-        let at = match self.ring.room(len) {
-            Room::At(at, most) => {
+        let at = match self.ring.next_slot(len) {
+            BlockSlot::At(at, most) => {
                 assert!(len <= most);
                 at
             }
-            Room::Marker(at) => {
+            BlockSlot::Marker(at) => {
                 self.undo(&log_ends, &records);
                 (records, log_ends) = (Vec::new(), Vec::new());
                 at
             }
-            Room::Full => return self.undo(&log_ends, &records),
+            BlockSlot::Full => return self.undo(&log_ends, &records),
         };
         let sequence = self.ring.next_sequence();
         let block = Block { sequence, nonce: 77, needed: self.ring.needed(), durable: self.ring.durable() };

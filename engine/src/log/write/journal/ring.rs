@@ -58,7 +58,7 @@ struct InFlightBlock<T> {
 
 /// Where the next block may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum BlockSlot {
     /// At this offset in the file, with at most this length.
     At(u64, u64),
     /// Not yet: an empty block at this offset must first record that the next region is free.
@@ -143,11 +143,11 @@ impl<T: Default> Ring<T> {
     }
 
     /// Where a block of `len` bytes may go now.
-    pub(super) fn room(&self, len: u64) -> Room {
+    pub(super) fn next_slot(&self, len: u64) -> BlockSlot {
         assert!(len <= self.block_max(), "a block of {len} bytes fits no region");
         let offset = self.current as u64 * self.stride + self.at;
         if self.at + len <= self.block_max() {
-            return Room::At(offset, self.block_max() - self.at);
+            return BlockSlot::At(offset, self.block_max() - self.at);
         }
 
         // The block does not fit the current region, so it needs the next one.
@@ -155,15 +155,15 @@ impl<T: Default> Ring<T> {
         let Region { last, end, .. } = self.regions[next];
         let is_free = end <= self.released || marks::planted!("engine: overwrite live journal blocks");
         match (is_free, last < self.durable_needed) {
-            (true, true) => Room::At(next as u64 * self.stride, self.block_max()),
+            (true, true) => BlockSlot::At(next as u64 * self.stride, self.block_max()),
             (true, false) if self.at < self.region_bytes && self.in_flight.iter().all(|it| it.needed <= last) => {
-                Room::Marker(offset)
+                BlockSlot::Marker(offset)
             }
-            _ => Room::Full,
+            _ => BlockSlot::Full,
         }
     }
 
-    /// Records that a block of `len` bytes is being written at `offset`, which [`Ring::room`] has returned.
+    /// Records that a block of `len` bytes is being written at `offset`, which [`Ring::next_slot`] has returned.
     pub(super) fn begin(&mut self, offset: u64, len: u64, payload: T) {
         let (sequence, needed) = (self.next_sequence, self.needed());
         if offset / self.stride != self.current as u64 {
@@ -223,22 +223,22 @@ mod tests {
     const BYTES: u64 = REGION * JOURNAL_REGIONS as u64;
 
     /// Begins a block that carries `tag`, or the marker that has to come first.
-    fn begin(ring: &mut Ring<u32>, len: u64, tag: u32) -> Room {
-        let room = ring.room(len);
-        match room {
-            Room::At(at, _) => ring.begin(at, len, tag),
-            Room::Marker(at) => ring.begin(at, BLOCK_BYTES, 0),
-            Room::Full => {}
+    fn begin(ring: &mut Ring<u32>, len: u64, tag: u32) -> BlockSlot {
+        let next_slot = ring.next_slot(len);
+        match next_slot {
+            BlockSlot::At(at, _) => ring.begin(at, len, tag),
+            BlockSlot::Marker(at) => ring.begin(at, BLOCK_BYTES, 0),
+            BlockSlot::Full => {}
         }
-        room
+        next_slot
     }
 
     #[test]
     fn blocks_follow_each_other_and_straddle_no_region() {
         let mut ring = Ring::new(BYTES, BYTES);
         for (blocks, at) in [(6, 0), (4, 6 * BLOCK_BYTES), (6, REGION), (6, 2 * REGION)] {
-            let room = begin(&mut ring, blocks * BLOCK_BYTES, 1);
-            assert!(matches!(room, Room::At(to, _) if to == at), "{blocks} at {at}");
+            let next_slot = begin(&mut ring, blocks * BLOCK_BYTES, 1);
+            assert!(matches!(next_slot, BlockSlot::At(to, _) if to == at), "{blocks} at {at}");
         }
     }
 
@@ -246,23 +246,23 @@ mod tests {
     fn a_region_is_reused_only_after_a_durable_block_releases_it() {
         let mut ring = Ring::new(BYTES, BYTES);
         for n in 0..JOURNAL_REGIONS as u64 {
-            assert_eq!(begin(&mut ring, LEN, 1), Room::At(n * REGION, LEN));
+            assert_eq!(begin(&mut ring, LEN, 1), BlockSlot::At(n * REGION, LEN));
             ring.completed(n + 1);
         }
-        assert_eq!(ring.room(1), Room::Full);
+        assert_eq!(ring.next_slot(1), BlockSlot::Full);
         ring.release_below(LEN - 1);
-        assert_eq!(ring.room(1), Room::Full, "flushed, but not far enough");
+        assert_eq!(ring.next_slot(1), BlockSlot::Full, "flushed, but not far enough");
 
         ring.release_below(LEN);
         assert_eq!(ring.needed(), 2, "the second region's block is the oldest now");
         assert_eq!(
             begin(&mut ring, LEN, 9),
-            Room::Marker(BYTES - BLOCK_BYTES),
+            BlockSlot::Marker(BYTES - BLOCK_BYTES),
             "no durable block has released the region yet"
         );
-        assert_eq!(ring.room(LEN), Room::Full, "one marker is enough");
+        assert_eq!(ring.next_slot(LEN), BlockSlot::Full, "one marker is enough");
         ring.completed(JOURNAL_REGIONS as u64 + 1);
-        assert_eq!(begin(&mut ring, LEN, 9), Room::At(0, LEN));
+        assert_eq!(begin(&mut ring, LEN, 9), BlockSlot::At(0, LEN));
     }
 
     #[test]
@@ -278,8 +278,11 @@ mod tests {
     #[test]
     fn a_small_journal_uses_the_front_of_each_region_and_grows_in_place() {
         let mut ring = Ring::new(4 * BYTES, BYTES);
-        assert_eq!([1, 2].map(|tag| begin(&mut ring, LEN, tag)), [Room::At(0, LEN), Room::At(4 * REGION, LEN)]);
+        assert_eq!(
+            [1, 2].map(|tag| begin(&mut ring, LEN, tag)),
+            [BlockSlot::At(0, LEN), BlockSlot::At(4 * REGION, LEN)]
+        );
         ring.grow(2 * BYTES);
-        assert_eq!(begin(&mut ring, LEN, 3), Room::At(4 * REGION + LEN, REGION));
+        assert_eq!(begin(&mut ring, LEN, 3), BlockSlot::At(4 * REGION + LEN, REGION));
     }
 }

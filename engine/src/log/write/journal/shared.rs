@@ -11,7 +11,7 @@
 
 use super::file::{Created, Location};
 use super::queue::{Queue, RecordGroup, RecordTag};
-use super::ring::{Ring, Room};
+use super::ring::{BlockSlot, Ring};
 use super::status::{Completion, Phase, PinSummary, Status, Step};
 use crate::log::format::journal::block::Block;
 use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
@@ -363,11 +363,11 @@ impl Journal {
             None => return None,
         };
 
-        let (offset, len_max) = match open.ring.room(first_len) {
-            Room::At(offset, len_max) => (offset, len_max.min(JOURNAL_BLOCK_MAX)),
+        let (offset, len_max) = match open.ring.next_slot(first_len) {
+            BlockSlot::At(offset, len_max) => (offset, len_max.min(JOURNAL_BLOCK_MAX)),
             // An empty block must first record that the next region is no longer needed.
-            Room::Marker(offset) => (offset, 0),
-            Room::Full => return self.wait_for_space(now),
+            BlockSlot::Marker(offset) => (offset, 0),
+            BlockSlot::Full => return self.wait_for_space(now),
         };
         (open.full_since, open.last_block_at, open.timer_owner) = (None, now, None);
         let was_bypassed = std::mem::take(&mut open.is_bypassed);

@@ -14,7 +14,7 @@ pub(super) fn session_bytes(partition_count: usize) -> usize {
 
 impl Sessions {
     /// Evicts sessions as far as the rules allow, and returns whether `new` then fits with `partition_count` partitions.
-    pub(super) fn make_room(&mut self, new: &Session, partition_count: usize, now_ms: u64) -> bool {
+    pub(super) fn evict_for(&mut self, new: &Session, partition_count: usize, now_ms: u64) -> bool {
         self.free_memory(new, session_bytes(partition_count), now_ms) && self.free_slot(new, partition_count, now_ms)
     }
 

@@ -9,7 +9,7 @@ use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of, was_in_sync};
 use crate::metadata::recovery::is_superseded;
-use crate::replication::report::{Condition, Kind, Report};
+use crate::replication::report::{Kind, Report, ReportedCompleteness};
 use protocol::ErrorCode;
 
 impl Plan {
@@ -163,10 +163,12 @@ impl Plan {
             // A replica whose repair has failed reports its directory as lost, and can still be salvaged.
             let is_lost = directory_of(state, id) == LOST_DIRECTORY;
             // An empty replacement names its directory only once there is a leader.
-            let is_replaced =
-                is_lost && log.is_some_and(|(log, _)| log.end == 0 && log.condition != Condition::Unavailable);
-            if let Some((log, _)) = log.as_mut().filter(|(log, _)| is_lost && log.condition != Condition::Damaged) {
-                log.condition = Condition::Unavailable;
+            let is_replaced = is_lost
+                && log.is_some_and(|(log, _)| log.end == 0 && log.completeness != ReportedCompleteness::Unavailable);
+            if let Some((log, _)) =
+                log.as_mut().filter(|(log, _)| is_lost && log.completeness != ReportedCompleteness::Damaged)
+            {
+                log.completeness = ReportedCompleteness::Unavailable;
             }
             Replica {
                 id,

@@ -247,7 +247,7 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
         plan.name_cluster(random);
     }
     if found.kafka.is_some() {
-        plan.take_over_all(found, None).tell();
+        plan.take_over_all(found, None).log_and_list_topics();
     }
     plan.add_kafkas_first_users();
     plan.image
@@ -255,7 +255,7 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
 
 impl Report {
     /// Tells the operator, and returns the ids of the topics that are served from now on.
-    pub(crate) fn tell(self) -> Vec<Uuid> {
+    pub(crate) fn log_and_list_topics(self) -> Vec<Uuid> {
         for name in &self.mended {
             tracing::info!("{name}: restored the cleanup.policy that group and producer state depends on");
         }

@@ -54,7 +54,7 @@ impl<S: Storage> Partitions<S> {
         let usable =
             dirs.clone().filter(|dir| self.settings.is_for_partitions(dir.0.into()) && !cordoned.contains(dir));
         let usable = Vec::from_iter(usable);
-        cordoned.extend(health.crowded(&usable));
+        cordoned.extend(health.dirs_low_on_space(&usable));
 
         for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
             self.store.mark_dir_offline(dir);

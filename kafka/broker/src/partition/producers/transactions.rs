@@ -170,8 +170,8 @@ impl Transactions {
     /// it has risen, which shows that a compaction pass has run since the last call. Compaction may then remove their markers.
     pub fn trim(&mut self, start: i64, first_dirty: i64) {
         let has_risen = std::mem::replace(&mut self.first_dirty, first_dirty) < first_dirty;
-        let gone_below = if has_risen { start.max(first_dirty) } else { start };
-        self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < gone_below));
+        let removed_below = if has_risen { start.max(first_dirty) } else { start };
+        self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < removed_below));
     }
 
     /// Whether a consumer that reads from `offset` may meet aborted records.

@@ -91,7 +91,7 @@ impl<S: Storage> Partitions<S> {
     /// Whether this broker leads an internal partition that its coordinator could not load, and that is readable by now.
     pub(crate) fn needs_reload(&self, key: PartitionKey) -> bool {
         self.table.get(&key).is_some_and(|partition| {
-            partition.status.wants_successor()
+            partition.status.wants_handover()
                 && !self.replays.is_running(partition.log)
                 && !self.store.needs_repair(partition.log)
         })

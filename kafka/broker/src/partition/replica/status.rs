@@ -29,7 +29,7 @@ use super::metadata::PartitionMetadata;
 use crate::io::{LeaderEpoch, Offset};
 use crate::partition::replication::follower::Follower;
 use crate::replication::leader::Leader;
-use crate::replication::report::Condition;
+use crate::replication::report::ReportedCompleteness;
 
 /// The replica's part in replication.
 #[derive(Debug)]
@@ -178,8 +178,8 @@ impl ReplicaStatus {
     }
 
     /// Whether it leads an internal partition that its coordinator could not load.
-    pub(crate) fn wants_successor(&self) -> bool {
-        self.as_leader().is_some_and(|leader| leader.wants_successor)
+    pub(crate) fn wants_handover(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.wants_handover)
     }
 
     #[inline]
@@ -193,11 +193,11 @@ impl ReplicaStatus {
     }
 
     /// [`Completeness`] as it is reported to the controller.
-    pub(crate) fn condition(&self) -> Condition {
+    pub(crate) fn reported_completeness(&self) -> ReportedCompleteness {
         match self.completeness {
-            Completeness::Verified => Condition::Verified,
-            Completeness::Unverified { is_suspect: false, .. } => Condition::Recovered,
-            Completeness::Unverified { is_suspect: true, .. } => Condition::Suspect,
+            Completeness::Verified => ReportedCompleteness::Verified,
+            Completeness::Unverified { is_suspect: false, .. } => ReportedCompleteness::Recovered,
+            Completeness::Unverified { is_suspect: true, .. } => ReportedCompleteness::Suspect,
         }
     }
 
@@ -217,7 +217,7 @@ impl ReplicaStatus {
     /// Starts a leader epoch as the leader. Being elected again does not make an unloadable internal log loadable.
     pub(crate) fn become_leader(&mut self, epoch_start_offset: Offset) {
         let mut leader = Leader::new(epoch_start_offset);
-        leader.wants_successor = self.wants_successor();
+        leader.wants_handover = self.wants_handover();
         self.role = Role::Leader(leader);
     }
 
@@ -348,10 +348,10 @@ mod tests {
         let partial_copy = Completeness::Unverified { is_suspect: false, is_partial_copy: true };
         let mut status = ReplicaStatus::new(Health::Unwritable, partial_copy);
         status.confirm_log_matches(LeaderEpoch(1));
-        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Recovered, true));
+        assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Recovered, true));
         status.handle_recovery(Offset(0));
-        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Suspect, true));
+        assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Suspect, true));
         status.confirm_in_sync(LeaderEpoch(2));
-        assert_eq!((status.condition(), status.is_partial_copy()), (Condition::Verified, false));
+        assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Verified, false));
     }
 }

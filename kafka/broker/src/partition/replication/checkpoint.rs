@@ -3,7 +3,7 @@
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::replication::checkpoint::HighWatermarks;
-use crate::replication::report::Condition;
+use crate::replication::report::ReportedCompleteness;
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
@@ -36,7 +36,7 @@ impl<S: Storage> Partitions<S> {
         // A sole replica needs no entry, because all of its durable records are committed.
         let Some(partition) = self.table.get(&key).filter(|it| it.metadata.is_replicated()) else { return };
         checkpoint.insert(key, partition.metadata.leader_epoch(), partition.offsets.high_watermark());
-        if partition.status.condition() == Condition::Suspect {
+        if partition.status.reported_completeness() == ReportedCompleteness::Suspect {
             checkpoint.mark_suspect(key);
         }
         if partition.status.is_partial_copy() {

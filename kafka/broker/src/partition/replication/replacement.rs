@@ -39,7 +39,7 @@ impl<S: Storage> Partitions<S> {
             let is_eligible = was_in_sync(state, me);
             let may_replace = self.may_replace(*key, partition, state);
             let is_lost = self.must_not_lead(partition, image, state)
-                || ((may_replace || partition.status.wants_successor()) && state.isr.iter().any(|id| *id != me));
+                || ((may_replace || partition.status.wants_handover()) && state.isr.iter().any(|id| *id != me));
 
             // The last leader must not appear to have its records if it comes back with an empty disk.
             let may_report_directory = state.leader >= 0

@@ -7,7 +7,7 @@ use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::{Health, Role};
 use crate::partition::{PartitionKey, Partitions};
-use crate::replication::report::{Condition, Kind, LogState, Report};
+use crate::replication::report::{Kind, LogState, Report, ReportedCompleteness};
 use crate::settings::ClusterSettings;
 use crate::store::Storage;
 
@@ -140,19 +140,19 @@ impl<S: Storage> Partitions<S> {
 /// What the controller compares to elect a leader when no replica is known to be complete.
 fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &MetadataImage) -> LogState {
     let unreadable = partition.offsets_lost_by_salvage(store);
-    let condition = if image.health().has(DirHealth::Hanging) {
+    let completeness = if image.health().has(DirHealth::Hanging) {
         // The election must not wait for this broker to be unfenced.
-        Condition::Unavailable
+        ReportedCompleteness::Unavailable
     } else if partition.is_serving() && partition.status.health() != Health::LoadFailed {
-        partition.status.condition()
+        partition.status.reported_completeness()
     } else if unreadable.is_some() {
-        Condition::Damaged
+        ReportedCompleteness::Damaged
     } else {
-        Condition::Unavailable
+        ReportedCompleteness::Unavailable
     };
 
     LogState {
-        condition,
+        completeness,
         last_epoch: partition.last_epoch(store).0,
         end: partition.offsets.log_end().0,
         high_watermark: partition.offsets.high_watermark().0,

@@ -16,7 +16,7 @@ pub(super) type Offsets = BTreeMap<PartitionKey, i64>;
 
 /// What a request is about.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum CallKind {
     Listing,
     Permission,
     /// At this broker.
@@ -55,7 +55,7 @@ impl Calls {
     }
 
     /// Returns false if the broker is down.
-    pub(super) fn send(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) -> bool {
+    pub(super) fn send(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, call_kind: CallKind) -> bool {
         // A standalone broker has no address of its own that it could connect to.
         let settings = cx.image.settings();
         let is_own = broker == settings.node_id && settings.cluster().is_broker;
@@ -68,7 +68,7 @@ impl Calls {
             ));
         }
         self.outstanding += 1;
-        cx.call(&to, Channel::Backup, call, RegionCall::Backup(self.run, asked));
+        cx.call(&to, Channel::Backup, call, RegionCall::Backup(self.run, call_kind));
         true
     }
 
@@ -83,7 +83,7 @@ impl Calls {
                     Call::of(ListOffsetsRequest { isolation_level: 1, ..request })
                 }
             };
-            self.send(cx, leader, call, Asked::Listing);
+            self.send(cx, leader, call, CallKind::Listing);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Reads the offsets of all groups and share groups into a checkpoint. Whatever may have hidden a group makes it partial.
 
-use super::calls::{Asked, Calls, Listing, by_leader};
+use super::calls::{CallKind, Calls, Listing, by_leader};
 use crate::Chunk;
 use crate::cluster::links::{Call, Outcome};
 use crate::group::share;
@@ -27,8 +27,8 @@ pub(super) fn request(cx: &mut Context<'_>, calls: &mut Calls) {
     calls.list(cx, Listing::HighWatermark, &|key| key.topic == topic);
     for broker in by_leader(cx.image, &|key| key.topic == topic).into_keys() {
         // Without DESCRIBE on the cluster, ListGroups omits groups silently, whereas this request fails.
-        calls.send(cx, broker, Call::of(DescribeLogDirsRequest { topics: Some(Vec::new()) }), Asked::Permission);
-        calls.send(cx, broker, Call::of(ListGroupsRequest::default()), Asked::Groups(broker));
+        calls.send(cx, broker, Call::of(DescribeLogDirsRequest { topics: Some(Vec::new()) }), CallKind::Permission);
+        calls.send(cx, broker, Call::of(ListGroupsRequest::default()), CallKind::Groups(broker));
     }
 }
 
@@ -37,29 +37,29 @@ pub(super) fn handle_response(
     cx: &mut Context<'_>,
     calls: &mut Calls,
     checkpoint: &mut Checkpoint,
-    asked: Asked,
+    call_kind: CallKind,
     outcome: &Outcome<impl Chunk>,
 ) {
     // The error code of each resource, or `None` without a response.
-    let codes: Option<Vec<(&str, String, i16)>> = match asked {
-        Asked::Permission => outcome.read(DescribeLogDirsResponse::decode).ok().map(|response| {
+    let codes: Option<Vec<(&str, String, i16)>> = match call_kind {
+        CallKind::Permission => outcome.read(DescribeLogDirsResponse::decode).ok().map(|response| {
             vec![("cluster", cx.image.cluster_id().unwrap_or_default().to_owned(), response.error_code)]
         }),
-        Asked::Groups(broker) => outcome.read(ListGroupsResponse::decode).ok().map(|response| {
+        CallKind::Groups(broker) => outcome.read(ListGroupsResponse::decode).ok().map(|response| {
             request_offsets(cx, calls, checkpoint, broker, &response);
             vec![("request", "ListGroups".to_owned(), response.error_code)]
         }),
-        Asked::GroupOffsets => outcome.read(OffsetFetchResponse::decode).ok().map(|response| {
+        CallKind::GroupOffsets => outcome.read(OffsetFetchResponse::decode).ok().map(|response| {
             checkpoint.offsets.extend(fetched_offsets(cx.image, &response));
             response.groups.iter().map(|it| ("group", it.group_id.to_string(), it.error_code)).collect()
         }),
-        Asked::ShareOffsets => outcome.read(DescribeShareGroupOffsetsResponse::decode).ok().map(|response| {
+        CallKind::ShareOffsets => outcome.read(DescribeShareGroupOffsetsResponse::decode).ok().map(|response| {
             checkpoint.offsets.extend(share_offsets::described(&response));
             // Groups that were left behind when `share.version` was disabled are not missed.
             let groups = response.groups.iter().filter(|it| it.error_code != ErrorCode::UnsupportedVersion.code());
             groups.map(|it| ("group", it.group_id.to_string(), share_offsets::describe_error(it))).collect()
         }),
-        Asked::Listing | Asked::Transactions | Asked::Producers => return,
+        CallKind::Listing | CallKind::Transactions | CallKind::Producers => return,
     };
 
     checkpoint.is_partial |= codes.is_none();
@@ -82,9 +82,9 @@ fn request_offsets(
     });
     checkpoint.share_groups.extend(share_groups.iter().cloned());
 
-    let fetches = offset_fetches(&groups).map(|call| (call, Asked::GroupOffsets));
-    let describes = share_offsets::describe_calls(&share_groups).map(|call| (call, Asked::ShareOffsets));
-    for (call, asked) in fetches.chain(describes) {
-        checkpoint.is_partial |= !calls.send(cx, broker, call, asked);
+    let fetches = offset_fetches(&groups).map(|call| (call, CallKind::GroupOffsets));
+    let describes = share_offsets::describe_calls(&share_groups).map(|call| (call, CallKind::ShareOffsets));
+    for (call, call_kind) in fetches.chain(describes) {
+        checkpoint.is_partial |= !calls.send(cx, broker, call, call_kind);
     }
 }

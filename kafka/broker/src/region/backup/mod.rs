@@ -7,7 +7,7 @@ mod contents;
 mod groups;
 mod sampler;
 
-pub(crate) use calls::Asked;
+pub(crate) use calls::CallKind;
 
 use super::context::Context;
 use crate::Chunk;
@@ -126,11 +126,11 @@ impl Backup {
         &mut self,
         cx: &mut Context<'_>,
         run: u64,
-        asked: Asked,
+        call_kind: CallKind,
         outcome: &Outcome<impl Chunk>,
     ) {
         if let Some(running) = self.term.as_mut().and_then(|term| term.running.as_mut()).filter(|_| run == self.run) {
-            running.sampler.handle_response(cx, asked, outcome);
+            running.sampler.handle_response(cx, call_kind, outcome);
         }
     }
 

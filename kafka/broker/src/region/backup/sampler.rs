@@ -10,7 +10,7 @@
 //! The rule for a reached checkpoint is a follower's, applied to the leaders' own logs. It then holds for the bucket too, once
 //! that has those logs up to the same high watermarks.
 
-use super::calls::{Asked, Calls, Listing, Offsets, by_leader, leaders, partition_name};
+use super::calls::{CallKind, Calls, Listing, Offsets, by_leader, leaders, partition_name};
 use super::groups;
 use crate::cluster::links::{Call, Outcome};
 use crate::io::Timer;
@@ -215,19 +215,19 @@ impl Sampler {
         covered
     }
 
-    pub(super) fn handle_response(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_response(&mut self, cx: &mut Context<'_>, call_kind: CallKind, outcome: &Outcome<impl Chunk>) {
         self.calls.handle_completed();
-        match asked {
-            Asked::Listing => self.calls.handle_listing(cx.image, outcome),
-            Asked::Permission | Asked::Groups(_) | Asked::GroupOffsets | Asked::ShareOffsets => {
-                groups::handle_response(cx, &mut self.calls, &mut self.checkpoint, asked, outcome);
+        match call_kind {
+            CallKind::Listing => self.calls.handle_listing(cx.image, outcome),
+            CallKind::Permission | CallKind::Groups(_) | CallKind::GroupOffsets | CallKind::ShareOffsets => {
+                groups::handle_response(cx, &mut self.calls, &mut self.checkpoint, call_kind, outcome);
             }
             // A failure of these two leaves an open transaction unexplained, which only delays the checkpoint.
-            Asked::Transactions => {
+            CallKind::Transactions => {
                 let listed = outcome.read(ListTransactionsResponse::decode).unwrap_or_default().transaction_states;
                 self.checkpoint.ongoing.extend(listed.iter().map(|it| it.producer_id));
             }
-            Asked::Producers => {
+            CallKind::Producers => {
                 self.handle_producers(cx.image, &outcome.read(DescribeProducersResponse::decode).unwrap_or_default());
             }
         }
@@ -237,7 +237,7 @@ impl Sampler {
         let topic = cx.image.topic(TRANSACTIONS_TOPIC).map(|topic| topic.id);
         for broker in by_leader(cx.image, &|key| Some(key.topic) == topic).into_keys() {
             let request = ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
-            self.calls.send(cx, broker, Call::of(request), Asked::Transactions);
+            self.calls.send(cx, broker, Call::of(request), CallKind::Transactions);
         }
     }
 
@@ -263,7 +263,7 @@ impl Sampler {
         let has_open = |key: PartitionKey| last_stable.get(&key).copied() < ends.get(&key).copied().flatten();
         for (leader, partitions) in by_leader(cx.image, &has_open) {
             let call = cx.producers_call(&partitions);
-            self.calls.send(cx, leader, call, Asked::Producers);
+            self.calls.send(cx, leader, call, CallKind::Producers);
         }
     }
 

@@ -57,7 +57,7 @@ const UNBOUNDED_SPAN_MS: u64 = 3_600_000;
 const CAVEATS_MAX: usize = 10;
 
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum CallKind {
     Ends,
     Baseline,
     Starts,
@@ -137,12 +137,12 @@ impl Region {
         Stage::Idle
     }
 
-    fn call_for_cut(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) {
+    fn call_for_cut(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, call_kind: CallKind) {
         let (to, attempt) = (cx.image.broker_address(broker), &mut self.duties.cut);
         match to {
             Some(to) => {
                 attempt.waiting += 1;
-                self.call_for(cx, Duty::Cut(broker, asked), &to, Channel::RegionLocal, call);
+                self.call_for(cx, Duty::Cut(broker, call_kind), &to, Channel::RegionLocal, call);
             }
             None if broker < 0 => _ = attempt.failure.get_or_insert("a group coordinator is not available".to_owned()),
             None => attempt.failure = Some(format!("broker {broker} is down")),
@@ -171,12 +171,12 @@ impl Region {
         }
         attempt.leaders = leaders.clone();
         for (leader, partitions) in leaders {
-            self.call_for_cut(cx, leader, cx.list_call(&partitions, FROZEN_END), Asked::Ends);
+            self.call_for_cut(cx, leader, cx.list_call(&partitions, FROZEN_END), CallKind::Ends);
         }
         // Until the first baseline is announced, the group may hold one of an earlier primary.
         if baselines > 0 {
             for call in offset_fetches(&[BASELINE_GROUP.to_owned()]) {
-                self.call_for_cut(cx, cx.group_coordinator(BASELINE_GROUP), call, Asked::Baseline);
+                self.call_for_cut(cx, cx.group_coordinator(BASELINE_GROUP), call, CallKind::Baseline);
             }
         }
         Stage::Freezing
@@ -190,8 +190,8 @@ impl Region {
             return attempt.skip();
         }
         for (leader, partitions) in attempt.leaders.clone() {
-            self.call_for_cut(cx, leader, cx.list_call(&partitions, EARLIEST), Asked::Starts);
-            self.call_for_cut(cx, leader, cx.producers_call(&partitions), Asked::Producers);
+            self.call_for_cut(cx, leader, cx.list_call(&partitions, EARLIEST), CallKind::Starts);
+            self.call_for_cut(cx, leader, cx.producers_call(&partitions), CallKind::Producers);
         }
         Stage::Reading
     }
@@ -220,7 +220,7 @@ impl Region {
                 calls.push((*leader, Call { versions: VersionRange::new(FETCH_VERSION, FETCH_VERSION), ..call }));
             }
         }
-        calls.into_iter().for_each(|(leader, call)| self.call_for_cut(cx, leader, call, Asked::Batches));
+        calls.into_iter().for_each(|(leader, call)| self.call_for_cut(cx, leader, call, CallKind::Batches));
         Stage::Reading
     }
 
@@ -284,7 +284,7 @@ impl Region {
                     cx,
                     cx.group_coordinator(&group),
                     cx.commit_call(&group, offsets),
-                    Asked::Commit(group),
+                    CallKind::Commit(group),
                 );
             }
         }
@@ -314,7 +314,7 @@ impl Region {
             });
         }
         for (leader, markers) in by_leader {
-            self.call_for_cut(cx, leader, Call::of(WriteTxnMarkersRequest { markers }), Asked::Markers);
+            self.call_for_cut(cx, leader, Call::of(WriteTxnMarkersRequest { markers }), CallKind::Markers);
         }
 
         Stage::Writing
@@ -338,31 +338,31 @@ impl Region {
         &mut self,
         cx: &mut Context<'_>,
         broker: i32,
-        asked: Asked,
+        call_kind: CallKind,
         outcome: &Outcome<impl Chunk>,
     ) {
         let attempt = &mut self.duties.cut;
         attempt.waiting -= 1;
         let (image, silent) = (cx.image, |_| format!("broker {broker} does not respond"));
-        let result = match asked {
-            Asked::Ends => outcome.read(ListOffsetsResponse::decode).map_err(silent).and_then(|response| {
+        let result = match call_kind {
+            CallKind::Ends => outcome.read(ListOffsetsResponse::decode).map_err(silent).and_then(|response| {
                 attempt.take_listed(image, &response, |log, end| (log.end, log.copied_end) = (end, end))
             }),
-            Asked::Starts => outcome.read(ListOffsetsResponse::decode).map_err(silent).and_then(|response| {
+            CallKind::Starts => outcome.read(ListOffsetsResponse::decode).map_err(silent).and_then(|response| {
                 attempt.take_listed(image, &response, |log, start| (log.start, log.next) = (start, log.next.max(start)))
             }),
-            Asked::Baseline => outcome
+            CallKind::Baseline => outcome
                 .read(OffsetFetchResponse::decode)
                 .map_err(silent)
                 .and_then(|it| attempt.take_baseline(image, &it)),
-            Asked::Producers => outcome
+            CallKind::Producers => outcome
                 .read(DescribeProducersResponse::decode)
                 .map_err(silent)
                 .and_then(|it| attempt.take_producers(image, &it)),
-            Asked::Batches => {
+            CallKind::Batches => {
                 outcome.read(FetchResponse::decode).map_err(silent).and_then(|it| attempt.take_batches(image, &it))
             }
-            Asked::Markers => outcome.read(WriteTxnMarkersResponse::decode).map_err(silent).and_then(|response| {
+            CallKind::Markers => outcome.read(WriteTxnMarkersResponse::decode).map_err(silent).and_then(|response| {
                 response.markers.iter().flat_map(|marker| &marker.topics).try_for_each(|topic| {
                     topic
                         .partitions
@@ -370,7 +370,7 @@ impl Region {
                         .try_for_each(|it| checked(image, &topic.name, it.partition_index, it.error_code).map(drop))
                 })
             }),
-            Asked::Commit(group) => attempt.take_commit(&group, super::offsets::commit_error(outcome)),
+            CallKind::Commit(group) => attempt.take_commit(&group, super::offsets::commit_error(outcome)),
         };
         attempt.failure = attempt.failure.take().or(result.err());
     }

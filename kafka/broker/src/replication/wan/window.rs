@@ -127,7 +127,7 @@ mod tests {
         /// Returns the link's utilization and the most bytes in flight.
         fn run(&mut self, mbit: u64, seconds: u64) -> (f64, usize) {
             let (start_us, mut delivered, mut peak) = (self.now_us, 0, 0);
-            let mut flying: usize = self.responses.iter().map(|it| it.2).sum();
+            let mut in_flight_bytes: usize = self.responses.iter().map(|it| it.2).sum();
             while self.now_us < start_us + seconds * 1_000_000 {
                 for (index, (window, in_flight)) in self.queues.iter_mut().enumerate() {
                     let limits = window.limits();
@@ -141,10 +141,10 @@ mod tests {
                             bytes,
                             self.now_us,
                         ));
-                        (*in_flight, flying) = (*in_flight + 1, flying + bytes);
+                        (*in_flight, in_flight_bytes) = (*in_flight + 1, in_flight_bytes + bytes);
                     }
                 }
-                peak = peak.max(flying);
+                peak = peak.max(in_flight_bytes);
 
                 let (at_us, index, bytes, sent_us) = self.responses.pop_front().unwrap();
                 let (window, in_flight) = &mut self.queues[index];
@@ -155,8 +155,8 @@ mod tests {
                     sent_us / 1_000,
                     at_us / 1_000,
                 );
-                (self.now_us, *in_flight, flying, delivered) =
-                    (at_us, *in_flight - 1, flying - bytes, delivered + bytes);
+                (self.now_us, *in_flight, in_flight_bytes, delivered) =
+                    (at_us, *in_flight - 1, in_flight_bytes - bytes, delivered + bytes);
             }
             (delivered as f64 * 8.0 / (mbit * (self.now_us - start_us)) as f64, peak)
         }

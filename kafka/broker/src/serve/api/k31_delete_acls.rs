@@ -31,8 +31,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             permission: Permission::of(requested.permission_type),
         };
         let (error_code, error_message) = error_of(check_authorizer(image).and_then(|()| check_filter(&filter)));
-        let room = if error_code == 0 { (CHANGES_PER_REQUEST_MAX + 1).saturating_sub(ids.len()) } else { 0 };
-        let found = image.clients().acls.iter().filter(|(_, acl)| filter.matches(acl)).take(room);
+        let acls_left = if error_code == 0 { (CHANGES_PER_REQUEST_MAX + 1).saturating_sub(ids.len()) } else { 0 };
+        let found = image.clients().acls.iter().filter(|(_, acl)| filter.matches(acl)).take(acls_left);
         let matching_acls = found.inspect(|(id, _)| ids.push(*id)).map(|(_, acl)| matching(acl)).collect();
         DeleteAclsFilterResult { error_code, error_message, matching_acls }
     });

@@ -66,14 +66,14 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     });
 
     // Any name describes as a group with all its settings, so the metadata does not bound the response's size.
-    let mut room = broker.response_memory.bytes_max();
+    let mut bytes_left = broker.response_memory.bytes_max();
     results.extend(others.map(|resource| {
-        if room == 0 {
+        if bytes_left == 0 {
             broker.response_memory.note_refusal(broker.now.mono_ms, "a DescribeConfigs response omits resources");
             return refused(resource);
         }
         let result = result(&describe, broker.access(request), loggers, resource);
-        room = room.saturating_sub(result.configs.iter().map(bytes_of).sum());
+        bytes_left = bytes_left.saturating_sub(result.configs.iter().map(bytes_of).sum());
         result
     }));
 

@@ -38,7 +38,7 @@ fn response<'a>(
     let first = body.cursor.as_ref();
     let from = usize::try_from(first.map_or(0, |cursor| cursor.partition_index));
     let limit = body.response_partition_limit.min(image.settings().max_request_partition_size_limit);
-    let (Ok(from), Ok(mut room @ 1..)) = (from, usize::try_from(limit)) else {
+    let (Ok(from), Ok(mut partitions_left @ 1..)) = (from, usize::try_from(limit)) else {
         let topics = body.topics.iter().map(|topic| failed(ErrorCode::InvalidRequest, topic.name.clone()));
         return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
     };
@@ -51,7 +51,7 @@ fn response<'a>(
         } else if let Err(code) = access.topic_name(&name) {
             response.topics.push(failed(code, name));
             continue;
-        } else if room == 0 {
+        } else if partitions_left == 0 {
             response.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
             break;
         }
@@ -65,8 +65,8 @@ fn response<'a>(
             continue;
         };
         let skip = if *name == *start { from } else { 0 };
-        let end = topic.partitions.len().min(skip.saturating_add(room));
-        room -= end.saturating_sub(skip);
+        let end = topic.partitions.len().min(skip.saturating_add(partitions_left));
+        partitions_left -= end.saturating_sub(skip);
         response.topics.push(page(image, access, topic, skip, end));
         if end < topic.partitions.len() {
             let partition_index = i32::try_from(end).unwrap_or(i32::MAX);

@@ -309,7 +309,7 @@ impl<S: Storage> Broker<S> {
             Purpose::Fetch(call) => {
                 self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
                 if self.cluster.fetchers.take_region_refresh() {
-                    self.cluster.region.doubt();
+                    self.cluster.region.schedule_refresh();
                 }
             }
             Purpose::Txn(TxnCall::Verifications(verifications)) => {

@@ -106,7 +106,7 @@ impl<S: Storage> Broker<S> {
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),
-                RegionEvent::PeerHeard(ms) => self.partitions.record_source_response(ms),
+                RegionEvent::PeerResponded(ms) => self.partitions.record_source_response(ms),
             }
         }
     }

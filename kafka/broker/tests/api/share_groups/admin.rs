@@ -9,14 +9,14 @@ fn delete_request() -> DeleteGroupsRequest<'static> {
     DeleteGroupsRequest { groups_names: vec![GROUP.into()] }
 }
 
-fn delete_group(rig: &mut Rig) -> Told {
-    told(rig.ask(2, &delete_request()).results[0].error_code)
+fn delete_group(rig: &mut Rig) -> ApiResult {
+    result_of(rig.ask(2, &delete_request()).results[0].error_code)
 }
 
-fn delete_offsets(rig: &mut Rig) -> Told {
+fn delete_offsets(rig: &mut Rig) -> ApiResult {
     let topics = vec![delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
     let response = rig.ask(0, &DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics });
-    told(response.error_code).and_then(|()| told(response.responses[0].error_code))
+    result_of(response.error_code).and_then(|()| result_of(response.responses[0].error_code))
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn describe_requests_cannot_amplify_without_bound() {
             let group = |topics| DescribeShareGroupOffsetsRequestGroup { group_id: GROUP.into(), topics };
             let request = DescribeShareGroupOffsetsRequest { groups: vec![group(Some(vec![topic])), group(None)] };
             let groups = rig.ask(1, &request).groups;
-            assert_eq!((groups.len(), told(groups[0].error_code)), (1, expected));
+            assert_eq!((groups.len(), result_of(groups[0].error_code)), (1, expected));
         }
     });
 }
@@ -99,7 +99,7 @@ fn an_interrupted_deletion_can_be_repeated_and_leaves_no_state() {
             delete_group(rig).unwrap();
             rig.restart();
             assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest));
-            assert_eq!(told(describe(rig).error_code), Err(ErrorCode::GroupIdNotFound));
+            assert_eq!(result_of(describe(rig).error_code), Err(ErrorCode::GroupIdNotFound));
         });
     }
 }
@@ -175,7 +175,7 @@ fn empty_groups_have_a_memory_limit() {
         let id = |number: usize| format!("{number:0500}");
         let create = |rig: &mut Rig, number| {
             let request = AlterShareGroupOffsetsRequest { group_id: id(number).into(), ..alter_request(0, 0) };
-            told(rig.ask(0, &request).error_code)
+            result_of(rig.ask(0, &request).error_code)
         };
         let count = (0..200).find(|number| create(rig, *number).is_err()).unwrap();
 
@@ -188,7 +188,7 @@ fn empty_groups_have_a_memory_limit() {
         for _ in 0..2 {
             let join = ShareGroupHeartbeatRequest { group_id: id(count).into(), ..heartbeat_request("a", 0) };
             assert_eq!(
-                [create(rig, count), told(rig.ask(1, &join).error_code)],
+                [create(rig, count), result_of(rig.ask(1, &join).error_code)],
                 [Err(ErrorCode::GroupMaxSizeReached); 2]
             );
             assert_eq!(create(rig, 0), Ok(()), "an existing group is served");

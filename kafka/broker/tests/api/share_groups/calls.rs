@@ -1,6 +1,6 @@
 //! Requests about the share group `g` and the topic `t`. Those to the share coordinator are about partition 0.
 
-pub(super) use crate::transactions::rig::{Rig, Told, told};
+pub(super) use crate::transactions::rig::{ApiResult, Rig, result_of};
 use broker::internal::LogStorage;
 use broker::testing::Memory;
 use protocol::batch::{Limits, iter_batches};
@@ -46,10 +46,10 @@ pub(super) fn heartbeat_request(member: &str, member_epoch: i32) -> ShareGroupHe
 }
 
 /// The member's epoch and partitions.
-pub(super) fn heartbeat(rig: &mut Rig, member: &str, epoch: i32) -> Told<(i32, Vec<i32>)> {
+pub(super) fn heartbeat(rig: &mut Rig, member: &str, epoch: i32) -> ApiResult<(i32, Vec<i32>)> {
     let response = rig.ask(1, &heartbeat_request(member, epoch));
     let topics = response.assignment.unwrap_or_default().topic_partitions;
-    told(response.error_code)
+    result_of(response.error_code)
         .map(|()| (response.member_epoch, topics.into_iter().flat_map(|it| it.partitions).collect()))
 }
 
@@ -64,12 +64,12 @@ pub(super) fn alter_request(partition_index: i32, start_offset: i64) -> AlterSha
     AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics }
 }
 
-pub(super) fn altered(rig: &mut Rig, seq: u64) -> Option<Told> {
+pub(super) fn altered(rig: &mut Rig, seq: u64) -> Option<ApiResult> {
     let response = rig.answer::<AlterShareGroupOffsetsRequest>(0, seq)?;
-    Some(told(response.error_code).and_then(|()| told(response.responses[0].partitions[0].error_code)))
+    Some(result_of(response.error_code).and_then(|()| result_of(response.responses[0].partitions[0].error_code)))
 }
 
-pub(super) fn alter(rig: &mut Rig, partition: i32, start_offset: i64) -> Told {
+pub(super) fn alter(rig: &mut Rig, partition: i32, start_offset: i64) -> ApiResult {
     let seq = rig.send(0, &alter_request(partition, start_offset));
     altered(rig, seq).unwrap()
 }
@@ -103,12 +103,12 @@ pub(super) fn send_write(
     rig.send(1, &WriteShareGroupStateRequest { group_id: GROUP.into(), topics })
 }
 
-pub(super) fn written(rig: &mut Rig, seq: u64) -> Option<Told> {
-    Some(told(rig.answer::<WriteShareGroupStateRequest>(1, seq)?.results[0].partitions[0].error_code))
+pub(super) fn written(rig: &mut Rig, seq: u64) -> Option<ApiResult> {
+    Some(result_of(rig.answer::<WriteShareGroupStateRequest>(1, seq)?.results[0].partitions[0].error_code))
 }
 
 /// `epochs` are the state epoch and the leader epoch.
-pub(super) fn write(rig: &mut Rig, epochs: (i32, i32), start_offset: i64, batches: &[Batch]) -> Told {
+pub(super) fn write(rig: &mut Rig, epochs: (i32, i32), start_offset: i64, batches: &[Batch]) -> ApiResult {
     let seq = send_write(rig, epochs, start_offset, batches);
     written(rig, seq).unwrap()
 }
@@ -120,13 +120,13 @@ pub(super) fn read_request(rig: &mut Rig, leader_epoch: i32) -> ReadShareGroupSt
     ReadShareGroupStateRequest { group_id: GROUP.into(), topics: vec![topic] }
 }
 
-pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> Told<(i64, Vec<Batch>)> {
+pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> ApiResult<(i64, Vec<Batch>)> {
     let request = read_request(rig, leader_epoch);
     let response = rig.ask(0, &request);
     let state = &response.results[0].partitions[0];
     let batches =
         state.state_batches.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
-    told(state.error_code).map(|()| (state.start_offset, batches.collect()))
+    result_of(state.error_code).map(|()| (state.start_offset, batches.collect()))
 }
 
 pub(super) fn state_log(rig: &mut Rig) -> (&mut Memory, broker::LogId) {

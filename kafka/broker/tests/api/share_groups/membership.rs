@@ -129,7 +129,7 @@ fn invalid_heartbeats_create_no_group() {
                 ..join()
             },
         ] {
-            assert_eq!(told(rig.ask(1, &request).error_code), Err(ErrorCode::InvalidRequest));
+            assert_eq!(result_of(rig.ask(1, &request).error_code), Err(ErrorCode::InvalidRequest));
         }
         assert_eq!(heartbeat(rig, "a", 1), Err(ErrorCode::GroupIdNotFound));
         assert_eq!(rig.ask(5, &ListGroupsRequest::default()).groups, []);

@@ -67,7 +67,7 @@ fn late_duplicates_revive_no_records() {
             let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset }];
             let topics = vec![InitializeStateData { topic_id: rig.topic_id("t"), partitions }];
             let response = rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
-            assert_eq!(told(response.results[0].partitions[0].error_code), expected);
+            assert_eq!(result_of(response.results[0].partitions[0].error_code), expected);
         }
         assert_eq!(read(rig, 0), Ok((7, vec![(9, 9, 2, 2)])));
     });
@@ -90,7 +90,7 @@ fn a_write_waits_for_its_commit_until_the_timeout() {
 fn only_a_coordinator_that_can_commit_rejects_an_uninitialized_share_partition() {
     each_group(&[("share.coordinator.write.timeout.ms", "100")], |rig| {
         let response = rig.ask(2, &DeleteGroupsRequest { groups_names: vec![GROUP.into()] });
-        assert_eq!(told(response.results[0].error_code), Ok(()));
+        assert_eq!(result_of(response.results[0].error_code), Ok(()));
 
         rig.world.flushes = false;
         let request = read_request(rig, 0);
@@ -98,7 +98,7 @@ fn only_a_coordinator_that_can_commit_rejects_an_uninitialized_share_partition()
         assert!(rig.answer::<ReadShareGroupStateRequest>(0, seq).is_none());
         rig.world.advance(100);
         let response = rig.answer::<ReadShareGroupStateRequest>(0, seq).unwrap();
-        assert_eq!(told(response.results[0].partitions[0].error_code), Err(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(result_of(response.results[0].partitions[0].error_code), Err(ErrorCode::CoordinatorNotAvailable));
         rig.flush();
 
         let seq = send_write(rig, EPOCHS, 1, &[]);
@@ -140,7 +140,7 @@ fn find_coordinator_validates_the_key_and_creates_the_topic() {
         ] {
             let request =
                 FindCoordinatorRequest { key_type: 2, coordinator_keys: vec![key.into()], ..Default::default() };
-            assert_eq!(told(rig.ask(version, &request).coordinators[0].error_code), expected);
+            assert_eq!(result_of(rig.ask(version, &request).coordinators[0].error_code), expected);
         }
         assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest), "not initialized");
         assert_eq!(rig.world.brokers[0].image().topic(STATE_TOPIC).unwrap().settings.retention_bytes, -1);

@@ -122,7 +122,7 @@ fn a_name_that_no_dead_letter_topic_can_have_is_refused() {
     each_queue(|q| {
         let mut set = |name| {
             let request = requests::set_configs(ResourceType::Group as i8, "g", &[(NAME, name)]);
-            told(q.rig.ask(1, &request).responses[0].error_code)
+            result_of(q.rig.ask(1, &request).responses[0].error_code)
         };
         let long = "d".repeat(250);
         for name in ["__consumer_offsets", "dlq.a b", "dlq/a", "..", &long] {

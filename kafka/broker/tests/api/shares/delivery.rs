@@ -196,7 +196,7 @@ fn a_failed_disk_read_does_not_block_the_partition() {
         let (store, log) = q.rig.log(0);
         store.spoiled.push(Spoiled::Io(log));
         assert_eq!(
-            told(q.fetch_with(a, |_| {}).responses[0].partitions[0].error_code),
+            result_of(q.fetch_with(a, |_| {}).responses[0].partitions[0].error_code),
             Err(ErrorCode::KafkaStorageError)
         );
 

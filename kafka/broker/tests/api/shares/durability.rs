@@ -74,7 +74,7 @@ fn after_a_restart_only_unacknowledged_records_return() {
         a.conn = q.rig.world.connect(0);
         assert_eq!(q.ack(a, &[(0, 9, &[ACCEPT])]), Err(ErrorCode::ShareSessionNotFound));
         a.epoch = 0;
-        assert_eq!(told(q.fetch_with(a, piggyback(0, 9, ACCEPT)).error_code), Err(ErrorCode::InvalidRequest));
+        assert_eq!(result_of(q.fetch_with(a, piggyback(0, 9, ACCEPT)).error_code), Err(ErrorCode::InvalidRequest));
         a.epoch = 0;
         assert_eq!(q.fetch(a, 30), [(0, 9, 1), (20, 29, 2)]);
     });
@@ -110,7 +110,10 @@ fn deleting_the_topic_ends_a_waiting_fetch_and_frees_its_state() {
         assert_eq!((q.fetched(waiting), q.count(|it| it.partitions)), (None, 2));
         q.rig.world.change(&[record::remove_topic(q.topic)]);
         assert_eq!((q.fetched(waiting), q.count(|it| it.partitions)), (Some(vec![]), 0));
-        assert_eq!(told(q.fetch_with(a, |_| {}).responses[0].partitions[0].error_code), Err(ErrorCode::UnknownTopicId));
+        assert_eq!(
+            result_of(q.fetch_with(a, |_| {}).responses[0].partitions[0].error_code),
+            Err(ErrorCode::UnknownTopicId)
+        );
     });
 }
 

@@ -85,7 +85,7 @@ fn an_epoch_that_was_stored_with_kafka_in_the_cluster_is_not_compared() {
         let partition = write::PartitionData { state_epoch: 1, leader_epoch: 0, start_offset: 9, ..Default::default() };
         let topics = vec![write::WriteStateData { topic_id: q.topic, partitions: vec![partition] }];
         let response = q.rig.ask(1, &WriteShareGroupStateRequest { group_id: "g".into(), topics });
-        told(response.results[0].partitions[0].error_code).unwrap();
+        result_of(response.results[0].partitions[0].error_code).unwrap();
         q.rig.world.change(&[UnregisterBrokerRecord { broker_id: 2, broker_epoch: 0 }.into()]);
 
         q.rig.restart();

@@ -1,8 +1,8 @@
 //! Share group `g` on the two partitions of topic `t`, and its members' requests. Membership plays no part in the data path.
 
 use crate::calls::{Calls, encoded};
+pub(super) use crate::transactions::rig::{ApiResult, result_of};
 use crate::transactions::rig::{Rig, each_rig_with};
-pub(super) use crate::transactions::rig::{Told, told};
 use broker::ConnId;
 use broker::config::resource::ResourceType;
 use broker::counters::ShareCounters;
@@ -69,7 +69,7 @@ impl Queue<'_> {
             [0, 1].map(|partition| PartitionData { partition, state_epoch: self.state_epoch, start_offset });
         let topics = vec![InitializeStateData { topic_id: self.topic, partitions: partitions.into() }];
         let response = self.rig.ask(0, &InitializeShareGroupStateRequest { group_id: "g".into(), topics });
-        response.results[0].partitions.iter().for_each(|it| told(it.error_code).unwrap());
+        response.results[0].partitions.iter().for_each(|it| result_of(it.error_code).unwrap());
     }
 
     /// Deletes the first partition's state and initializes it in the same epoch, as a new group of the same name does.
@@ -185,13 +185,13 @@ impl Queue<'_> {
         self.send(member, &request)
     }
 
-    pub(super) fn acknowledged(&mut self, sent: Sent) -> Option<Told> {
+    pub(super) fn acknowledged(&mut self, sent: Sent) -> Option<ApiResult> {
         let response = self.response::<ShareAcknowledgeRequest<'_>>(sent)?;
-        Some(told(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)))
+        Some(result_of(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)))
     }
 
     /// In partition 0.
-    pub(super) fn ack(&mut self, member: &mut Member, acks: &[Ack<'_>]) -> Told {
+    pub(super) fn ack(&mut self, member: &mut Member, acks: &[Ack<'_>]) -> ApiResult {
         let sent = self.send_acks(member, 0, acks);
         self.acknowledged(sent).unwrap()
     }
@@ -221,7 +221,7 @@ pub(super) fn piggyback(first_offset: i64, last_offset: i64, kind: i8) -> impl F
 
 /// Also checks that the response has exactly the batches with those offsets, in order.
 pub(super) fn acquired(response: &ShareFetchResponse<'_>, partition: i32) -> Vec<Acquired> {
-    told(response.error_code).unwrap();
+    result_of(response.error_code).unwrap();
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let Some(data) = partitions.find(|it| it.partition_index == partition) else { return Vec::new() };
     let Records::Bytes(bytes) = data.records else { panic!("the records are null") };

@@ -61,7 +61,10 @@ fn the_session_limit_holds_for_all_shards_together() {
         let refused = q.send_fetch(&mut c.clone(), |_| {});
         assert_eq!(q.fetched(refused), None);
         q.rig.world.advance(WAIT_MS);
-        assert_eq!(told(q.response::<Fetch>(refused).unwrap().error_code), Err(ErrorCode::ShareSessionLimitReached));
+        assert_eq!(
+            result_of(q.response::<Fetch>(refused).unwrap().error_code),
+            Err(ErrorCode::ShareSessionLimitReached)
+        );
         q.close(a);
         q.fetch(c, 1);
     });
@@ -80,7 +83,8 @@ fn malformed_requests_leave_no_session() {
     ];
     each_queue(|q| {
         let [a] = q.members();
-        let error = |q: &mut Queue<'_>, adjust: fn(&mut Fetch)| told(q.fetch_with(&mut a.clone(), adjust).error_code);
+        let error =
+            |q: &mut Queue<'_>, adjust: fn(&mut Fetch)| result_of(q.fetch_with(&mut a.clone(), adjust).error_code);
         invalid.into_iter().for_each(|adjust| assert_eq!(error(q, adjust), Err(ErrorCode::InvalidRequest)));
         let unknown = |it: &mut Fetch| {
             it.topics[0]
@@ -110,10 +114,10 @@ fn an_open_session_needs_read_on_its_topic_and_group() {
 
         deny(q, Resource::Topic, "t");
         let response = q.fetch_with(a, |it| it.topics.clear());
-        assert_eq!(told(response.responses[0].partitions[0].error_code), Err(ErrorCode::TopicAuthorizationFailed));
+        assert_eq!(result_of(response.responses[0].partitions[0].error_code), Err(ErrorCode::TopicAuthorizationFailed));
         assert_eq!(q.ack(a, &[(0, 0, &[ACCEPT])]), Err(ErrorCode::TopicAuthorizationFailed));
         deny(q, Resource::Group, "g");
-        assert_eq!(told(q.fetch_with(a, |_| {}).error_code), Err(ErrorCode::GroupAuthorizationFailed));
+        assert_eq!(result_of(q.fetch_with(a, |_| {}).error_code), Err(ErrorCode::GroupAuthorizationFailed));
         assert_eq!(q.ack(a, &[]), Err(ErrorCode::GroupAuthorizationFailed));
     });
 }
@@ -137,7 +141,7 @@ fn sessions_have_a_memory_limit() {
         let open = |q: &mut Queue<'_>| {
             let [mut member] = q.members();
             let more = (2..400).map(|partition_index| FetchPartition { partition_index, ..Default::default() });
-            told(q.fetch_with(&mut member, |it| it.topics[0].partitions.extend(more)).error_code)
+            result_of(q.fetch_with(&mut member, |it| it.topics[0].partitions.extend(more)).error_code)
         };
         assert_eq!(open(q), Ok(()));
         assert_eq!((0..20).find_map(|_| open(q).err()), Some(ErrorCode::ShareSessionLimitReached));

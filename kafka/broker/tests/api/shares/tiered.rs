@@ -48,7 +48,7 @@ fn a_late_or_failed_download_skips_no_record_and_counts_no_delivery() {
         serve_download(q, Err(Failure::Unavailable("timed out".to_owned())));
         let response = q.fetch_with(a, |_| {});
         let partition = response.responses[0].partitions.iter().find(|it| it.partition_index == 0).unwrap();
-        assert_eq!(told(partition.error_code), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(result_of(partition.error_code), Err(ErrorCode::KafkaStorageError));
 
         q.rig.world.advance(WAIT_MS);
         serve_download(q, Ok(block));

@@ -1,6 +1,8 @@
 //! The coordinator: epochs, fencing, timeouts, and a decision that holds whatever fails behind it.
 
-use super::rig::{ID, OVERDUE_MS, Rig, add_request, batch, each_rig, each_rig_with, end_request, init_request, told};
+use super::rig::{
+    ID, OVERDUE_MS, Rig, add_request, batch, each_rig, each_rig_with, end_request, init_request, result_of,
+};
 use protocol::ErrorCode::*;
 use protocol::messages::*;
 
@@ -103,7 +105,7 @@ fn the_next_transaction_waits_for_the_markers_instead_of_being_refused() {
         rig.world.advance(500);
         let late = rig.answer::<AddPartitionsToTxnRequest<'_>>(3, add).unwrap();
         assert_eq!(
-            told(late.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code),
+            result_of(late.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code),
             Err(ConcurrentTransactions)
         );
         let write = rig.send_batch(12, Some(ID), 0, &batch(next, 0, "b"));
@@ -192,7 +194,7 @@ fn what_is_no_request_of_a_right_client_gets_kafkas_code() {
             [("", 1, InvalidRequest), (ID, 0, InvalidTransactionTimeout), (ID, 60_001, InvalidTransactionTimeout)]
         {
             let request = requests::init_producer_id(id, transaction_timeout_ms);
-            assert_eq!(told(rig.ask(5, &request).error_code), Err(code));
+            assert_eq!(result_of(rig.ask(5, &request).error_code), Err(code));
         }
         assert_eq!(rig.add(3, (5, 0), &[0]), [Err(InvalidProducerIdMapping)]);
         let (id, epoch) = rig.init();
@@ -219,7 +221,7 @@ fn many_ids_are_listed_by_state_producer_age_and_pattern() {
         rig.world.advance(5_000);
         let mut count = |request: ListTransactionsRequest<'_>| {
             let answer = rig.ask(2, &request);
-            told(answer.error_code).map(|()| answer.transaction_states.len())
+            result_of(answer.error_code).map(|()| answer.transaction_states.len())
         };
         let open = || ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
         let named = |pattern: &'static str| ListTransactionsRequest {
@@ -247,7 +249,10 @@ fn a_record_that_is_late_holds_no_answer_for_long() {
         let seq = rig.send(5, &end_request(producer, true));
         assert!(rig.answer::<EndTxnRequest<'_>>(5, seq).is_none());
         rig.world.advance(2_501);
-        assert_eq!(told(rig.answer::<EndTxnRequest<'_>>(5, seq).unwrap().error_code), Err(CoordinatorNotAvailable));
+        assert_eq!(
+            result_of(rig.answer::<EndTxnRequest<'_>>(5, seq).unwrap().error_code),
+            Err(CoordinatorNotAvailable)
+        );
         assert_eq!(rig.end(5, producer, true), Err(CoordinatorNotAvailable));
         rig.world.flushes = true;
         rig.flush();

@@ -1,6 +1,8 @@
 //! Offsets that are committed in transactions.
 
-use super::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, init_request, told};
+use super::rig::{
+    ApiResult, ID, OVERDUE_MS, Producer, Rig, each_rig, each_rig_with, end_request, init_request, result_of,
+};
 use crate::calls::{Calls, encoded};
 use broker::testing::{World, settings_with};
 use protocol::ErrorCode;
@@ -11,8 +13,8 @@ fn stage_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest<'sta
 }
 
 impl Rig {
-    fn stage(&mut self, version: i16, producer: Producer, offset: i64) -> Told {
-        told(self.ask(version, &stage_request(producer, offset)).topics[0].partitions[0].error_code)
+    fn stage(&mut self, version: i16, producer: Producer, offset: i64) -> ApiResult {
+        result_of(self.ask(version, &stage_request(producer, offset)).topics[0].partitions[0].error_code)
     }
 
     fn commit(&mut self, committed_offset: i64) {
@@ -20,10 +22,10 @@ impl Rig {
         assert_eq!(self.ask(8, &request).topics[0].partitions[0].error_code, 0);
     }
 
-    fn offset(&mut self, require_stable: bool) -> Told<i64> {
+    fn offset(&mut self, require_stable: bool) -> ApiResult<i64> {
         let answer = self.ask(7, &OffsetFetchRequest { require_stable, ..requests::offset_fetch("g", "t", 0) });
         let part = &answer.topics[0].partitions[0];
-        told(part.error_code).map(|()| part.committed_offset)
+        result_of(part.error_code).map(|()| part.committed_offset)
     }
 }
 
@@ -70,8 +72,11 @@ fn offsets_are_added_at_the_first_attempt_before_any_group_exists() {
 
         let producer = (init.producer_id, init.producer_epoch);
         let add = requests::Transactional(ID, producer).add_offsets("g");
-        assert_eq!(told(world.call(conn, 1, &add).error_code), Ok(()));
-        assert_eq!(told(world.call(conn, 3, &stage_request(producer, 5)).topics[0].partitions[0].error_code), Ok(()));
+        assert_eq!(result_of(world.call(conn, 1, &add).error_code), Ok(()));
+        assert_eq!(
+            result_of(world.call(conn, 3, &stage_request(producer, 5)).topics[0].partitions[0].error_code),
+            Ok(())
+        );
     }
 }
 
@@ -138,7 +143,7 @@ fn version_6_has_topic_ids_and_reports_a_missing_group() {
                 ..Default::default()
             };
             let topic = rig.ask(6, &request).topics.remove(0);
-            assert_eq!((topic.topic_id, told(topic.partitions[0].error_code)), (topic_id, expected));
+            assert_eq!((topic.topic_id, result_of(topic.partitions[0].error_code)), (topic_id, expected));
         }
         assert_eq!(rig.offset(true), Err(ErrorCode::UnstableOffsetCommit));
     });
@@ -151,7 +156,7 @@ fn who_names_a_generation_must_be_a_member() {
         let zombie =
             TxnOffsetCommitRequest { generation_id: 3, member_id: "gone".into(), ..stage_request(producer, 2) };
         for code in [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId] {
-            assert_eq!(told(rig.ask(5, &zombie).topics[0].partitions[0].error_code), Err(code));
+            assert_eq!(result_of(rig.ask(5, &zombie).topics[0].partitions[0].error_code), Err(code));
             rig.commit(1);
         }
         assert_eq!(rig.offset(true), Ok(1));

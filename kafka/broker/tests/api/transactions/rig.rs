@@ -20,9 +20,9 @@ const DEFER_MS: u64 = 20;
 
 /// Producer id and epoch.
 pub(crate) type Producer = (i64, i16);
-pub(crate) type Told<T = ()> = Result<T, ErrorCode>;
+pub(crate) type ApiResult<T = ()> = Result<T, ErrorCode>;
 
-pub(crate) fn told(code: i16) -> Told {
+pub(crate) fn result_of(code: i16) -> ApiResult {
     if code == 0 { Ok(()) } else { Err(code.try_into().unwrap()) }
 }
 
@@ -112,9 +112,9 @@ impl Rig {
         self.world.brokers.iter_mut().for_each(|broker| change(broker.store_mut()));
     }
 
-    pub(crate) fn init_with(&mut self, version: i16, (producer_id, producer_epoch): Producer) -> Told<Producer> {
+    pub(crate) fn init_with(&mut self, version: i16, (producer_id, producer_epoch): Producer) -> ApiResult<Producer> {
         let answer = self.ask(version, &InitProducerIdRequest { producer_id, producer_epoch, ..init_request(ID) });
-        told(answer.error_code).map(|()| (answer.producer_id, answer.producer_epoch))
+        result_of(answer.error_code).map(|()| (answer.producer_id, answer.producer_epoch))
     }
 
     pub(crate) fn init(&mut self) -> Producer {
@@ -128,12 +128,12 @@ impl Rig {
         producer
     }
 
-    pub(crate) fn add(&mut self, version: i16, producer: Producer, partitions: &[i32]) -> Vec<Told> {
+    pub(crate) fn add(&mut self, version: i16, producer: Producer, partitions: &[i32]) -> Vec<ApiResult> {
         let answer = self.ask(version, &add_request(producer, partitions));
         answer.results_by_topic_v3_and_below[0]
             .results_by_partition
             .iter()
-            .map(|it| told(it.partition_error_code))
+            .map(|it| result_of(it.partition_error_code))
             .collect()
     }
 
@@ -143,10 +143,10 @@ impl Rig {
     }
 
     /// The offset; `None` while the request waits.
-    pub(crate) fn produced(&mut self, version: i16, seq: u64) -> Option<Told<i64>> {
+    pub(crate) fn produced(&mut self, version: i16, seq: u64) -> Option<ApiResult<i64>> {
         let answer = self.answer::<ProduceRequest<'_>>(version, seq)?;
         let part = &answer.responses[0].partition_responses[0];
-        Some(told(part.error_code).map(|()| part.base_offset))
+        Some(result_of(part.error_code).map(|()| part.base_offset))
     }
 
     pub(crate) fn write(
@@ -156,14 +156,14 @@ impl Rig {
         index: i32,
         sequence: i32,
         value: &str,
-    ) -> Told<i64> {
+    ) -> ApiResult<i64> {
         let seq = self.send_batch(version, Some(ID), index, &batch(producer, sequence, value));
         self.produced(version, seq).unwrap()
     }
 
-    pub(crate) fn end(&mut self, version: i16, producer: Producer, committed: bool) -> Told<Producer> {
+    pub(crate) fn end(&mut self, version: i16, producer: Producer, committed: bool) -> ApiResult<Producer> {
         let answer = self.ask(version, &end_request(producer, committed));
-        told(answer.error_code)
+        result_of(answer.error_code)
             .map(|()| if version >= 5 { (answer.producer_id, answer.producer_epoch) } else { producer })
     }
 
@@ -178,7 +178,7 @@ impl Rig {
         (producer_id, producer_epoch): Producer,
         transaction_version: i8,
         marker: Marker,
-    ) -> Told {
+    ) -> ApiResult {
         let markers = vec![write_txn_markers::WritableTxnMarker {
             producer_id,
             producer_epoch,
@@ -187,14 +187,14 @@ impl Rig {
             coordinator_epoch: marker.coordinator_epoch,
             transaction_version,
         }];
-        told(self.ask(2, &WriteTxnMarkersRequest { markers }).markers[0].topics[0].partitions[0].error_code)
+        result_of(self.ask(2, &WriteTxnMarkersRequest { markers }).markers[0].topics[0].partitions[0].error_code)
     }
 
-    pub(crate) fn state(&mut self) -> Told<(String, i16)> {
+    pub(crate) fn state(&mut self) -> ApiResult<(String, i16)> {
         self.world.advance(DEFER_MS);
         let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into()] });
         let it = &answer.transaction_states[0];
-        told(it.error_code).map(|()| (it.transaction_state.to_string(), it.producer_epoch))
+        result_of(it.error_code).map(|()| (it.transaction_state.to_string(), it.producer_epoch))
     }
 
     pub(crate) fn read(&mut self, index: i32, offset: i64, read_committed: bool) -> Read {
@@ -235,10 +235,10 @@ pub(crate) fn batch((id, epoch): Producer, sequence: i32, value: &str) -> Vec<u8
 pub(crate) fn read_of(answer: &FetchResponse<'_>) -> Read {
     let part = &answer.responses[0].partitions[0];
     assert_eq!(part.error_code, 0);
-    let (mut told, mut aborting, mut values) =
+    let (mut listed, mut aborting, mut values) =
         (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new(), Vec::new());
     for batch in iter_batches(part.records.bytes().unwrap_or_default()).map(Result::unwrap) {
-        while let Some(aborted) = told.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
+        while let Some(aborted) = listed.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
             aborting.insert(aborted.producer_id);
         }
         if Marker::of(&batch).is_some_and(|marker| !marker.is_commit) {

@@ -1,6 +1,6 @@
 //! A partition: which batches and markers it takes.
 
-use super::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, told};
+use super::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, result_of};
 use broker::metadata::record;
 use protocol::ErrorCode::*;
 use protocol::batch::{BatchBuilder, Marker};
@@ -125,7 +125,7 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
                 ..Default::default()
             };
             let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-            assert_eq!(told(rig.ask(1, &request).error_code), outcome);
+            assert_eq!(result_of(rig.ask(1, &request).error_code), outcome);
         }
         rig.restart();
         let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };

@@ -23,7 +23,7 @@ use super::layout::{self, HEADER_LEN};
 use super::{Attributes, BatchError, BatchView, Limits, NO_TIMESTAMP, TimestampType, check};
 use crate::compress::{self, Codec, Codecs, CompressError, Decoder};
 use std::io::Read;
-use walk::Place;
+use walk::RecordSpan;
 use write::Writing;
 
 /// Compressed bytes of a batch that is decompressed in one step.
@@ -49,7 +49,7 @@ pub struct Thinner {
     codecs: Codecs,
     plain: Vec<u8>,
     /// The records that stay.
-    kept: Vec<Place>,
+    kept: Vec<RecordSpan>,
     keeps_tombstone: bool,
     writing: Writing,
     out: Vec<u8>,
@@ -143,10 +143,10 @@ impl Thinner {
         mut stays: impl FnMut(&RawRecord<'_>) -> bool,
     ) -> Result<bool, BatchError> {
         let Thinner { plain, kept, keeps_tombstone, .. } = self;
-        walk.go(&opened.batch, opened.bytes(plain), most, |record, place| {
+        walk.go(&opened.batch, opened.bytes(plain), most, |record, span| {
             if stays(record) {
                 *keeps_tombstone |= !record.has_value || opened.batch.is_control();
-                kept.push(place);
+                kept.push(span);
             }
         })
     }
@@ -181,7 +181,7 @@ impl Thinner {
             put(out, layout::BASE_TIMESTAMP, horizon.to_be_bytes());
         }
         if batch.timestamp_type() == TimestampType::CreateTime {
-            let newest = kept.iter().map(|place| batch.base_timestamp().wrapping_add(place.timestamp_delta)).max();
+            let newest = kept.iter().map(|span| batch.base_timestamp().wrapping_add(span.timestamp_delta)).max();
             put(out, layout::MAX_TIMESTAMP, newest.unwrap_or(NO_TIMESTAMP).to_be_bytes());
         }
         put(out, layout::RECORD_COUNT, (kept.len() as i32).to_be_bytes());

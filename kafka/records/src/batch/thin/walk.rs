@@ -15,7 +15,7 @@ pub struct RawRecord<'a> {
 
 /// Where a record that stays lies in the plain bytes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct RecordSpan {
     pub(super) start: usize,
     /// Behind the timestamp delta.
     pub(super) rest: usize,
@@ -37,21 +37,21 @@ impl Walk {
         batch: &BatchView<'_>,
         body: &'a [u8],
         most: usize,
-        mut visit: impl FnMut(&RawRecord<'a>, Place),
+        mut visit: impl FnMut(&RawRecord<'a>, RecordSpan),
     ) -> Result<bool, BatchError> {
         let (base_offset, last_offset_delta) = (batch.base_offset(), batch.last_offset_delta());
         let left = batch.record_count() - self.index;
         let upto = self.index + i32::try_from(most).map_or(left, |most| left.min(most));
         while self.index < upto {
             let flaw = |reason| BatchError::Record { index: self.index, reason };
-            let (record, place) =
+            let (record, span) =
                 record(body, self.at, base_offset).ok_or_else(|| flaw("it is not what a record looks like"))?;
             if !(0..=i64::from(last_offset_delta)).contains(&(record.offset - base_offset)) {
                 return Err(flaw("its offset lies outside the batch"));
             }
-            self.at = place.end;
+            self.at = span.end;
             self.index += 1;
-            visit(&record, place);
+            visit(&record, span);
         }
         Ok(self.index < batch.record_count())
     }
@@ -59,7 +59,7 @@ impl Walk {
 
 /// The record at `start` of a batch that begins at `base_offset`, and its place.
 #[inline]
-fn record(body: &[u8], start: usize, base_offset: i64) -> Option<(RawRecord<'_>, Place)> {
+fn record(body: &[u8], start: usize, base_offset: i64) -> Option<(RawRecord<'_>, RecordSpan)> {
     let mut at = start;
     let length = usize::try_from(varlong(body, &mut at)?).ok()?;
     let end = at.checked_add(length).filter(|&end| end <= body.len())?;
@@ -80,7 +80,7 @@ fn record(body: &[u8], start: usize, base_offset: i64) -> Option<(RawRecord<'_>,
     let fits = value == -1 || usize::try_from(value).is_ok_and(|len| len <= end - at);
     let offset = base_offset.checked_add(i64::from(offset_delta))?;
     let record = RawRecord { offset, key, has_value: value >= 0 };
-    fits.then_some((record, Place { start, rest, end, timestamp_delta }))
+    fits.then_some((record, RecordSpan { start, rest, end, timestamp_delta }))
 }
 
 /// A zigzag varint of any length. Nearly all of a record's have one byte or two.

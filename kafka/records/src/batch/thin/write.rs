@@ -3,7 +3,7 @@
 use super::super::BatchView;
 use super::super::varint::{put_varint, put_varlong, varlong_len};
 use super::PIECE_BYTES;
-use super::walk::Place;
+use super::walk::RecordSpan;
 use crate::compress::{Codec, Codecs, Encoder};
 
 /// Bytes that a record grows by at most where its timestamp is written anew: the longest varint of it, and its length's.
@@ -23,12 +23,12 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    pub(super) fn begin(&mut self, batch: &BatchView<'_>, kept: &[Place], horizon_ms: Option<i64>) {
+    pub(super) fn begin(&mut self, batch: &BatchView<'_>, kept: &[RecordSpan], horizon_ms: Option<i64>) {
         (self.horizon_ms, self.next) = (horizon_ms, 0);
         self.piece.clear();
         // A timestamp that counts from elsewhere may be longer.
         let longer = if horizon_ms.is_some() { MOVED_BYTES_MAX } else { 0 };
-        let bytes: usize = kept.iter().map(|place| place.end - place.start + longer).sum();
+        let bytes: usize = kept.iter().map(|span| span.end - span.start + longer).sum();
         let in_pieces = batch.codec() != Codec::None && bytes > PIECE_BYTES / 2;
         self.encoder = in_pieces.then(|| Encoder::new(batch.codec(), None));
     }
@@ -42,7 +42,7 @@ impl Writing {
         &mut self,
         batch: &BatchView<'_>,
         body: &[u8],
-        kept: &[Place],
+        kept: &[RecordSpan],
         codecs: &mut Codecs,
         out: &mut Vec<u8>,
     ) -> bool {
@@ -69,15 +69,15 @@ fn put_records(
     out: &mut Vec<u8>,
     batch: &BatchView<'_>,
     body: &[u8],
-    kept: &[Place],
+    kept: &[RecordSpan],
     mut next: usize,
     horizon_ms: Option<i64>,
 ) -> usize {
     let upto = out.len() + PIECE_BYTES / 2;
-    while let Some(place) = kept.get(next).filter(|_| out.len() <= upto) {
+    while let Some(span) = kept.get(next).filter(|_| out.len() <= upto) {
         match horizon_ms {
-            None => out.extend_from_slice(&body[place.start..place.end]),
-            Some(horizon) => put_moved(out, body, place, batch.base_timestamp(), horizon),
+            None => out.extend_from_slice(&body[span.start..span.end]),
+            Some(horizon) => put_moved(out, body, span, batch.base_timestamp(), horizon),
         }
         next += 1;
     }
@@ -85,9 +85,9 @@ fn put_records(
 }
 
 /// A record whose timestamp counts from `horizon` instead of `base`.
-fn put_moved(out: &mut Vec<u8>, body: &[u8], place: &Place, base: i64, horizon: i64) {
-    let delta = base.wrapping_add(place.timestamp_delta).wrapping_sub(horizon);
-    let rest = &body[place.rest..place.end];
+fn put_moved(out: &mut Vec<u8>, body: &[u8], span: &RecordSpan, base: i64, horizon: i64) {
+    let delta = base.wrapping_add(span.timestamp_delta).wrapping_sub(horizon);
+    let rest = &body[span.rest..span.end];
     put_varint(out, (1 + varlong_len(delta) + rest.len()) as i32);
     // The attributes of a record have no meaning yet.
     out.push(0);

@@ -29,11 +29,11 @@ enum Action {
         node_id: Option<i32>,
     },
     /// Upgrade feature levels.
-    Upgrade(Wanted),
+    Upgrade(TargetLevels),
     /// Downgrade feature levels.
     Downgrade {
         #[command(flatten)]
-        wanted: Wanted,
+        wanted: TargetLevels,
         /// Downgrade even if metadata is lost.
         #[arg(long = "unsafe")]
         is_unsafe: bool,
@@ -65,7 +65,7 @@ enum Action {
 }
 
 #[derive(Clone, Debug, Args)]
-struct Wanted {
+struct TargetLevels {
     /// Set all features to the levels of this Kafka release: 4.3, or 3.9-IV0.
     #[arg(long, value_name = "RELEASE", value_parser = levels::of_release, conflicts_with_all = ["metadata", "feature"])]
     release_version: Option<i16>,
@@ -125,7 +125,7 @@ fn level(text: &str) -> Result<Level, &'static str> {
     parsed.filter(|(_, level)| *level >= 0).ok_or("expected a name and a number, such as group.version=1")
 }
 
-impl Wanted {
+impl TargetLevels {
     fn update(&self, verb: &'static str, direction: Direction) -> Update {
         let metadata = self.release_version.or(self.metadata).map(|level| (METADATA, level));
         // An upgrade leaves alone what the release does not have.

@@ -305,8 +305,9 @@ impl Journal {
 
     /// `None` if there is nothing to write.
     fn finish_object(&mut self, draft: Draft, now: Now, limits: Limits) -> Option<NewObject> {
-        let has_news = !self.tracks.is_empty() && (!draft.is_empty() || self.tracks.values().any(Track::has_news));
-        let Some(stream) = self.stream.as_mut().filter(|_| has_news) else {
+        let has_changes =
+            !self.tracks.is_empty() && (!draft.is_empty() || self.tracks.values().any(Track::has_changes));
+        let Some(stream) = self.stream.as_mut().filter(|_| has_changes) else {
             self.end_object();
             return None;
         };

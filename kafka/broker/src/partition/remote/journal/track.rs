@@ -27,7 +27,7 @@ pub(in crate::partition::remote) struct LogState {
 pub(super) struct Track {
     partition: RemotePartition,
     log: LogState,
-    placed: Option<Placed>,
+    placement: Option<Placement>,
     /// Since when a committed record has been waiting for the bucket, in monotonic milliseconds.
     behind_since_ms: Option<u64>,
     /// An earlier high watermark and its time. That becomes `behind_since_ms` once the journal reaches it.
@@ -35,7 +35,7 @@ pub(super) struct Track {
 }
 
 #[derive(Debug)]
-struct Placed {
+struct Placement {
     /// What is in the bucket.
     stored: Progress,
     /// Whether a footer has `stored`.
@@ -50,7 +50,7 @@ struct Placed {
 
 impl Track {
     pub(super) fn new(partition: RemotePartition, log: LogState) -> Track {
-        Track { partition, log, placed: None, behind_since_ms: None, milestone: None }
+        Track { partition, log, placement: None, behind_since_ms: None, milestone: None }
     }
 
     pub(super) fn partition(&self) -> &RemotePartition {
@@ -67,7 +67,7 @@ impl Track {
 
     /// What the last footer says of the partition.
     pub(super) fn listed(&self) -> Option<&Progress> {
-        self.placed.as_ref().filter(|placed| placed.is_listed).map(|placed| &placed.stored)
+        self.placement.as_ref().filter(|placement| placement.is_listed).map(|placement| &placement.stored)
     }
 
     /// The offset below which a restore would find every record, if that is known.
@@ -81,7 +81,7 @@ impl Track {
 
         // Extents were set aside or removed, so the runs no longer continue the manifest.
         let covered_end = self.log.log_start.max(self.log.tiered_end.unwrap_or(0));
-        self.placed.take_if(|placed| placed.draft.tiered_end > covered_end);
+        self.placement.take_if(|placement| placement.draft.tiered_end > covered_end);
         self.update_lag(now_ms);
     }
 
@@ -92,12 +92,12 @@ impl Track {
 
     /// Whether [`Track::place`] is due.
     pub(super) fn awaits_placement(&self) -> bool {
-        self.placed.is_none() && self.log.tiered_end.is_some()
+        self.placement.is_none() && self.log.tiered_end.is_some()
     }
 
     /// Whether the next interval may have something to write.
     pub(super) fn has_work(&self) -> bool {
-        let Some(Placed { stored, is_listed, .. }) = &self.placed else { return self.awaits_placement() };
+        let Some(Placement { stored, is_listed, .. }) = &self.placement else { return self.awaits_placement() };
         !is_listed
             || self.log.high_watermark > stored.end()
             || self.log.log_start > stored.log_start
@@ -124,13 +124,13 @@ impl Track {
 
         let listed_end_min = if inherited.is_some() { 0 } else { self.log.epoch_start.min(self.log.high_watermark) };
         let stored = inherited.unwrap_or(own);
-        self.placed = Some(Placed { draft: stored.clone(), stored, is_listed: false, listed_end_min, target: 0 });
+        self.placement = Some(Placement { draft: stored.clone(), stored, is_listed: false, listed_end_min, target: 0 });
     }
 
     /// Everything that is committed now is to be journaled in this interval.
     pub(super) fn begin_interval(&mut self, now_ms: u64) {
-        if let Some(placed) = &mut self.placed {
-            placed.target = self.log.high_watermark;
+        if let Some(placement) = &mut self.placement {
+            placement.target = self.log.high_watermark;
         }
         if self.behind_since_ms.is_some() {
             self.milestone.get_or_insert((self.log.high_watermark, now_ms));
@@ -139,51 +139,52 @@ impl Track {
 
     /// Skips what was deleted or has reached an extent meanwhile.
     pub(super) fn begin_object(&mut self) {
-        if let Some(placed) = &mut self.placed {
-            placed.draft.cover(self.log.log_start, self.log.tiered_end.unwrap_or(0));
+        if let Some(placement) = &mut self.placement {
+            placement.draft.cover(self.log.log_start, self.log.tiered_end.unwrap_or(0));
         }
     }
 
     /// The offsets to read next. Those that are on their way into an extent anyway are left to it, so the history of a long
     /// log is uploaded once, and so is most of a busy partition.
     pub(super) fn backlog(&self) -> Option<Range<i64>> {
-        let placed = self.placed.as_ref().filter(|placed| !(placed.draft.runs.is_empty() && self.log.is_uploading))?;
-        Some(placed.draft.end()..placed.target).filter(|offsets| !offsets.is_empty())
+        let placement =
+            self.placement.as_ref().filter(|placement| !(placement.draft.runs.is_empty() && self.log.is_uploading))?;
+        Some(placement.draft.end()..placement.target).filter(|offsets| !offsets.is_empty())
     }
 
     /// The object has a section from the start of [`Track::backlog`] to `end`. It may have no batch.
     pub(super) fn extend(&mut self, end: i64, last_epoch: Option<i32>) {
-        if let Some(Placed { draft, .. }) = &mut self.placed {
+        if let Some(Placement { draft, .. }) = &mut self.placement {
             draft.extend(end, last_epoch.unwrap_or(draft.last_epoch));
         }
     }
 
     /// Whether the footer would differ from the last one.
-    pub(super) fn has_news(&self) -> bool {
-        self.placed.as_ref().is_some_and(|it| it.may_be_listed() && (!it.is_listed || it.draft != it.stored))
+    pub(super) fn has_changes(&self) -> bool {
+        self.placement.as_ref().is_some_and(|it| it.may_be_listed() && (!it.is_listed || it.draft != it.stored))
     }
 
     /// The footer's entry.
     pub(super) fn finish_object(&self) -> Option<Progress> {
-        let placed = self.placed.as_ref().filter(|placed| placed.may_be_listed())?;
-        Some(Progress { log_end: self.log.log_end, ..placed.draft.clone() })
+        let placement = self.placement.as_ref().filter(|placement| placement.may_be_listed())?;
+        Some(Progress { log_end: self.log.log_end, ..placement.draft.clone() })
     }
 
     pub(super) fn handle_written(&mut self, now_ms: u64) {
-        if let Some(placed) = &mut self.placed {
-            placed.is_listed = placed.may_be_listed();
-            placed.stored.clone_from(&placed.draft);
+        if let Some(placement) = &mut self.placement {
+            placement.is_listed = placement.may_be_listed();
+            placement.stored.clone_from(&placement.draft);
         }
         self.update_lag(now_ms);
     }
 
     /// The object may still arrive. Its sections are then duplicates of the next one's.
     pub(super) fn handle_failure(&mut self) {
-        if let Some(placed) = &mut self.placed {
+        if let Some(placement) = &mut self.placement {
             if marks::planted!("tiering: take a failed journal write for a write") {
-                placed.stored.clone_from(&placed.draft);
+                placement.stored.clone_from(&placement.draft);
             }
-            placed.draft.clone_from(&placed.stored);
+            placement.draft.clone_from(&placement.stored);
         }
     }
 
@@ -201,7 +202,7 @@ impl Track {
     }
 }
 
-impl Placed {
+impl Placement {
     fn may_be_listed(&self) -> bool {
         self.draft.end() >= self.listed_end_min
     }

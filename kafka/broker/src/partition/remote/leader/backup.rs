@@ -80,8 +80,8 @@ pub(super) fn due_records(view: &LogView, start: i64, timer: &mut Timer) -> Opti
 /// log, so the uploads of a compacted log are at most doubled.
 pub(super) fn next_rewrite(view: &LogView, summary: &Summary, from: Option<i64>) -> Option<ExtentPlan> {
     view.backup.filter(|backup| backup.may_rewrite)?;
-    let is_bloated = summary.size_bytes > view.bytes_from(0).saturating_mul(2);
-    let start = from.or(is_bloated.then_some(0))?.max(summary.offsets.start);
+    let is_oversized = summary.size_bytes > view.bytes_from(0).saturating_mul(2);
+    let start = from.or(is_oversized.then_some(0))?.max(summary.offsets.start);
 
     let read_start = start.max(view.log_start);
     let segment = merge_segments(view, read_start..summary.offsets.end)?;

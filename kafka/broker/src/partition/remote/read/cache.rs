@@ -328,8 +328,8 @@ impl<C: Chunk> BlockCache<C> {
         queue.sort_unstable();
 
         // A block of one large batch may have exceeded its reservation.
-        let mut room = Room::of(self, now_ms);
-        room.evict_for(self, 0, Eviction::Idle);
+        let mut memory = MemoryPlan::of(self, now_ms);
+        memory.evict_for(self, 0, Eviction::Idle);
 
         let mut downloads = Vec::new();
         for (is_read_ahead, slot_id, slot_key @ (key, offset)) in queue {
@@ -340,7 +340,7 @@ impl<C: Chunk> BlockCache<C> {
             let expected_bytes = slot.expected_bytes();
             let run_end = (slot.size_bytes.is_some() && slot.failure_count == 0).then_some(slot.end);
             let eviction_max = if is_read_ahead { Eviction::Idle } else { Eviction::TurnEnded };
-            if !room.evict_for(self, charge(expected_bytes), eviction_max) {
+            if !memory.evict_for(self, charge(expected_bytes), eviction_max) {
                 // Each reader queues its read-ahead again, within the share that it has by then.
                 self.slots.retain(|_, slot| !is_due(slot) || slot.usage == Usage::Awaited);
                 break;
@@ -352,7 +352,7 @@ impl<C: Chunk> BlockCache<C> {
             self.slots.entry(slot_key).and_modify(|slot| slot.content = Content::Downloading);
             self.download_count += 1;
             self.download_bytes += charge(expected_bytes);
-            room.used_bytes += charge(expected_bytes);
+            memory.used_bytes += charge(expected_bytes);
             downloads.push(Download { key, offset, expected_bytes, slot_id, run_end });
         }
         downloads
@@ -360,18 +360,18 @@ impl<C: Chunk> BlockCache<C> {
 }
 
 /// The cache's memory during one [`BlockCache::schedule`].
-struct Room {
+struct MemoryPlan {
     used_bytes: usize,
     /// The evictable blocks with the times of their last use, in order of preference.
     evictable: VecDeque<(Eviction, u64, SlotKey)>,
 }
 
-impl Room {
-    fn of<C>(cache: &BlockCache<C>, now_ms: u64) -> Room {
+impl MemoryPlan {
+    fn of<C>(cache: &BlockCache<C>, now_ms: u64) -> MemoryPlan {
         let evictable = cache.slots.iter().filter_map(|(key, slot)| Some((slot.eviction(now_ms)?, slot.used_ms, *key)));
         let mut evictable = Vec::from_iter(evictable);
         evictable.sort_unstable();
-        Room { used_bytes: cache.used_bytes(), evictable: evictable.into() }
+        MemoryPlan { used_bytes: cache.used_bytes(), evictable: evictable.into() }
     }
 
     /// Evicts blocks until `bytes` more fit. Returns whether they do.

@@ -79,7 +79,7 @@ pub(super) enum Truncation {
     /// Truncate, and delete the tail. It was never committed, or the region is read-only and follows another.
     Discard,
     /// Truncate, and keep the tail in a stray directory, because it may have been acknowledged.
-    Preserve,
+    KeepTruncated,
     /// The leader lacks committed records. Move the whole log to a `-stray` directory, and copy the leader's.
     SetAsideLog,
     /// Delete the whole log and copy it again: compaction may have removed records that the tail superseded.
@@ -116,7 +116,7 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     // fetch behind the leader's.
     let has_stale_high_watermark = log.unverified_end.is_some_and(|end| log.offset < end);
     if loses_committed || has_stale_high_watermark || log.allows_unclean_election {
-        Truncation::Preserve
+        Truncation::KeepTruncated
     } else {
         Truncation::Discard
     }
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn truncations_are_decided() {
-        use Truncation::{Discard, Preserve, RecopyAfterFailover, RecopyCompacted, SetAsideLog};
+        use Truncation::{Discard, KeepTruncated, RecopyAfterFailover, RecopyCompacted, SetAsideLog};
         let promoted = Divergence { has_followed_region: true, ..COMMITTED };
         let region = Divergence { is_read_only: true, ..promoted };
         let revoked =
@@ -275,12 +275,12 @@ mod tests {
         for (log, expected) in [
             (UNCOMMITTED, Discard),
             (Divergence { unverified_end: Some(Offset(50)), ..UNCOMMITTED }, Discard),
-            (Divergence { unverified_end: Some(Offset(51)), ..UNCOMMITTED }, Preserve),
-            (Divergence { allows_unclean_election: true, ..UNCOMMITTED }, Preserve),
+            (Divergence { unverified_end: Some(Offset(51)), ..UNCOMMITTED }, KeepTruncated),
+            (Divergence { allows_unclean_election: true, ..UNCOMMITTED }, KeepTruncated),
             (COMMITTED, SetAsideLog),
             (Divergence { compacted_end: Offset(50), ..COMMITTED }, SetAsideLog),
-            (Divergence { allows_unclean_election: true, ..COMMITTED }, Preserve),
-            (Divergence { can_set_aside: false, ..COMMITTED }, Preserve),
+            (Divergence { allows_unclean_election: true, ..COMMITTED }, KeepTruncated),
+            (Divergence { can_set_aside: false, ..COMMITTED }, KeepTruncated),
             (Divergence { is_read_only: true, ..COMMITTED }, Discard),
             (promoted, SetAsideLog),
             (region, Discard),
@@ -309,7 +309,7 @@ mod tests {
                 has_followed_region: bit(5),
                 ..COMMITTED
             };
-            assert!(matches!(decide_truncation(&log), Truncation::Preserve | Truncation::SetAsideLog), "{log:?}");
+            assert!(matches!(decide_truncation(&log), Truncation::KeepTruncated | Truncation::SetAsideLog), "{log:?}");
         }
     }
 

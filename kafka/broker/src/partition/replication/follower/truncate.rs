@@ -10,7 +10,7 @@ use crate::partition::producers::Producers;
 use crate::partition::replica::Partition;
 use crate::partition::replica::snapshots::ProducerSnapshots;
 use crate::partition::{PartitionKey, Partitions};
-use crate::replication::report::Condition;
+use crate::replication::report::ReportedCompleteness;
 use crate::store::Storage;
 use protocol::messages::fetch::FetchPartition;
 use protocol::strays::Cause;
@@ -36,7 +36,7 @@ pub(super) fn truncate_diverged<S: Storage>(
 
     let truncation = decide_truncation(&describe_divergence(store, partition, epoch, offset));
     let recopy_reason = match truncation {
-        Truncation::Discard | Truncation::Preserve => None,
+        Truncation::Discard | Truncation::KeepTruncated => None,
         Truncation::SetAsideLog => return Err(FollowerError::LeaderLacksCommitted(offset)),
         Truncation::RecopyCompacted => Some("compaction may have removed records that its divergent tail superseded"),
         Truncation::RecopyAfterFailover => Some("its tail has aborted transactions of the other region"),
@@ -51,21 +51,24 @@ pub(super) fn truncate_diverged<S: Storage>(
     if partition.offsets.is_remote(offset) {
         marks::reached!("tiering: a follower diverged below its local start");
         truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
-        let is_preserved = truncation == Truncation::Preserve;
-        return Ok(if is_preserved { preserve_tail(store, partition, partition_index, offset) } else { 0 });
+        let is_kept = truncation == Truncation::KeepTruncated;
+        return Ok(if is_kept { keep_truncated_tail(store, partition, partition_index, offset) } else { 0 });
     }
 
     marks::reached!("follower: a diverged log was truncated");
     store.truncate_by_epoch(partition.log, epoch.0, leader_end.0)?;
-    let preserved =
-        if truncation == Truncation::Preserve { preserve_tail(store, partition, partition_index, offset) } else { 0 };
+    let kept_count = if truncation == Truncation::KeepTruncated {
+        keep_truncated_tail(store, partition, partition_index, offset)
+    } else {
+        0
+    };
 
     partition.status.begin_truncation();
     partition.snapshots.discard_pending();
     if let Some(follower) = partition.follower_mut() {
         follower.clear_fresh_append_time();
     }
-    Ok(preserved)
+    Ok(kept_count)
 }
 
 /// Deletes all records and restarts the log at `log_start`, like Kafka's `truncateFullyAndStartAt`. The next fetch is for
@@ -118,7 +121,7 @@ impl<S: Storage> Partitions<S> {
         if result.is_ok() {
             // The leader has lost these records rather than deleted them, so this may be their last copy.
             if let Some(from) = leader_missing_start {
-                self.counters.records_set_aside += preserve_tail(&mut self.store, partition, key.index, from);
+                self.counters.records_set_aside += keep_truncated_tail(&mut self.store, partition, key.index, from);
             }
 
             let (name, partition_index) = (&partition.name, key.index);
@@ -195,7 +198,8 @@ fn describe_divergence<S: Storage>(
         log_start: offsets.log_start(),
         high_watermark: offsets.high_watermark(),
         compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
-        unverified_end: (partition.status.condition() != Condition::Verified).then_some(offsets.recovered_end()),
+        unverified_end: (partition.status.reported_completeness() != ReportedCompleteness::Verified)
+            .then_some(offsets.recovered_end()),
         splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
         has_followed_region: metadata.has_followed_region(),
         is_read_only: partition.region.is_read_only(),
@@ -205,7 +209,7 @@ fn describe_divergence<S: Storage>(
 }
 
 /// Makes the truncation that was just requested keep the records from offset `from` on in a stray directory. Returns their number.
-fn preserve_tail<S: Storage>(
+fn keep_truncated_tail<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
     partition_index: i32,
@@ -216,7 +220,7 @@ fn preserve_tail<S: Storage>(
     let reason = partition.stray_reason(store, cause, from);
     store.set_stray_reason(partition.log, reason);
 
-    let Some(directory) = (from < log_end).then(|| store.preserve_truncated(partition.log)).flatten() else { return 0 };
+    let Some(directory) = (from < log_end).then(|| store.keep_truncated(partition.log)).flatten() else { return 0 };
     tracing::warn!(
         "{}-{partition_index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
         partition.name,

@@ -186,7 +186,7 @@ impl DirStorage for SegmentedStore {
         move_log(log: LogId, to: DirId) -> Result<(), MoveRefused>;
         set_move_rate(bytes_per_s: Option<u64>);
         rename_to_stray(log: LogId);
-        preserve_truncated(log: LogId) -> Option<String>;
+        keep_truncated(log: LogId) -> Option<String>;
         set_stray_reason(log: LogId, reason: StrayReason);
     }
 }

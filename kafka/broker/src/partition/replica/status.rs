@@ -192,6 +192,11 @@ impl ReplicaStatus {
         self.activity == LogActivity::Truncating
     }
 
+    /// Whether the replica has been in the ISR since its log was recovered.
+    pub(crate) fn is_verified(&self) -> bool {
+        self.completeness == Completeness::Verified
+    }
+
     /// [`Completeness`] as it is reported to the controller.
     pub(crate) fn reported_completeness(&self) -> ReportedCompleteness {
         match self.completeness {

@@ -26,7 +26,6 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::status::{Health, Role};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
-use crate::replication::report::ReportedCompleteness;
 use crate::replication::session::{has_error_or_divergence, offset_and_epochs};
 use crate::store::{AppendError, FollowerAppendError, Storage, append_error_message};
 use decide::ResponseKind;
@@ -73,10 +72,7 @@ impl<S: Storage> Partitions<S> {
         };
 
         // A replica that lacks its oldest segments stays out of the ISR while they are being restored.
-        if offsets.missing_start().is_some()
-            && partition.is_repairing()
-            && partition.status.reported_completeness() != ReportedCompleteness::Verified
-        {
+        if offsets.missing_start().is_some() && partition.is_repairing() && !partition.status.is_verified() {
             return None;
         }
         if partition.has_outdated_state_file() || !timer.is_due(follower.backoff_until_ms()) {

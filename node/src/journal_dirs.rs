@@ -52,7 +52,7 @@ pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeS
     Ok(dirs)
 }
 
-/// Tells the logs of all shards how journals are created from now on. Returns false if the setting waits for its
+/// Sets, for the logs of all shards, how journals are created from now on. Returns false if the setting waits for its
 /// feature level.
 pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) -> bool {
     let settings = image.settings();

@@ -38,7 +38,7 @@ pub struct Lifecycle {
     unclosed_logs: AtomicUsize,
     /// The estimated size of the disk reads that wait for memory on all shards, in bytes.
     read_demand_bytes: AtomicUsize,
-    /// How often the shards have been asked to log their counters.
+    /// How often the shards have been signalled to log their counters.
     counter_requests: AtomicUsize,
     wakers: Vec<Arc<dyn Waker>>,
 }
@@ -70,7 +70,7 @@ impl Lifecycle {
         self.open.load(Ordering::Acquire)
     }
 
-    /// Asks every shard to stop.
+    /// Signals every shard to stop.
     pub fn request_stop(&self) {
         self.stop_requested.store(true, Ordering::Release);
         self.wake_all();
@@ -81,7 +81,7 @@ impl Lifecycle {
         self.stop_requested.load(Ordering::Acquire)
     }
 
-    /// Asks every shard to log its counters.
+    /// Signals every shard to log its counters.
     pub fn request_counters(&self) {
         self.counter_requests.fetch_add(1, Ordering::Relaxed);
         self.wake_all();

@@ -83,7 +83,7 @@ fn serve(args: &StartArgs) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             output::err().print(format!("ringlog: {reason}\n").as_bytes());
-            // Most steps of a start write something, and many keep only the text of their error.
+            // Most startup steps write something, and many keep only the text of their error.
             if reason.to_string().contains(&std::io::Error::from_raw_os_error(libc::ENOSPC).to_string()) {
                 output::err().print(
                     b"ringlog: the file system has no free space (df) or no free inodes (df -i). Enlarge it, or delete other \

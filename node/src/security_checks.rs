@@ -1,4 +1,4 @@
-//! The security checks of a start that need the metadata. They make the directories with secrets private, and warn if
+//! The startup security checks that need the metadata. They make the directories with secrets private, and warn if
 //! no user can authenticate or administer ACLs, or if dynamic settings are not applied.
 
 use crate::config::providers::PROVIDERS;

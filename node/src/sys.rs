@@ -92,7 +92,7 @@ pub fn set_backlog(socket: &TcpListener, connections: i32) -> io::Result<()> {
     check(unsafe { libc::listen(socket.as_raw_fd(), connections) })
 }
 
-/// What a signal asks for.
+/// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// A shutdown, with the signal's name.

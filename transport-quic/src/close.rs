@@ -1,4 +1,4 @@
-//! The error codes that tell the peer why a channel or connection was closed.
+//! The error codes that report to the peer why a channel or connection was closed.
 
 use quinn_proto::VarInt;
 use transport::CloseReason;

@@ -245,7 +245,7 @@ impl QuicDialer {
 
             (connection.is_touched, connection.is_dirty) = (false, true);
             let Err(error) = connection.process_events(*id, &mut self.endpoint, &mut self.events) else { return true };
-            // Send the pending CONNECTION_CLOSE, which tells the peer why its handshake was rejected.
+            // Send the pending CONNECTION_CLOSE, which reports to the peer why its handshake was rejected.
             connection.transmit(&mut self.sockets, &mut self.packets, self.clock.instant(now));
             if !connection.quic.is_drained() {
                 self.endpoint.handle_event(connection.handle, EndpointEvent::drained());

@@ -35,7 +35,7 @@ pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 /// The longest draining period, in milliseconds. QUIC's own depends on values that the peer controls.
 pub(crate) const DRAINING_MS: u64 = 1_000;
 
-/// How long a half-closed channel waits for its next response, in milliseconds. A gateway cannot tell whether its
+/// How long a half-closed channel waits for its next response, in milliseconds. A gateway cannot detect whether its
 /// client is still there, and a fetch may wait for days.
 pub(crate) const HALF_CLOSED_TIMEOUT_MS: u64 = 10_000;
 

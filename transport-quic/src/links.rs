@@ -61,7 +61,7 @@ enum TaskResult {
     Confirmed(Vec<IpAddr>),
 }
 
-/// The state of the TCP probe that asks whether the peer serves QUIC.
+/// The state of the TCP probe that checks whether the peer serves QUIC.
 enum Probe {
     StartAt(Mono),
     /// Waits for the response until this deadline.

@@ -66,7 +66,7 @@ impl Counters {
         self.overrides.get(&ip.to_canonical()).copied().unwrap_or(self.per_ip_max)
     }
 
-    /// Fails if a limit leaves no room for a connection from `ip`, of which `counted` (0 or 1) is in the counts
+    /// Fails if a limit forbids another connection from `ip`, of which `counted` (0 or 1) is in the counts
     /// already.
     fn check_limits(&self, ip: IpAddr, listener: Option<&Listener>, counted: usize) -> Result<(), CloseReason> {
         let is_full = |count: usize, max: usize| count.saturating_sub(counted) >= max;

@@ -118,7 +118,7 @@ impl Budget {
 
     /// The bytes that must be released before all channels can read again.
     pub fn excess_bytes(&self) -> usize {
-        // While a channel overcommits, other frames wait for room even though the budget may be just short of
+        // While a channel overcommits, other frames wait for memory even though the budget may not be quite
         // exhausted.
         let headroom_bytes = if self.overcommit_permit_holder.is_some() { self.max_bytes / 32 } else { 0 };
         (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)

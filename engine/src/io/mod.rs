@@ -336,7 +336,7 @@ pub trait Driver {
     /// The wakers of all shards by [`ShardId`], for [`Op::Wake`]; called once at boot.
     fn set_peers(&mut self, peers: Vec<std::sync::Arc<dyn Waker>>);
     /// Keeps `files` open while the kernel may still perform this driver's ops, even after the process is killed. A
-    /// lock on one of them then tells the next process when the last write has finished. Called once at boot, on the
+    /// lock on one of them then shows the next process when the last write has finished. Called once at boot, on the
     /// driver's thread. A driver whose ops end with the process does nothing.
     fn hold(&mut self, files: &[std::sync::Arc<std::fs::File>]) -> io::Result<()> {
         let _ = files;

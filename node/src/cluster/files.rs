@@ -194,7 +194,7 @@ impl ClusterFiles {
                     Work::Snapshot(id, bytes) => {
                         let stored = ClusterInput::SnapshotStored(id, bytes.len() as u64);
                         match log.store_snapshot(id, bytes).await {
-                            // The log has the same records, or the next check of its files asks for another snapshot.
+                            // The log has the same records, or the next check of its files triggers another snapshot.
                             Err(error) if log::Shortage::of(&error).is_some() => continue,
                             Err(error) if log.is_only_voter() => {
                                 tracing::warn!(

@@ -38,7 +38,7 @@ pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
     }
 }
 
-/// A node that lost its disk may have created a cluster of its own. With `--join`, it must not go on serving that one.
+/// A node that lost its disk may have created a cluster of its own. With `--join`, it must not keep serving that one.
 pub(crate) fn check_same_cluster(config: &Config, args: &StartArgs) -> Result<(), String> {
     let (Some(cluster), Some(_), Ok(Some(own))) = (&config.cluster, args.join_address(), stored(&config.data_dirs))
     else {
@@ -68,7 +68,7 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
         && stored(&config.data_dirs[..1])?.is_none()
         && config.data_dirs[1..].iter().any(|dir| matches!(identity::stored(dir), Ok(Some(_))));
-    // Kafka's images format by themselves. Beside a mounted file, `CLUSTER_ID` asks for that.
+    // Kafka's images format by themselves. Beside a mounted file, `CLUSTER_ID` requests that.
     let is_as_in_images = if file.is_some() { config.cluster_id.is_some() } else { config.is_in_kafkas_place };
     cluster.founds_unanimously = is_as_in_images && !cluster.voters.is_empty() && !has_lost_metadata;
     let mut has_warned = false;

@@ -45,7 +45,7 @@ const OF_CLUSTERS: &[&str] = &[
     "security.inter.broker.",
 ];
 
-/// Keys that ask for authentication or encryption. The other TLS and SASL keys only say how.
+/// Keys that enable authentication or encryption. The other TLS and SASL keys only say how.
 const PROTECTING: &[&str] = &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
 
 /// Prefixes of the keys by which a listener validates OAuth tokens.

@@ -89,7 +89,7 @@ pub(super) fn derive(raw: &mut RawConfig) {
     raw.set(LISTENERS, listeners.join(","), place);
 }
 
-/// The listener that `--listen` asks for, as `listeners` has it. Its name may be there or not.
+/// The listener that `--listen` specifies, as `listeners` has it. Its name may be there or not.
 pub(super) fn from_flag(address: &str) -> Option<String> {
     let plain = format!("{}://", PROTOCOLS[0]);
     let listener = format!("{plain}{}", address.strip_prefix(&plain).unwrap_or(address));

@@ -1,6 +1,6 @@
 //! Turns a ZooKeeper server's configuration into a dedicated controller's, and creates the cluster on the first start.
 //!
-//! ZooKeeper has no format step. Here the voter with the lowest id formats itself once every other voter has said, on
+//! ZooKeeper has no format step. Here the voter with the lowest id formats itself once every other voter has reported, on
 //! its election port, that it is empty too. The others then join it like any empty node. A majority is not enough: two
 //! servers that have lost their disks would create a second cluster.
 

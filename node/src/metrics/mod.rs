@@ -243,7 +243,7 @@ impl Node for NodeMonitor {
         match readings.unhealthy_cause() {
             // No other broker can take its clients, and the operator needs it in order to delete topics.
             Some(_) if !readings.image().has_peers() && readings.serves_reads() => Health::Ready,
-            // Kubernetes removes the DNS name of a pod that is not ready, which would keep it cut off.
+            // Kubernetes removes the DNS name of a pod that is not ready, which would keep it isolated.
             Some(cause) if cause == protocol::sickness::Sickness::CutOff.description() => Health::Ready,
             Some(cause) => Health::Unready(cause),
             None if readings.is_fenced() => Health::Unready("fenced: the controller does not hear from this broker"),

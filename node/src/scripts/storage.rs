@@ -204,7 +204,7 @@ mod tests {
         assert_eq!((stored.cluster_id.as_str(), stored.node_id), (id, 7));
         let (out, _) = storage("info -c FILE", &data).expect("a directory with an id");
         assert!(out.contains(&format!("Found metadata: {{cluster.id={id}, directory.id=")), "{out}");
-        // Again, with the same id and another: nothing changes, and scripts go on.
+        // Again, with the same id and another: nothing changes, and scripts continue.
         let (_, err) = storage("format -N -t other -c FILE", &data).expect("no error");
         assert!(err.contains("a separate single-node cluster"), "{err}");
         assert!(err.contains(&format!("belongs to cluster {id} already, and stays there")), "{err}");

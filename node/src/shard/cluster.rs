@@ -113,7 +113,7 @@ impl Shard {
     }
 
     /// Submits the socket operations of the links and the controller listener. The latter get `Owner::Node` tokens,
-    /// which tells their completions from those of the client listeners.
+    /// which distinguishes their completions from those of the client listeners.
     pub(super) fn submit_cluster_ops(&mut self) {
         self.dialer.transport.submit_ops();
         let as_node_token = |token: Token| Token::new(Owner::Node, token.payload());

@@ -82,7 +82,7 @@ impl Shard {
         }
     }
 
-    /// Asks the transport to migrate a connection, once it has no request in flight.
+    /// Makes the transport migrate a connection, once it has no request in flight.
     pub(super) fn move_connection(&mut self, conn: broker::ConnId, to: ShardId) {
         let (transport, conn) = super::cluster::transport_of(&mut self.transports, &mut self.controller, conn);
         transport.move_to(conn, usize::from(to.0));

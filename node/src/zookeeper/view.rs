@@ -21,7 +21,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Whether to show an image. A node that has yet to find its cluster would tell monitors that all brokers are gone.
+    /// Whether to show an image. A node that has yet to find its cluster would report to monitors that all brokers are gone.
     pub(super) fn is_fit(&self, image: &MetadataImage) -> bool {
         !image.has_peers() || self.image.version() > 0 || (image.version() > 0 && image.controller_id().is_some())
     }

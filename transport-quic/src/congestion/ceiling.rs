@@ -33,7 +33,7 @@ pub(super) struct Ceiling {
     lost_bytes: u64,
     /// Bytes delivered in the last round trip.
     delivered_bytes: u64,
-    /// What the path delivered per round trip before the last cut. A lower ceiling does not overload it.
+    /// What the path delivered per round trip before the last reduction. A lower ceiling does not overload it.
     proven_bytes: u64,
     loss: Loss,
 }

@@ -76,7 +76,7 @@ impl Delivery {
         self.newest = self.newest.max(Some(sent));
     }
 
-    /// The connection has nothing to send, although the window has room.
+    /// The connection has nothing to send, although the congestion window is not full.
     pub(super) fn on_app_limited(&mut self, in_flight_bytes: u64) {
         self.app_limited_until = self.delivered + in_flight_bytes;
     }

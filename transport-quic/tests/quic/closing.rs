@@ -1,4 +1,4 @@
-//! Closing wires and connections, and what each side is told. If this breaks, partial requests are processed, or
+//! Closing wires and connections, and what each side observes. If this breaks, partial requests are processed, or
 //! clients wait for responses that never come.
 
 use crate::world::client::{self, StreamState};

@@ -251,7 +251,7 @@ pub(in crate::io) fn recv(
     message_header: &mut MessageHeader,
 ) -> io::Result<(usize, Option<Datagrams>)> {
     let msghdr = message_header.for_receive(buf);
-    // SAFETY: the header points to memory of the envelope and to the spare room of `buf`, which live across the call.
+    // SAFETY: the header points to memory of the envelope and to the spare capacity of `buf`, which live across the call.
     let got = check(unsafe { libc::recvmsg(socket, msghdr, libc::MSG_DONTWAIT) } as i64)?;
     // SAFETY: the kernel wrote that many bytes.
     unsafe { buf.advance(got) };

@@ -113,7 +113,7 @@ const DSYNC_FILE_SYSTEMS: [libc::c_long; 4] =
 
 /// Whether a direct write with RWF_DSYNC is as durable as a write and a flush on the file system of `fd`. FUSE accepts
 /// the flag without flushing, so only known file systems are trusted. Buffered files always use two calls, so that a
-/// flush error can be told from a write error.
+/// flush error can be distinguished from a write error.
 pub(in crate::io) fn syncs_writes(fd: RawFd) -> bool {
     // SAFETY: a call without pointers.
     let is_direct =
@@ -206,7 +206,7 @@ fn read(fd: RawFd, at: u64, buf: &mut Buf, is_direct_io_rejected: &mut bool) -> 
     let had = buf.len();
     while buf.spare_len() > 0 {
         let offset = (at + (buf.len() - had) as u64) as i64;
-        // SAFETY: the spare room is ours and writable for its whole length.
+        // SAFETY: the spare capacity is ours and writable for its whole length.
         let rc = unsafe { libc::pread(fd, buf.spare_ptr().cast(), buf.spare_len(), offset) };
         match check(rc as i64) {
             Ok(0) => break,

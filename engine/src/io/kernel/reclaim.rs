@@ -73,7 +73,7 @@ fn is_last_reference(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0) && try_lease(file).is_ok()
 }
 
-/// Whether the file may have another name, or be open. A network file system cannot tell.
+/// Whether the file may have another name, or be open. On a network file system that is unknown.
 pub(super) fn is_shared(path: &Path) -> bool {
     let is_open = |file: File| {
         !is_on_local_disk(file.as_raw_fd())

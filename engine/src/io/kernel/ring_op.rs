@@ -115,7 +115,7 @@ pub(in crate::io) enum Call {
     },
     /// fdatasync.
     SyncData,
-    /// With SOCK_CLOEXEC, without asking for the address.
+    /// With SOCK_CLOEXEC, without requesting the peer's address.
     Accept,
     Connect {
         to: *const libc::sockaddr,
@@ -274,7 +274,7 @@ impl RingOp {
             (libc::EINVAL, Op::Read { .. }) if self.transferred > 0 => Step::Finished(Ok(count(self.transferred))),
             // The device's block size is larger than `BLOCK`, or the file system rejects direct I/O only on use.
             (libc::EINVAL, Op::Read { .. } | Op::WriteV { .. } | Op::WriteSynced { .. }) if try_disable_direct() => {
-                // With a buffered RWF_DSYNC write, a write error could not be told from a flush error.
+                // With a buffered RWF_DSYNC write, a write error could not be distinguished from a flush error.
                 if self.flush == Flush::InWrite && matches!(self.op, Op::WriteSynced { .. }) {
                     self.flush = Flush::AfterWrite;
                 }

@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 /// Accepts one connection, as a non-blocking socket.
 pub(in crate::io) fn accept(listener: RawFd) -> io::Result<OwnedFd> {
     let flags = libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
-    // SAFETY: null for the address is allowed; `peer` asks for it later.
+    // SAFETY: null for the address is allowed; `peer` queries it later.
     let fd = check(unsafe { libc::accept4(listener, std::ptr::null_mut(), std::ptr::null_mut(), flags) })?;
     // SAFETY: the kernel just gave us this descriptor.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
@@ -56,7 +56,7 @@ pub(super) fn set(socket: RawFd, level: i32, option: i32, value: i32) -> io::Res
 
 /// Receives into the spare capacity of `buf`, which must not be 0. Returns 0 at EOF.
 pub(in crate::io) fn recv(socket: RawFd, buf: &mut Buf) -> io::Result<usize> {
-    // SAFETY: the spare room is ours and writable for its whole length.
+    // SAFETY: the spare capacity is ours and writable for its whole length.
     let rc = unsafe { libc::recv(socket, buf.spare_ptr().cast(), buf.spare_len(), libc::MSG_DONTWAIT) };
     let got = check(rc as i64)?;
     // SAFETY: the kernel wrote that many bytes.
@@ -121,7 +121,7 @@ fn name(socket: RawFd, call: NameCall) -> Option<SocketAddr> {
 
 /// Converts an IPv4 or IPv6 address from the kernel.
 pub(in crate::io) fn address(storage: &libc::sockaddr_storage) -> Option<SocketAddr> {
-    // SAFETY: the storage has room for an address of any family.
+    // SAFETY: the storage is large enough for an address of any family.
     unsafe { address_at(std::ptr::from_ref(storage).cast()) }
 }
 

@@ -199,7 +199,7 @@ impl FileData {
             }
         }
 
-        // The last synced length may be enough, and an unsynced truncation since then still cut these sectors off.
+        // The last synced length may be enough, and an unsynced truncation since then still removed these sectors.
         if end > self.durable_len || self.lengths.iter().any(|change| end > change.bytes) {
             self.durable_len = self.len;
             self.lengths.clear();
@@ -439,7 +439,7 @@ mod tests {
         assert_eq!(got, BTreeSet::from([long.to_vec(), long[..BLOCK].to_vec()]));
     }
 
-    /// Found on xfs (agreement, seed 162, cut after 17 steps).
+    /// Found on xfs (agreement, seed 162, power cut after 17 steps).
     #[test]
     fn a_lost_truncation_may_leave_zeros_up_to_its_block() {
         let long = [b'x'; 2 * BLOCK];

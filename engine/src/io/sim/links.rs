@@ -21,7 +21,7 @@ pub struct SimLink {
     pub doubled_ppm: u64,
     /// How many TCP segments are corrupted, per million, as if by a buggy peer.
     pub garbled_ppm: u64,
-    /// The link drops everything. With the reverse link cut too, this is a network partition.
+    /// The link drops everything. With the reverse link down too, this is a network partition.
     pub is_cut: bool,
     /// A stateful firewall: connections and datagram flows that are initiated in this direction carry nothing.
     pub blocks_calls: bool,

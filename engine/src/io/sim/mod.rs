@@ -108,13 +108,13 @@ impl SimWorld {
         change(&mut self.this_machine_mut().faults);
     }
 
-    /// Cuts the power. All drivers stop for good, and unsynced sectors and directory entries survive at random.
+    /// Cuts the power. All drivers stop permanently, and unsynced sectors and directory entries survive at random.
     /// Continue with [`SimWorld::restart`].
     pub fn crash(&self) {
         self.world.borrow_mut().end(self.machine, End::PowerCut);
     }
 
-    /// Kills the process. All drivers stop for good, pending writes are torn, and the page cache survives.
+    /// Kills the process. All drivers stop permanently, pending writes are torn, and the page cache survives.
     pub fn kill(&self) {
         self.world.borrow_mut().end(self.machine, End::Kill);
     }

@@ -136,7 +136,7 @@ impl Net {
                 remote.wire.extend(bytes);
                 true
             }
-            // Data for a closed socket is answered with a reset.
+            // Data for a closed socket causes a reset.
             (_, Segment::Bytes(_)) => false,
             (None, Segment::Fin | Segment::Reset) => true,
         };

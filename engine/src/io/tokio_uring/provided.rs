@@ -32,7 +32,7 @@ impl ProvidedBuffers {
     pub(super) fn take(&mut self, flags: u32, count: usize) -> Option<Buf> {
         let id = cqueue::buffer_select(flags)?;
         let buf = &mut self.0[usize::from(id)];
-        // SAFETY: the kernel said in this completion that it wrote `count` bytes at the buffer's spare pointer.
+        // SAFETY: the kernel reported in this completion that it wrote `count` bytes at the buffer's spare pointer.
         unsafe { buf.advance(count) };
         let taken = match count {
             0 => None,

@@ -50,7 +50,7 @@ impl BufRing {
         self.copied
     }
 
-    /// Tells the kernel that it may use buffer `id` again.
+    /// Returns buffer `id` to the kernel.
     fn provide(&mut self, id: u16) {
         let index = usize::from(self.tail & (RING_BUFFERS - 1));
         let buf = &mut self.bufs[usize::from(id)];
@@ -72,7 +72,7 @@ impl BufRing {
     pub(super) fn take(&mut self, flags: u32, count: usize, is_burst: bool) -> Option<Buf> {
         let id = cqueue::buffer_select(flags)?;
         let buf = &mut self.bufs[usize::from(id)];
-        // SAFETY: the kernel said in this completion that it wrote `count` bytes at the buffer's spare pointer.
+        // SAFETY: the kernel reported in this completion that it wrote `count` bytes at the buffer's spare pointer.
         unsafe { buf.advance(count) };
         let taken = match count {
             0 => None,

@@ -78,7 +78,7 @@ pub(super) struct EnabledRing {
 /// How the kernel runs the task work that completes an op. Newer modes are cheaper.
 #[derive(Clone, Copy, Debug)]
 enum TaskWorkMode {
-    /// DEFER_TASKRUN: only when the shard asks for completions. Linux has it since 6.1, but before 6.15 an idle shard
+    /// DEFER_TASKRUN: only when the shard polls for completions. Linux has it since 6.1, but before 6.15 an idle shard
     /// waits in `ppoll`, which deferred work does not wake.
     Deferred,
     /// COOP_TASKRUN: at the thread's next system call, without an interrupt (Linux 5.19).
@@ -182,7 +182,7 @@ pub(in crate::io) fn require(needs: &[(u8, &'static str)]) -> Result<Probe, Urin
     /// The smallest ring that can be probed.
     const ENTRIES: u32 = 2;
 
-    // Under the lock: a shard that starts at the same time could take this ring for one of its own.
+    // Under the lock: a shard that starts at the same time could mistake this ring for one of its own.
     rings::exclusively(|| {
         let ring = TaskWorkMode::Plain.build(ENTRIES).map_err(|error| refusal(error, ENTRIES))?;
         probe(&ring, NEEDED)?;
@@ -213,7 +213,7 @@ fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
     }
 }
 
-/// Whether the kernel has IORING_ENTER_NO_IOWAIT. It asks a minimal ring, because a ring's locked memory stays charged
+/// Whether the kernel has IORING_ENTER_NO_IOWAIT. It probes a minimal ring, because a ring's locked memory stays charged
 /// for a moment after it is dropped.
 fn has_no_iowait() -> bool {
     static HAS: OnceLock<bool> = OnceLock::new();

@@ -1,5 +1,5 @@
 //! Partition directories: how they are created and identified, what is known about one before recovery, and how data is
-//! preserved in `-stray` directories.
+//! kept in `-stray` directories.
 
 pub(crate) mod markers;
 pub(crate) mod partition_dir;

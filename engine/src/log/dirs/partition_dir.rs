@@ -103,7 +103,7 @@ pub(crate) async fn claim_dir(io: &Io, dir: &Path, topic_id: &[u8; 16], partitio
     }
 }
 
-/// Writes a log's identity files, without a flush. A crash cannot leave them torn for good: `partition.metadata` gets a
+/// Writes a log's identity files, without a flush. A crash cannot leave them permanently torn: `partition.metadata` gets a
 /// temporary name, and recovery rewrites a torn `ringlog.origin`.
 pub(crate) async fn write_identity(
     io: &Io,

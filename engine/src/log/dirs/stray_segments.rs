@@ -1,4 +1,4 @@
-//! Preserves the batches that a truncation removes, as segment files in a `-stray` directory. Every step is idempotent.
+//! Keeps the batches that a truncation removes, as segment files in a `-stray` directory. Every step is idempotent.
 
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::{OpenFile, read_mode};

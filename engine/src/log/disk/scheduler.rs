@@ -30,7 +30,7 @@ const CREDIT_PER_BYTE: usize = 3;
 /// Bounds the burst of a task that starts after a long time without background work.
 const CREDIT_BYTES_MAX: usize = 2 << 20;
 
-/// A slice grows with the group flush latency: on a disk that is short of IOPS, small slices would only cost more of
+/// A slice grows with the group flush latency: on an IOPS-bound disk, small slices would only cost more of
 /// them.
 const SLICE_BYTES_PER_US: usize = 128;
 

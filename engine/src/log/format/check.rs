@@ -112,7 +112,7 @@ impl SegmentCheck {
         self.expected.bytes.saturating_sub(self.position)
     }
 
-    /// Checks the `bytes` at the position. They must be at least as many as the last call asked for, or reach the end.
+    /// Checks the `bytes` at the position. They must be at least as many as the last call requested, or reach the end.
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> CheckProgress {
         loop {
             let remaining = self.left();

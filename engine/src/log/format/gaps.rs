@@ -1,5 +1,5 @@
 //! The rules for a follower's batch that starts above the log end offset, as those of a compacted leader do, and the
-//! `ringlog.gaps` file that tells recovery to expect such gaps. `engine/design/storage.md` has the reasons, and `scan`
+//! `ringlog.gaps` file that makes recovery expect such gaps. `engine/design/storage.md` has the reasons, and `scan`
 //! checks the same rules.
 
 use super::index::SegmentIndex;

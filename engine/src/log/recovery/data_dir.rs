@@ -254,7 +254,7 @@ pub async fn scan_data_dir_keeping(
         }
     }
 
-    // Records whose segment is missing are preserved in `-stray` directories before the journals are removed.
+    // Records whose segment is missing are kept in `-stray` directories before the journals are removed.
     let mut missing = replay(io, &journals, &logs, &unknown, window_bytes).await?;
     let affected = orphans::affected_logs(io, &mut missing, &logs).await?;
     if !affected.is_empty() {

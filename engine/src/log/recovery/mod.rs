@@ -140,7 +140,7 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     attempt_recovery(io, name, hints, &Cell::default()).await
 }
 
-/// `repairs` carries the report from one attempt to the next, which could not tell that the log was already truncated.
+/// `repairs` carries the report from one attempt to the next, which could not detect that the log was already truncated.
 async fn attempt_recovery(
     io: &Io,
     name: LogName,

@@ -214,7 +214,7 @@ impl LogSet {
         }
 
         (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
-        // On a disk that was just full, the next write asks only for the space that it needs.
+        // On a disk that was just full, the next write allocates only the space that it needs.
         log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::Room);
         self.shortages.end(id);
         self.events.push_back(StorageEvent::AppendsResumed { id });

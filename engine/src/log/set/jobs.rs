@@ -1,5 +1,5 @@
 //! Connects the set to its [background jobs](crate::log::maintenance): the entry points for compaction, read-back and
-//! moves, and the actions that those jobs ask for. `repair.rs` does the same for repairs.
+//! moves, and the actions that those jobs request. `repair.rs` does the same for repairs.
 
 use super::LogSet;
 use super::failure::IoFailure;
@@ -107,7 +107,7 @@ impl LogSet {
         jobs.cleaner.poll(&mut cx, logs, &jobs.repairer);
     }
 
-    /// Passes the result of a task to its job, and does what the job asks for.
+    /// Passes the result of a task to its job, and performs the actions that the job requests.
     pub(super) fn handle_job_outcome(&mut self, id: LogId, outcome: JobOutcome) {
         let (jobs, logs, mut cx) = self.split_for_jobs();
         match (outcome, logs.get_any_mut(id)) {

@@ -56,7 +56,7 @@ impl DirSpace {
 }
 
 impl DirState {
-    /// Asks all shards to release the space that they have preallocated here.
+    /// Requests that all shards release the space that they have preallocated here.
     pub(super) fn request_space_release(&self) {
         self.device.with(|state, _| state.release.request());
     }
@@ -115,7 +115,7 @@ impl LogSet {
             // From now on the file is only lengthened, which guarantees no space.
             Err(error) if used_fallocate && file_ops::is_unsupported(&error) => log.dir.lacks_fallocate = true,
 
-            // After a shortage, ask for only the space that is needed, then wait for all shards to release theirs, then
+            // After a shortage, allocate only the space that is needed, then wait for all shards to release theirs, then
             // give up.
             Err(error) if Shortage::of(&error).is_some() && !writer.skips_preallocation => {
                 writer.skips_preallocation = true;

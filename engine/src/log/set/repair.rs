@@ -1,5 +1,5 @@
 //! The entry points for [repairing](crate::log::maintenance::repair) a log from other replicas, and the actions that a
-//! repair asks of the set. The caller fetches the batches.
+//! repair requests from the set. The caller fetches the batches.
 
 use super::LogSet;
 use super::failure::IoFailure;

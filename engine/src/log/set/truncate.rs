@@ -4,7 +4,7 @@
 //! 1. The log enters [`LogStatus::Truncating`], and its I/O in flight completes.
 //! 2. Its journal records are invalidated, so that a replay cannot restore the suffix.
 //! 3. The suffix is dropped in memory, and a scan finds the batch boundary at which the log will end.
-//! 4. A checkpoint lowers the recovery point, so that recovery does not take the truncation for data loss.
+//! 4. A checkpoint lowers the recovery point, so that recovery does not mistake the truncation for data loss.
 //! 5. Later segments are deleted, and the last one is shortened.
 //! 6. [`StorageEvent::Truncated`] reports the new log end offset.
 

@@ -113,7 +113,7 @@ impl Log {
     pub(crate) fn record_gap(&mut self, gap: Range<i64>, info: &AppendInfo) {
         self.tail.cover_gap(gap);
 
-        // Recovery must be told to expect gaps before a segment that starts with one is written.
+        // The gaps file, which makes recovery expect gaps, must exist before a segment that starts with one is written.
         if let Some(writer) = self.writers.back_mut().filter(|_| info.position == 0) {
             assert!(
                 matches!(writer.file, WriterFile::Closed) && writer.reserved == 0,

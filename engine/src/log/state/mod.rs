@@ -202,7 +202,7 @@ impl Log {
             writer.is_rolled = true;
         }
         if self.segments.is_empty() {
-            // On a broker with many partitions most logs never roll, and a first push would allocate room for four.
+            // On a broker with many partitions most logs never roll, and a first push would allocate capacity for four.
             self.segments.reserve_exact(1);
             self.writers.reserve_exact(1);
         }

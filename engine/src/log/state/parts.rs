@@ -56,7 +56,7 @@ impl Integrity {
     }
 }
 
-/// What the caller has said about the partition's other replicas.
+/// What the caller has reported about the partition's other replicas.
 #[derive(Clone, Copy)]
 pub(crate) struct Replication {
     /// Other nodes have replicas, from which the log can be repaired.

@@ -16,7 +16,7 @@ pub(crate) struct Snapshots {
     pending: Option<Snapshot>,
     /// The offset of the snapshot that is being written.
     writing: Option<i64>,
-    /// The last write failed for a shortage.
+    /// The last write failed because of a resource shortage.
     has_shortage: bool,
     /// The earliest time of the next write after a failure.
     retry_at: Mono,

@@ -39,7 +39,7 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 /// Tracks a segment from its first append until it is sealed.
 ///
 /// For each group flush, the caller routes the appended bytes with [`Self::route_to_segment`] or
-/// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] ask for, reports
+/// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require, reports
 /// the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
     /// Base offset of the segment.
@@ -421,7 +421,7 @@ impl SegmentWriter {
         Some(WritePlan { range: start..whole_blocks_end.min(end_max), zero_terminator: false, synced })
     }
 
-    /// Records that `plan` was submitted up to `end`, which is short of its range if it had too many slices for one
+    /// Records that `plan` was submitted up to `end`, which is before the end of its range if it had too many slices for one
     /// write.
     pub(crate) fn record_write_submitted(&mut self, plan: &WritePlan, end: u64) {
         debug_assert!(end <= plan.range.end, "a write stays within its plan");

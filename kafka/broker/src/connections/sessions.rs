@@ -105,7 +105,7 @@ impl Sessions {
         pending.chain(self.outbox.fetch_counts.iter().copied())
     }
 
-    /// Opens a session for a full fetch that has completed. Returns its id, or 0 if the cache has no room.
+    /// Opens a session for a full fetch that has completed. Returns its id, or 0 if the cache is full.
     pub(crate) fn open(
         &mut self,
         sender: &FetchSender,
@@ -176,7 +176,7 @@ impl Sessions {
         }
         session.charge.resize(bytes);
 
-        // A heartbeat tells the owners of the idle partitions that the follower has fetched. It follows the unwatch commands from
+        // A heartbeat notifies the owners of the idle partitions that the follower has fetched. It follows the unwatch commands from
         // above, so it does not count for partitions whose position has changed.
         if let FetchSender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
@@ -249,7 +249,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Adds a session that has moved here from another shard. Returns false if the cache has no room.
+    /// Adds a session that has moved here from another shard. Returns false if the cache is full.
     pub(crate) fn adopt_moved(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
         let has_room = self.evict_for(&session, session.len(), now_ms);
         if has_room {

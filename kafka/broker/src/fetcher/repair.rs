@@ -19,7 +19,7 @@ pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Storag
         return;
     };
 
-    // The peer tells the three purposes apart by these epochs and the fetch offset.
+    // The peer distinguishes the three purposes by these epochs and the fetch offset.
     let (current_leader_epoch, last_fetched_epoch) = match fetch.purpose {
         FetchPurpose::Range { next_epoch, .. } => (-1, next_epoch),
         FetchPurpose::SourceCheck { leader_epoch } => (leader_epoch, -1),

@@ -1,6 +1,6 @@
 //! Handles a leader's responses. Each partition's data goes to its follower replica, which appends the records or, if the leader
-//! returned a diverging epoch, truncates its log. After OFFSET_OUT_OF_RANGE the fetcher asks for the leader's log start offset,
-//! and after OFFSET_MOVED_TO_TIERED_STORAGE for its local one.
+//! returned a diverging epoch, truncates its log. After OFFSET_OUT_OF_RANGE the fetcher requests the leader's log start offset,
+//! and after OFFSET_MOVED_TO_TIERED_STORAGE its local one.
 
 use super::plan::next_backoff_ms;
 use super::{Context, FetchCall, FetcherKey, Fetchers, partition_data};

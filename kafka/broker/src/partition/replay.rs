@@ -96,7 +96,7 @@ impl<S: Storage> Partitions<S> {
                 self.deliver_replayed(log, &chunks);
                 self.continue_replay(log);
             }
-            // The system may only be short of memory or file descriptors, and there may be no other replica.
+            // The system may only be out of memory or file descriptors, and there may be no other replica.
             Err(ReadFault::Io(_)) if replay.retry_count < REPLAY_RETRIES_MAX => {
                 replay.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS);
                 replay.retry_count += 1;

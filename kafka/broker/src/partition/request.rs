@@ -1,6 +1,6 @@
 //! The per-partition requests and responses that API handlers exchange with the shard that owns a partition.
 //!
-//! A handler splits a Kafka request into one [`PartitionRequest`] per partition. Each is answered by the [`PartitionResponse`]
+//! A handler splits a Kafka request into one [`PartitionRequest`] per partition. Each gets the [`PartitionResponse`]
 //! variant of the same name, addressed by a [`ReplyTo`].
 
 use super::PartitionKey;
@@ -292,7 +292,7 @@ impl<C: Chunk> FetchResult<C> {
     }
 }
 
-/// What a fetch result tells the client besides offsets and records. On the wire, a value is in the field `PreferredReadReplica`,
+/// What a fetch result returns to the client besides offsets and records. On the wire, a value is in the field `PreferredReadReplica`,
 /// for which Kafka's followers have no use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FetchHint {

@@ -180,7 +180,7 @@ impl Leader {
         self.is_recovering = state.leader_recovery_state == RECOVERING;
     }
 
-    /// The leader's log was truncated to `log_end`, so the followers' acknowledgements are void.
+    /// The leader's log was truncated to `log_end`, so the followers' acknowledgements are invalid.
     pub(crate) fn handle_truncation(&mut self, log_end: Offset) {
         self.epoch_start_offset = log_end;
         for follower in &mut self.followers {

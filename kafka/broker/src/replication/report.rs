@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! for each replica: topic id 16 | partition i32 | leader epoch i32 | kind i8                         big-endian
-//! kind 0 continues: condition i8 | last epoch i32 | end i64 | high watermark i64 | flags i8 | unreadable i64
+//! kind 0 continues: completeness i8 | last epoch i32 | end i64 | high watermark i64 | flags i8 | unreadable i64
 //! flags: 1 lacks start, 2 partial copy
 //! ```
 
@@ -25,9 +25,9 @@ pub(crate) struct Report {
 pub(crate) enum Kind {
     /// The partition has no leader. The controller compares these log states to elect one.
     Log(LogState),
-    /// The replica cannot write, and asks to leave the ISR.
+    /// The replica cannot write, and requests its removal from the ISR.
     LeaveIsr,
-    /// This leader asks to resign, because no follower reaches it or it cannot repair its log.
+    /// This leader requests a handover, because no follower reaches it or it cannot repair its log.
     HandOver,
     /// This replica has verified its whole log, so a reassignment may remove the others.
     Intact,

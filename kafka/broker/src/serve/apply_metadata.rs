@@ -204,7 +204,7 @@ impl<S: Storage> Broker<S> {
             self.partitions.store_mut().forget_lost_log(spec);
         }
 
-        // Tell the operator if the only complete copy is in a log directory that this node no longer has.
+        // Log it for the operator if the only complete copy is in a log directory that this node no longer has.
         if let Some(state) = topic.partition(key.index).filter(|it| self.image.awaits_own_directory(it)) {
             if self.image.awaits_only_directories(state) {
                 tracing::error!(

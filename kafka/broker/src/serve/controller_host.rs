@@ -69,7 +69,7 @@ impl<C: Chunk> ControllerHost<C> {
     }
 
     /// Logs why a topic was not auto-created. The client gets no reason and retries forever, so the operator must be
-    /// told, but once per error code is enough.
+    /// notified, but once per error code is enough.
     pub(super) fn log_auto_create_failure(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
         if rejection.code == ErrorCode::TopicAlreadyExists || self.logged_failures.contains(&rejection.code) {
             tracing::debug!(topic, %rejection, "topic not auto-created");

@@ -1,4 +1,4 @@
-//! The broker's interface to its host: the events that it handles, and the actions that it asks for.
+//! The broker's interface to its host: the events that it handles, and the actions that it requests.
 //!
 //! An effect that has a result carries a `ticket`: an id that the host passes back in the input with that result.
 #![allow(

@@ -4,7 +4,7 @@
 //! omitted that broker meanwhile, the client has stopped connecting to it. It looks for another coordinator only when
 //! one of its connections opens or closes, and ignores the call's timeout (librdkafka issues 5511 and 5456). So this
 //! broker closes the connection on which the transaction has stalled. A producer that is merely slow reconnects, and
-//! its transaction goes on. Kafka does not do this.
+//! its transaction continues. Kafka does not do this.
 
 use super::connections::Context;
 use super::effects::Control;

@@ -448,7 +448,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Tells the owners of a delayed fetch's partitions that it no longer waits for new records.
+    /// Notifies the owners of a delayed fetch's partitions that it no longer waits for new records.
     fn cancel_delayed_fetch(&mut self, id: u64, fetch: &api::k01_fetch::DelayedFetch) {
         for &owner in &fetch.delaying_shards {
             if owner == self.shard {

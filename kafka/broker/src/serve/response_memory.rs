@@ -36,7 +36,7 @@ impl ResponseMemory {
         (self.queued_bytes + self.overcommitted_bytes).max(self.waiting.used())
     }
 
-    /// Records that a response has found no room.
+    /// Records that a response did not fit the memory limit.
     pub(super) fn note_refusal(&self, now_ms: u64, consequence: &str) {
         self.waiting.warn(now_ms, MemoryLimit::Responses, consequence);
     }
@@ -46,7 +46,7 @@ impl ResponseMemory {
         self.waiting.max()
     }
 
-    /// Reserves the memory to delay a consumer's fetch. `None` if there is no room, so that the fetch must complete at once.
+    /// Reserves the memory to delay a consumer's fetch. `None` if the limit is reached, so that the fetch must complete at once.
     #[inline]
     pub(crate) fn charge_delayed_fetch(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
         let bytes = partitions * DELAYED_FETCH_PARTITION_BYTES;

@@ -73,7 +73,7 @@ impl<S: Storage> Broker<S> {
         let dirs = dirs.filter(|(id, dir)| !dir.is_offline && self.image.health().of(*id) != DirHealth::Failed);
         let mut dirs = dirs.map(|(_, dir)| PathBuf::from(&dir.path));
         let Some(path) = to_delete else {
-            // With `core.endpoints` each shard is a broker, and clients ask them all.
+            // With `core.endpoints` each shard is a broker, and clients query them all.
             let is_duplicate = self.settings.has_core_endpoints() && self.shard != ShardId(0);
             return Ok(StrayTask::List(if is_duplicate { Vec::new() } else { dirs.collect() }));
         };

@@ -1,7 +1,7 @@
 //! Connects the transaction coordinator to the rest of the broker.
 //!
 //! Client requests and partition leaders query the coordinator on the shard that owns the transactional id, and the
-//! results return to the shard that asked. The coordinator in turn appends to `__transaction_state`, and sends markers
+//! results return to the requesting shard. The coordinator in turn appends to `__transaction_state`, and sends markers
 //! to partitions.
 
 use super::cluster::context;

@@ -1,4 +1,4 @@
-//! What a new node tells the operator while no controller responds: each address, and why it failed.
+//! What a new node reports to the operator while no controller responds: each address, and why it failed.
 
 use super::{REQUEST_TIMEOUT, RETRY_BACKOFF, api_versions, ask_controllers, call, stored};
 use crate::config::Config;

@@ -38,7 +38,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let new_id = cluster.id.as_deref().ok_or_else(|| Failure::failed("the cluster reports no cluster id"))?;
     let old_id = choose_backup(args, source, &bucket, new_id)?;
 
-    // A claim is for good, so whatever else can refuse comes first.
+    // A claim is permanent, so whatever else can refuse comes first.
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     begin(&mut target, &backup, &contents, Mode::Validate)?;
     check_excluded(&mut target, &args.exclude)?;
@@ -158,7 +158,7 @@ fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) 
     })
 }
 
-/// A topic that an earlier run has begun would stay incomplete, with its transactions open for good.
+/// A topic that an earlier run has begun would stay incomplete, with its transactions open forever.
 fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
     let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
     let is_begun = |name: &&str| !INTERNAL_TOPICS.contains(name) && existing.topic(name).is_some();
@@ -230,7 +230,7 @@ fn copy_log(
         let batches = log.read(source, bucket, position.end)?;
         phase.add_bytes(batches.len());
         if batches.is_empty() && position.end < log.offsets.end {
-            // The lowest epoch leaves room for records that a running cluster has yet to back up.
+            // The lowest epoch leaves higher ones for records that a running cluster has yet to back up.
             return Ok(gap_marker(log.offsets.end, if position.end == 0 { 0 } else { position.leader_epoch }));
         }
         Ok(batches)
@@ -238,7 +238,7 @@ fn copy_log(
     target.set_log_start(&log.partition, log.offsets.start)
 }
 
-/// Appends the cut's revocations. Their offsets tell how many an interrupted run has left to do.
+/// Appends the cut's revocations. Their offsets show how many an interrupted run has left to do.
 fn end_transactions(target: &mut Target, log: &StoredLog, cut: &BackupCut) -> Outcome {
     let Some(revocations) = cut.revocations.get(&log.key) else { return Ok(()) };
     target.append_all(&log.partition, |_, position| {

@@ -77,7 +77,7 @@ pub(super) fn dirty_range(
     Some(DirtyRange { from, upto, segments: count, ratio, is_overdue })
 }
 
-/// Whether a new segment at `base`, which has `bytes` so far, has room for all of the next one, in bytes and in
+/// Whether a new segment at `base`, which has `bytes` so far, can fit all of the next one, in bytes and in
 /// relative offsets.
 ///
 /// Kafka adds up the sizes before cleaning. Here a group grows until the new segment is full.

@@ -7,7 +7,7 @@
 //! ```text
 //!   log start         first dirty offset        first uncleanable offset      active segment
 //!   | cleaned before  | read into the map       | unstable, too young, or     | never cleaned
-//!   |                 |                         | no room in the map          |
+//!   |                 |                         | the map is full             |
 //!   └──────── these segments are rewritten ─────┘
 //! ```
 //!

@@ -56,7 +56,7 @@ impl Output {
         self.index.header_crc
     }
 
-    /// Whether Kafka's index files are certain to have room for `bytes` more. They get at most one entry for each
+    /// Whether Kafka's index files are certain to fit `bytes` more. They get at most one entry for each
     /// `index.interval.bytes`, and for each batch.
     pub(super) fn indexes_can_fit(&self, bytes: u64, config: &LogConfig) -> bool {
         let entries = bytes / u64::from(config.index_interval_bytes.max(HEADER_LEN as u32)) + 1;

@@ -29,7 +29,7 @@ pub(super) struct SourceReader {
     sealed_header_crc: Option<u32>,
     buf: Option<Buf>,
     buf_at: u64,
-    /// Room for two of the largest batches so far.
+    /// Capacity for two of the largest batches so far.
     read_bytes_min: usize,
     /// The file position at which the last read was meant to end.
     read_end: u64,

@@ -227,7 +227,7 @@ impl SwitchJob {
     pub(super) async fn run(self, io: &Io) -> Result<(), SwitchError> {
         let SwitchJob { checkpoint, from, deleted, future_dir, to, spares } = self;
         // This comes first, because checkpoints must be written in the order in which they were captured. Without it,
-        // recovery would take the copy for a log that another broker wrote.
+        // recovery would mistake the copy for a log that another broker wrote.
         checkpoint.run(io).await.map_err(undone)?;
         // An earlier move away from this log directory may have left a directory of that name.
         file_ops::remove_dir_all(io, &deleted).await.map_err(undone)?;

@@ -84,7 +84,7 @@ impl Relocator {
         Relocator { moves: BTreeMap::new(), semaphore: Semaphore::new(io, 1), bytes_per_s: bytes_per_s.max(1), pacer }
     }
 
-    /// Every write asks this, so the usual case is decided without a lookup.
+    /// Every write calls this, so the usual case is decided without a lookup.
     #[inline]
     pub(crate) fn is_moving(&self, id: LogId) -> bool {
         !self.moves.is_empty() && self.moves.contains_key(&id)

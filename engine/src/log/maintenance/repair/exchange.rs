@@ -13,7 +13,7 @@ pub(crate) type Events = Rc<RefCell<VecDeque<(LogId, RepairEvent)>>>;
 
 /// Shared by a repair pass and its task.
 pub(crate) struct Exchange {
-    /// `None` if there is no other replica to ask.
+    /// `None` if there is no other replica to fetch from.
     id: Option<LogId>,
     events: Events,
     pending: RefCell<Option<RepairFetch>>,

@@ -91,7 +91,7 @@ impl Drop for RepairPass {
 }
 
 impl Repairer {
-    /// Every write asks this, so the usual case is decided without a lookup.
+    /// Every write calls this, so the usual case is decided without a lookup.
     #[inline]
     pub(crate) fn is_repairing(&self, id: LogId) -> bool {
         !self.passes.is_empty() && self.passes.contains_key(&id)

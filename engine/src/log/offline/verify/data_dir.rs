@@ -22,7 +22,7 @@ use std::path::Path;
 pub(crate) struct CheckpointState {
     /// Each log's latest checkpoint entry, with its incarnation.
     entries: BTreeMap<([u8; 16], i32), (u64, CheckpointEntry)>,
-    /// The logs that have records in a journal. Their segments may fall short of the checkpoint until the next startup
+    /// The logs that have records in a journal. Their segments may end below the checkpoint until the next startup
     /// replays it.
     in_journal: BTreeSet<([u8; 16], i32)>,
     /// The directories that the next startup creates from a journal, whatever a crash has left of them.

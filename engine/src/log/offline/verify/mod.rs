@@ -95,7 +95,7 @@ pub struct Verified {
     pub bytes: u64,
     /// The number of record batches.
     pub batches: u64,
-    /// The checkpointed logs that have no directory here. Only the metadata can tell whether one is lost, was deleted,
+    /// The checkpointed logs that have no directory here. Only the metadata shows whether one is lost, was deleted,
     /// or has moved to another log directory.
     pub unclaimed: Vec<CheckpointedLog>,
 }

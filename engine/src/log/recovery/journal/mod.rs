@@ -1,7 +1,7 @@
 //! Recovery of a log directory's journals, which precedes the recovery of its logs.
 //!
 //! `recreate` restores the directories and segment files whose creation was journaled, `replay` copies the journaled
-//! batches into their segments, and `orphans` preserves the batches whose segment is missing.
+//! batches into their segments, and `orphans` keeps the batches whose segment is missing.
 
 pub(crate) mod orphans;
 mod recreate;

@@ -41,7 +41,7 @@ impl Sessions {
         let same_kind = || self.by_id.iter().filter(|(_, it)| it.is_privileged == new.is_privileged);
         let slots = if new.is_privileged { self.privileged_slots } else { self.consumer_slots };
         let has_room = same_kind().count() < slots;
-        // Followers seldom fill their slots, so the sessions that they abandon are evicted even while there is room.
+        // Followers seldom fill their slots, so the sessions that they abandon are evicted even while slots are free.
         if has_room && !new.is_privileged {
             return true;
         }

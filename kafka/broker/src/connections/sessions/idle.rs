@@ -125,7 +125,7 @@ impl IdlePartitions {
         Some((partition, owner))
     }
 
-    /// Tells the owning shards that the follower has fetched, so that it stays in the ISR of its idle partitions.
+    /// Notifies the owning shards that the follower has fetched, so that it stays in the ISR of its idle partitions.
     /// Heartbeats are rate-limited.
     pub(super) fn heartbeat(&mut self, now_ms: u64, outbox: &mut Outbox) {
         if now_ms >= self.next_heartbeat_ms {

@@ -13,7 +13,7 @@ use crate::store::{AppendError, Chunk, FollowerAppendError, Shortage, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
-/// The highest base offset of a mirrored batch. It leaves room for producers after the cutover.
+/// The highest base offset of a mirrored batch. It leaves offsets for producers after the cutover.
 const OFFSET_MAX: i64 = 1 << 62;
 
 impl<S: Storage> Partitions<S> {

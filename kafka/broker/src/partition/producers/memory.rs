@@ -53,7 +53,7 @@ impl ProducerMemory {
 
 impl<S: Storage> Partitions<S> {
     /// Continues [`Partitions::produce`] at the limit, and rejects a batch that needs more memory.
-    /// The error is fatal, because room may be hours away.
+    /// The error is fatal, because it may take hours until memory is freed.
     #[cold]
     pub(in crate::partition) fn produce_at_memory_limit(
         &mut self,
@@ -84,7 +84,7 @@ impl<S: Storage> Partitions<S> {
             return self.submit_append(now, key, QueuedAppend::Produce(reply_to, params));
         };
 
-        // A retriable error comes first, because another broker may be the leader, and have room.
+        // A retriable error comes first, because another broker may be the leader, and have free memory.
         let error = match partition.check_can_append(params.acks) {
             Ok(()) => ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()),
             Err(error) => {
@@ -96,7 +96,7 @@ impl<S: Storage> Partitions<S> {
         self.fail_produce(reply_to, error);
     }
 
-    /// No producer counts as expired while the clock is in doubt, or has jumped within the expiration time.
+    /// No producer counts as expired while the clock is not trusted, or has jumped within the expiration time.
     fn cutoffs(&mut self, now: Now) -> Cutoffs {
         let jump_age_ms = self.producer_expiration.clock_jump_age_ms(now);
         let is_trusted = |ms: &i64| {

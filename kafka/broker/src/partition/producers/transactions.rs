@@ -74,7 +74,7 @@ impl Transactions {
 
     /// The first offset of the oldest transaction that is open, or whose marker is not committed.
     pub fn first_unstable(&self) -> Option<i64> {
-        // An offset without its transaction would hold the last stable offset back for ever.
+        // An offset without its transaction would hold the last stable offset back forever.
         assert!(self.open_firsts.len() <= self.open.len(), "a first offset outlives its open transaction");
         assert!(self.ended_firsts.len() <= self.ended.len(), "a first offset outlives its ended transaction");
         self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
@@ -212,7 +212,7 @@ impl Transactions {
             }
 
             if batch.marker.is_some_and(|marker| !marker.is_commit) {
-                // Old versions of librdkafka take an entry for every abort marker, so one without its own would take the next run's.
+                // Old versions of librdkafka take an entry forevery abort marker, so one without its own would take the next run's.
                 if !skipped.remove(&producer_id) {
                     aborted_runs.push(AbortedTransaction { producer_id, first, last: first });
                 }

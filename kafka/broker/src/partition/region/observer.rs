@@ -104,7 +104,7 @@ impl<C> Partition<C> {
     }
 
     /// The log shares no record with its source's. If it ends in an earlier region generation than that of `request`, the source
-    /// cannot tell whether it diverges, so all of it is recorded as divergent.
+    /// cannot determine whether it diverges, so all of it is recorded as divergent.
     pub(in crate::partition) fn record_disjoint_region_log(
         &mut self,
         index: i32,

@@ -110,7 +110,7 @@ pub(crate) struct ShardRemote {
     pub(crate) restore_point: Option<Result<Response, Failure>>,
     /// The version of the metadata whose brokers the tiering service was last given.
     pub(crate) members_version: Option<i64>,
-    /// The open partitions that have a [`state::RemoteLog`], each with the number that tells it from its predecessors.
+    /// The open partitions that have a [`state::RemoteLog`], each with the number that distinguishes it from its predecessors.
     replicas: BTreeMap<PartitionKey, u64>,
     /// The same partitions by their names in the bucket, which in a follower region have other topic ids.
     by_remote_id: BTreeMap<RemotePartition, PartitionKey>,

@@ -6,7 +6,7 @@
 //! 4. Once the file is durable, storage truncates the log fully and starts it at that offset.
 //! 5. The restart point replaces the old state. The next fetch has its last epoch, which the leader validates.
 //!
-//! After a crash, the first offset of the local log tells which of the two states applies. Until step 4 the follower keeps fetching,
+//! After a crash, the first offset of the local log determines which of the two states applies. Until step 4 the follower keeps fetching,
 //! so after any failure its next error starts over.
 //!
 //! The leader's oldest local segment is the next that it deletes, so local retention may overtake the new log before its first fetch.

@@ -179,7 +179,7 @@ impl<S: Storage> Partitions<S> {
         self.check_manifest_if_needed(key);
     }
 
-    /// Returns `None` if the replica cannot judge the summary now.
+    /// Returns `None` if the replica cannot verify the summary now.
     fn apply_summary(&mut self, key: PartitionKey, summary: Summary) -> Option<Verdict> {
         let partition = self.table.get_mut(&key).filter(|partition| !partition.status.is_truncating())?;
         let (offsets, remote) = (partition.offsets, partition.remote.as_deref()?);

@@ -81,7 +81,7 @@ impl<C> Partition<C> {
             return Ok(None);
         }
 
-        // Unlike Kafka's, this error has a log start offset. It tells the follower to preserve its copy of those records.
+        // Unlike Kafka's, this error has a log start offset. It makes the follower keep its copy of those records.
         Ok(Some(FetchResult { log_start: lost.start.0, ..FetchResult::failed(ErrorCode::OffsetOutOfRange) }))
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Partition<C> {
     pub(super) snapshots: ProducerSnapshots,
     pub(super) purgatory: Purgatory<C>,
     pub(super) disk: DiskState,
-    /// Limits how often this replica asks the controller to move its leadership to another.
+    /// Limits how often this replica requests a leadership handover from the controller.
     pub(super) handover_rate_limit: HandoverRateLimit,
     pub(super) repair: RepairState,
     pub(super) region: RegionState,
@@ -151,7 +151,7 @@ impl<C> Partition<C> {
         self.find_epoch_end(store, epoch).unwrap_or_else(|| (epoch, self.known_epochs_start().0))
     }
 
-    /// Tells storage which records retention must keep for replication.
+    /// Updates storage's retention hold, which protects the records that replication still needs.
     ///
     /// A leader keeps what is not committed. A follower deletes only what its leader has deleted, because its own, higher log start
     /// offset would delete those records on every replica once it leads. Local retention does not move that offset, so every

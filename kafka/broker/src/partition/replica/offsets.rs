@@ -9,7 +9,7 @@
 //!
 //! Without tiered storage, the log start offset equals the local one, and so lies above a missing start.
 //!
-//! *Durable* means fsynced, unless the topic's `durability` asks only for a completed write.
+//! *Durable* means fsynced, unless the topic's `durability` requires only a completed write.
 //!
 //! Two orders always hold, and debug builds assert them after every change:
 //! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.

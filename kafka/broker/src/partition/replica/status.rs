@@ -280,7 +280,7 @@ impl ReplicaStatus {
         }
     }
 
-    /// Storage accepts appends again after [`ReplicaStatus::handle_recovery`]. The repair goes on.
+    /// Storage accepts appends again after [`ReplicaStatus::handle_recovery`]. The repair continues.
     pub(crate) fn mark_writable(&mut self) {
         assert_eq!(self.health, Health::Unwritable);
         self.health = Health::Damaged;

@@ -15,7 +15,7 @@ use crate::settings::ClusterSettings;
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
-    /// Updates the fetch times of idle followers. Call it before a replica check judges followers by those times.
+    /// Updates the fetch times of idle followers. Call it before a replica check computes the followers' lag from them.
     pub(crate) fn update_idle_fetch_times(&mut self, cluster: &ClusterSettings) {
         self.expire_idle_watches(cluster);
         self.keys_to_check().iter().for_each(|key| self.apply_idle_heartbeats(key));

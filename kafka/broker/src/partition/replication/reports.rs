@@ -17,7 +17,7 @@ const HANDOVER_INTERVAL_MS: u64 = 60_000;
 /// The interval for a leader that is alone in the ISR. Its resignation interrupts consumers, and may only get it elected again.
 const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 
-/// Limits how often a replica asks to give up leadership.
+/// Limits how often a replica requests a leadership handover.
 #[derive(Debug, Default)]
 pub(crate) struct HandoverRateLimit {
     /// To a follower in the ISR.

@@ -45,7 +45,7 @@ impl Default for Window {
 
 impl Window {
     pub(super) fn limits(&self) -> FetchLimits {
-        // Light traffic needs many fetches, and a backlog large ones. Together they ask for a third more than the window, because
+        // Light traffic needs many fetches, and a backlog large ones. Together they request a third more than the window, because
         // responses end at batch boundaries.
         let mut in_flight = self.in_flight.min(BULK_FETCHES_IN_FLIGHT_MAX);
         let shares = if self.is_saturated { FETCHES } else { FETCHES.max(in_flight * 3 / 4) };
@@ -53,7 +53,7 @@ impl Window {
             [shares, 2].map(|n| (self.bytes / n).clamp(BULK_FETCH_BYTES_MIN, BULK_FETCH_BYTES_MAX));
         if self.is_saturated {
             // A partition's own limit or short segments can keep responses far smaller than their fetches. The mean would
-            // mistake a growing window for that, since older fetches asked for less.
+            // mistake a growing window for that, since older fetches requested less.
             let largest_bytes = self.recent.iter().map(|&(_, bytes)| bytes).max().unwrap_or(bytes);
             let expected_bytes = bytes.min(3 * largest_bytes);
             in_flight = in_flight.min((self.bytes * 4 / 3).div_ceil(expected_bytes).max(2));

@@ -1,4 +1,4 @@
-//! Removes repeated names from requests. Otherwise a few bytes could ask for a large result any number of times.
+//! Removes repeated names from requests. Otherwise a few bytes could request a large result any number of times.
 
 use std::collections::HashSet;
 use std::hash::Hash;

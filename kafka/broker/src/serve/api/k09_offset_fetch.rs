@@ -207,7 +207,7 @@ fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16
     OffsetFetchResponse { topics: topics.collect(), ..OffsetFetchResponse::default() }
 }
 
-/// The topics of a result, and whether each is unauthorized. Unauthorized topics are left out if the request asked for
+/// The topics of a result, and whether each is unauthorized. Unauthorized topics are left out if the request was for
 /// all.
 fn visible<'a>(
     access: Access<'_>,

@@ -1,6 +1,6 @@
 //! Heartbeat, key 12, versions 0 to 4.
 //!
-//! Behaviour: renews the member's session. REBALANCE_IN_PROGRESS tells it to rejoin. While the coordinator loads, every
+//! Behaviour: renews the member's session. REBALANCE_IN_PROGRESS makes it rejoin. While the coordinator loads, every
 //! heartbeat succeeds, as in Kafka.
 //!
 //! KIPs: 62, 345 (static members, version 3). Deviations: the response to a successful heartbeat may be delayed, so

@@ -3,7 +3,7 @@
 //! Behaviour: the groups of all shards, filtered by state (version 4) and type (version 5) in any letter case; a filter
 //! that matches nothing is not an error. Returns COORDINATOR_LOAD_IN_PROGRESS while any shard is loading its groups.
 //!
-//! With `core.endpoints` each core is a broker and lists its own groups; clients ask them all.
+//! With `core.endpoints` each core is a broker and lists its own groups; clients query them all.
 //!
 //! KIPs: 518 (states), 848 and 1043 (types). Deviations: none known.
 

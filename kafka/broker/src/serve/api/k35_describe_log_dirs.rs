@@ -6,7 +6,7 @@
 //! volume's total and usable bytes, and version 5 whether the directory is cordoned (`cordoned.log.dirs`).
 //!
 //! KIPs: 113, 827, 1066. Deviations: topics and partitions are sorted. With `core.endpoints` each core is a broker and
-//! lists its own replicas; clients ask them all.
+//! lists its own replicas; clients query them all.
 
 use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};

@@ -197,7 +197,7 @@ impl<S: Storage> Broker<S> {
         self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
     }
 
-    /// Whether the shutdown may go on to close connections: see [`ClusterInput::Leave`].
+    /// Whether the shutdown may proceed to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         !self.settings.cluster().has_quorum_address() || self.cluster.is_shutdown_complete
     }

@@ -51,7 +51,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Tells the other shards when this one gets its first damaged replica, or loses its last.
+    /// Notifies the other shards when this one gets its first damaged replica, or loses its last.
     pub(super) fn announce_damage(&mut self) {
         let is_damaged = self.partitions.has_repairs() || self.cluster.faults.has_corrupt_log;
         if self.cluster.faults.note_damage(self.shard, is_damaged) {

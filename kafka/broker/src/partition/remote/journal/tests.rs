@@ -49,7 +49,7 @@ impl Rig {
         self.journal.observe(key(index), &id(index), log, self.now_ms);
     }
 
-    /// Advances the time by an interval, and describes the requests. An object has room for four batches.
+    /// Advances the time by an interval, and describes the requests. An object holds four batches.
     fn interval(&mut self) -> String {
         self.now_ms += INTERVAL_MS;
         let now = Now { mono_ms: self.now_ms, wall_ms: 0 };

@@ -15,7 +15,7 @@ pub(in crate::partition::remote) struct LogState {
     pub(in crate::partition::remote) log_end: i64,
     /// `None` until the leader has compared the manifest with its log.
     pub(in crate::partition::remote) tiered_end: Option<i64>,
-    /// An extent is due or under way, or the leader cannot tell.
+    /// An extent is due or under way, or the leader does not know.
     pub(in crate::partition::remote) is_uploading: bool,
 }
 

@@ -299,7 +299,7 @@ impl<C> Partition<C> {
         if !remote.config().is_enabled || (has_predecessor && self.offsets.log_end() == Offset(0)) {
             return None;
         }
-        // A replica that has never read the manifest cannot tell whether its predecessor has finished a trim.
+        // A replica that has never read the manifest does not know whether its predecessor has finished a trim.
         Some(if has_predecessor && remote.summary().is_none() { 0 } else { self.offsets.log_start().0 })
     }
 }

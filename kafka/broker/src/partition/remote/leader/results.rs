@@ -117,7 +117,7 @@ impl<S: Storage> Partitions<S> {
         let is_current = |led: &Led| Some(led.term) == term && led.leader.is_in_session(session);
         if !self.remote.leaders.by_key.get(&key).is_some_and(is_current) {
             marks::reached!("tiering: a leader ignored a stale result");
-            // The term may return before the next tick, and its session must not go on without this result.
+            // The term may return before the next tick, and its session must not continue without this result.
             if self.remote.leaders.by_key.get(&key).is_some_and(|led| Some(led.term) != term) {
                 self.reset_remote_leader(key);
             }

@@ -31,7 +31,7 @@ pub(super) fn expired_end(view: &LogView, summary: &Summary, timer: &mut Timer) 
         end = tiered_end;
     }
 
-    // Each segment is judged as if it were the oldest extent.
+    // Each segment is evaluated as if it were the oldest extent.
     let (segments, limits) = (view.segments_above(end), RetentionLimits { untiered_bytes: 0, ..limits });
     let mut log_bytes: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
     for segment in segments.iter().take_while(|segment| !segment.is_active && segment.end <= view.high_watermark) {

@@ -15,7 +15,7 @@ use tiering::summary::Summary;
 /// would only hold permits that other partitions can use.
 const APPENDS_MAX: usize = 4;
 
-/// Tells the results of a session from those of earlier ones. A shard never reuses it.
+/// Distinguishes the results of a session from those of earlier ones. A shard never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::partition) struct SessionId(pub(super) u64);
 
@@ -220,7 +220,7 @@ impl Session {
         Some(Progress::Append(built))
     }
 
-    /// After an error the extent is dropped, and is planned anew.
+    /// After an error the extent is dropped, and is planned again.
     pub(super) fn handle_read(&mut self, bytes: Result<&[u8], ReadFault>) -> Result<(), ReadFault> {
         let Reading::AwaitingRead(mut builder) = std::mem::replace(&mut self.reading, Reading::Idle) else {
             unreachable!("each read completes once, and a session has one at a time")

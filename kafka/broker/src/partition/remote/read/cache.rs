@@ -209,7 +209,7 @@ impl<C: Chunk> BlockCache<C> {
         Schedule { downloads, forgotten }
     }
 
-    /// Stores a block. Without one, the download is repeated after a backoff, for as long as fetches ask for it.
+    /// Stores a block. Without one, the download is repeated after a backoff, for as long as fetches request it.
     pub(super) fn handle_download(&mut self, download: &Download, block: Option<CachedBlock<C>>, now_ms: u64) {
         self.download_count -= 1;
         self.download_bytes -= charge(download.expected_bytes);

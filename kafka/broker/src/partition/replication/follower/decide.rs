@@ -30,7 +30,7 @@ pub(super) fn classify_response(
     source_epoch: Option<LeaderEpoch>,
 ) -> ResponseKind {
     let (epoch, end_offset) = match source_epoch {
-        // The other region cannot judge batches from a later leader epoch than its own, which this region wrote.
+        // The other region cannot compare batches from a later leader epoch than its own, which this region wrote.
         // They all diverge, whatever it responds.
         Some(source_epoch) if source_epoch < last_epoch => (source_epoch, Offset::MAX),
         _ if error_code != ErrorCode::None.code() => {

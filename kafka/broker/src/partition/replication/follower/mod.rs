@@ -179,7 +179,7 @@ impl<S: Storage> Partitions<S> {
             .is_some_and(|next| offset_and_epochs(&next) == offset_and_epochs(request))
     }
 
-    /// After an error, backs off, or gives the log up if replication cannot resume from it.
+    /// After an error, backs off, or marks the log for re-replication if fetching cannot resume from it.
     fn handle_follower_result(&mut self, key: PartitionKey, result: Result<(), FollowerError>) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let Some(follower) = partition.follower_mut() else { return };

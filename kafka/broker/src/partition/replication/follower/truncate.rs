@@ -1,7 +1,7 @@
 //! Truncates a follower's log: to the point where it diverges from the leader's, or fully.
 //!
-//! Storage truncates asynchronously. The replica neither fetches nor serves from the request until
-//! [`Partitions::handle_truncated`], which takes over the new offsets.
+//! Storage truncates asynchronously. From the request on, the replica neither fetches nor serves until
+//! [`Partitions::handle_truncated`], which loads the new offsets.
 
 use super::decide::{Divergence, Truncation, decide_truncation};
 use super::{Follower, FollowerError};

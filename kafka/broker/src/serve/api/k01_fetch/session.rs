@@ -20,7 +20,7 @@ const TOPIC_IDS_SINCE: i16 = 13;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SessionUse {
     None,
-    /// A full fetch that opens a session when it completes, if the cache has room.
+    /// A full fetch that opens a session when it completes, unless the cache is full.
     Open,
     Incremental {
         id: i32,

@@ -182,7 +182,7 @@ impl Stream {
 
         let conn = self.id;
         while let Some((seq, complete)) = self.channel.next_frame(&shared.limits) {
-            marks::reached!("quic: a request came");
+            marks::reached!("quic: a request arrived");
             shared.budget.on_dispatched();
             if complete.is_zero_copy() {
                 marks::reached!("quic: a large batch was received in place");

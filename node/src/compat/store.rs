@@ -263,7 +263,7 @@ impl Store for EngineStore {
     }
 
     fn keep_truncated(&mut self, log: LogId) -> Option<String> {
-        DirStorage::<ViaStore>::preserve_truncated(self, log)
+        DirStorage::<ViaStore>::keep_truncated(self, log)
     }
 
     fn read_back(&mut self, log: LogId) {

@@ -42,7 +42,7 @@ impl IoFailure {
 
     fn shortage(&self) -> Option<Shortage> {
         let shortage = Shortage::of(&self.error);
-        shortage.filter(|_| !marks::planted!("engine: take a log out of service for want of a descriptor"))
+        shortage.filter(|_| !marks::planted!("engine: fail a log when descriptors run out"))
     }
 }
 
@@ -214,7 +214,7 @@ impl LogSet {
         }
 
         (log.status, log.dir.open_failing_since) = (LogStatus::Online, None);
-        // On a disk that was just full, the next write asks only for the space that it needs.
+        // On a disk that was just full, the next write allocates only the space that it needs.
         log.writers.iter_mut().for_each(|writer| writer.skips_preallocation = need.shortage == Shortage::DiskSpace);
         self.shortages.end(id);
         self.events.push_back(StorageEvent::AppendsResumed { id });

@@ -62,7 +62,7 @@ impl LogSet {
     pub(super) fn start_full_truncation(&mut self, log: &mut Log) {
         self.memory.discard_tail(log);
         self.reads.segments.invalidate_log(log.id);
-        // The old batches in a recycled file may be above the new start offset, where recovery would take them for new
+        // The old batches in a recycled file may be above the new start offset, where recovery would mistake them for new
         // ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
             self.tasks.unlink_spares(log.spares.take_all());
@@ -109,7 +109,9 @@ impl LogSet {
 
     fn start_full_truncation_step(&self, log: &mut Log, step: FullTruncationStep) {
         let skips_checkpoint = match step {
-            FullTruncationStep::DeleteFiles => marks::planted!("engine: empty a log whose records are still promised"),
+            FullTruncationStep::DeleteFiles => {
+                marks::planted!("engine: empty a log without lowering its recovery point")
+            }
             FullTruncationStep::Restart => marks::planted!("engine: forget where an emptied log begins"),
         };
         let checkpoint = (!skips_checkpoint).then_some(self.checkpoint_job(log.dir.log_dir, Some(log)));
@@ -174,7 +176,7 @@ async fn delete_contents(io: &Io, dir: &Path, stray_dir: Option<&Path>) -> io::R
 
     for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray_dir) = stray_dir {
-            stray_segments::preserve_segment(io, &names::segment(dir, base), stray_dir).await?;
+            stray_segments::keep_segment(io, &names::segment(dir, base), stray_dir).await?;
         }
         delete_segment(io, dir, base).await?;
     }

@@ -96,7 +96,7 @@ impl<S: Storage> Partitions<S> {
                 self.deliver_replayed(log, &chunks);
                 self.continue_replay(log);
             }
-            // The system may only be short of memory or file descriptors, and there may be no other replica.
+            // The system may only be out of memory or file descriptors, and there may be no other replica.
             Err(ReadFault::Io(_)) if replay.retry_count < REPLAY_RETRIES_MAX => {
                 replay.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS);
                 replay.retry_count += 1;
@@ -159,7 +159,7 @@ impl<S: Storage> Partitions<S> {
     fn record_replay_result(&mut self, log: LogId, is_readable: bool) {
         let Some(key) = self.key_of(log) else { return };
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut()) {
-            leader.wants_successor =
+            leader.wants_handover =
                 !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
         if !is_readable {

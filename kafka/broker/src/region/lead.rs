@@ -82,7 +82,7 @@ impl Region {
         self.duties.lead = Lead { is_asking: false, due_ms: cx.now.mono_ms + POLL_MS };
         let is_same = self.peer.as_ref().is_some_and(|peer| peer.cluster_id == cluster_id);
         let Some(response) = outcome.read(DescribeConfigsResponse::decode).ok().filter(|_| is_same) else {
-            return self.doubt();
+            return self.schedule_refresh();
         };
         if response.results.iter().any(|it| it.error_code == ErrorCode::ClusterAuthorizationFailed.code()) {
             return cx.note_trouble(Some(
@@ -97,17 +97,17 @@ impl Region {
             let mut catalog = known.unwrap_or_default();
             let has_changed = catalog.apply(result.configs.iter().map(|it| &*it.name));
             if catalog.cluster_id != cluster_id {
-                return self.doubt();
+                return self.schedule_refresh();
             }
             if has_changed {
                 self.duties.lead.due_ms = cx.now.mono_ms + POLL_AGAIN_MS;
                 if self.peer.as_ref().is_some_and(|peer| !peer.topics.keys().eq(catalog.topics.keys())) {
-                    self.doubt();
+                    self.schedule_refresh();
                 }
             }
             self.duties.topics.catalog = Some(catalog);
         } else if known.is_some() {
-            return self.doubt();
+            return self.schedule_refresh();
         }
         self.heard_settings(cx, &response, topics);
     }
@@ -178,12 +178,13 @@ impl Region {
     fn depose_peer(&mut self, cx: &mut Context<'_>) {
         let own = cx.image.broker_addresses();
 
-        let Some((_, to)) =
-            self.current_broker().filter(|_| !own.is_empty() && !marks::planted!("region: leave the old one alone"))
+        let Some((_, to)) = self
+            .current_broker()
+            .filter(|_| !own.is_empty() && !marks::planted!("region: do not demote the old primary"))
         else {
             return;
         };
-        marks::reached!("region: the old one was made a follower");
+        marks::reached!("region: the old primary was demoted");
         let values = [
             (ROLE, RegionRole::Follower.word().unwrap_or_default().to_owned()),
             (PEER, own.iter().map(Address::to_string).collect::<Vec<_>>().join(",")),

@@ -20,7 +20,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn apply_topic_config(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.rules = AppendRules::of(&topic.settings);
-        if !marks::planted!("broker: keep the settings of logs as they were") {
+        if !marks::planted!("broker: ignore log config changes") {
             self.store.set_config(partition.log, &log_config(image, topic));
         }
         self.apply_remote_config(image, key, topic);
@@ -54,7 +54,7 @@ impl<S: Storage> Partitions<S> {
         let usable =
             dirs.clone().filter(|dir| self.settings.is_for_partitions(dir.0.into()) && !cordoned.contains(dir));
         let usable = Vec::from_iter(usable);
-        cordoned.extend(health.crowded(&usable));
+        cordoned.extend(health.dirs_low_on_space(&usable));
 
         for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
             self.store.mark_dir_offline(dir);

@@ -74,7 +74,7 @@ impl Transactions {
 
     /// The first offset of the oldest transaction that is open, or whose marker is not committed.
     pub fn first_unstable(&self) -> Option<i64> {
-        // An offset without its transaction would hold the last stable offset back for ever.
+        // An offset without its transaction would hold the last stable offset back forever.
         assert!(self.open_firsts.len() <= self.open.len(), "a first offset outlives its open transaction");
         assert!(self.ended_firsts.len() <= self.ended.len(), "a first offset outlives its ended transaction");
         self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
@@ -152,7 +152,7 @@ impl Transactions {
         }
         while let Some(Ended { producer_id, txn, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
             self.ended_firsts.remove(&txn.first);
-            if txn.first < end && !marks::planted!("partition: keep a transaction ended whose marker was cut") {
+            if txn.first < end && !marks::planted!("partition: do not reopen a truncated transaction") {
                 self.add(producer_id, txn.epoch, txn.first);
             }
         }
@@ -170,8 +170,8 @@ impl Transactions {
     /// it has risen, which shows that a compaction pass has run since the last call. Compaction may then remove their markers.
     pub fn trim(&mut self, start: i64, first_dirty: i64) {
         let has_risen = std::mem::replace(&mut self.first_dirty, first_dirty) < first_dirty;
-        let gone_below = if has_risen { start.max(first_dirty) } else { start };
-        self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < gone_below));
+        let removed_below = if has_risen { start.max(first_dirty) } else { start };
+        self.aborted.drain(..self.aborted.partition_point(|(aborted, _)| aborted.last < removed_below));
     }
 
     /// Whether a consumer that reads from `offset` may meet aborted records.
@@ -212,7 +212,7 @@ impl Transactions {
             }
 
             if batch.marker.is_some_and(|marker| !marker.is_commit) {
-                // Old versions of librdkafka take an entry for every abort marker, so one without its own would take the next run's.
+                // Old versions of librdkafka take an entry forevery abort marker, so one without its own would take the next run's.
                 if !skipped.remove(&producer_id) {
                     aborted_runs.push(AbortedTransaction { producer_id, first, last: first });
                 }

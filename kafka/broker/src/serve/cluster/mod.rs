@@ -198,7 +198,7 @@ impl<S: Storage> Broker<S> {
         self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
     }
 
-    /// Whether the shutdown may go on to close connections: see [`ClusterInput::Leave`].
+    /// Whether the shutdown may proceed to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         !self.settings.cluster().has_quorum_address() || self.cluster.is_shutdown_complete
     }
@@ -310,7 +310,7 @@ impl<S: Storage> Broker<S> {
             Purpose::Fetch(call) => {
                 self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
                 if self.cluster.fetchers.take_region_refresh() {
-                    self.cluster.region.doubt();
+                    self.cluster.region.schedule_refresh();
                 }
             }
             Purpose::Txn(TxnCall::Verifications(verifications)) => {

@@ -34,7 +34,7 @@ impl<S: Storage> Broker<S> {
 
         self.partitions.update_idle_fetch_times(cluster);
         if self.cluster.check_isolation(self.now, &self.image, &self.settings, &self.partitions) {
-            marks::reached!("node: a stranded node sent its clients away");
+            marks::reached!("node: an isolated node disconnected its clients");
             self.broadcast(|| ShardMessage::DisconnectClients);
             self.send(self.shard, ShardMessage::DisconnectClients);
         }
@@ -52,7 +52,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Tells the other shards when this one gets its first damaged replica, or loses its last.
+    /// Notifies the other shards when this one gets its first damaged replica, or loses its last.
     pub(super) fn announce_damage(&mut self) {
         let is_damaged = self.partitions.has_repairs() || self.cluster.faults.has_corrupt_log;
         if self.cluster.faults.note_damage(self.shard, is_damaged) {
@@ -107,7 +107,7 @@ impl<S: Storage> Broker<S> {
         while let Some(event) = self.cluster.region.poll_event() {
             match event {
                 RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),
-                RegionEvent::PeerHeard(ms) => self.partitions.record_source_response(ms),
+                RegionEvent::PeerResponded(ms) => self.partitions.record_source_response(ms),
             }
         }
     }

@@ -10,8 +10,9 @@ use crate::cluster::{shard_map, standalone};
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
-use crate::store::{EngineStore, StoreDir};
+use crate::store::{EngineChunk, EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
+use broker::internal::Storage;
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
@@ -53,7 +54,7 @@ pub struct ScanResult {
     /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
     /// The checkpointed offsets of logs whose directory is missing. Most belong to deleted topics.
-    promised: Vec<CheckpointedLog>,
+    missing_logs: Vec<CheckpointedLog>,
     /// Partition directories without a topic id, and for each whether that is due to a read error.
     unidentified: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints
@@ -77,7 +78,7 @@ impl ScanResult {
             is_metadata_log_new: false,
             may_have_crashed: false,
             moves: Vec::new(),
-            promised: missing_logs(&dirs),
+            missing_logs: missing_logs(&dirs),
             unidentified: BTreeMap::new(),
             shard_map: None,
             metadata: None,
@@ -113,13 +114,13 @@ impl ScanResult {
     /// Divides the logs among `shards` shards. The count may change at any start, because nothing on disk names a
     /// shard.
     pub fn split_by_shard(&self, shards: usize) -> Vec<ScanResult> {
-        let none = ScanResult { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
+        let none = ScanResult { logs: Vec::new(), missing_logs: Vec::new(), ..self.clone() };
         let (mut shares, map) = (vec![none; shards], self.shard_map.clone().unwrap_or_default());
         for log in &self.logs {
             shares[owner(&map, log.uid, log.partition, shards)].logs.push(log.clone());
         }
-        for lost in &self.promised {
-            shares[owner(&map, Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
+        for lost in &self.missing_logs {
+            shares[owner(&map, Some(lost.uid), lost.partition, shards)].missing_logs.push(lost.clone());
         }
         shares
     }
@@ -215,7 +216,7 @@ async fn scan_dirs(
     }
 
     let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
-    let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
+    let mut on_disk = Vec::from_iter(logs.chain(found.missing_logs.iter().map(|lost| (lost.uid, lost.partition))));
     for path in data_dirs {
         let marked = LogSet::marked_partitions(io, path).await;
         on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
@@ -388,18 +389,21 @@ fn report_unidentified(log: &FoundLog) {
 }
 
 /// Opens this shard's logs, and returns a broker that has them.
-pub async fn open(
+pub(crate) async fn open_broker<R>(
     io: &Io,
     me: ShardId,
     settings: &ShardSettings,
     found: ScanResult,
-) -> Result<Broker<EngineStore>, RecoverError> {
+) -> Result<Broker<EngineStore<R>>, RecoverError>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     let limits = settings.log_limits.clone();
     let Some(devices) = &found.devices else { unreachable!("a scan ends with the devices") };
     let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
-    let mut store = EngineStore::new(logs, me.0, store_dirs(settings), share);
-    store.set_missing_logs(found.promised, found.unidentified);
+    let mut store = EngineStore::<R>::with_logs(logs, me.0, store_dirs(settings), share);
+    store.set_missing_logs(found.missing_logs, found.unidentified);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
     if let Some(map) = &found.shard_map {
@@ -411,7 +415,7 @@ pub async fn open(
     }
 
     // Unreadable metadata fails the start. An unreadable log only takes its partition offline.
-    ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
+    ClusterFiles::load(io, me, &settings.data_dirs[0], &mut broker).await?;
     if let Some((log, restored)) = found.metadata.as_ref().and_then(|log| Some((log, log.restored()?))) {
         broker.reuse_snapshot(&log.found, restored);
     }
@@ -450,7 +454,10 @@ async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
     logs.into_iter().zip(recovered).collect()
 }
 
-fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &dyn std::fmt::Display) {
+fn adopt_unreadable<R>(broker: &mut Broker<EngineStore<R>>, found: &FoundLog, error: &dyn std::fmt::Display)
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     tracing::error!("a partition is offline until a restart can read it; its files are unchanged: {error}");
     let store = broker.store_mut();
     store.count_log(found.name.data_dir());
@@ -459,12 +466,14 @@ fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &
 }
 
 /// Passes a recovered log to the store and the broker, and resumes its move if that is among `moves`.
-fn adopt(
-    broker: &mut Broker<EngineStore>,
+fn adopt<R>(
+    broker: &mut Broker<EngineStore<R>>,
     name: String,
     mut recovered: log::RecoveredLog,
     moves: &[([u8; 16], i32, PathBuf)],
-) {
+) where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     for (file, damage) in &recovered.damage {
         tracing::error!(
             "{}: byte {}: {}; the partition is served up to there only",

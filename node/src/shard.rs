@@ -34,7 +34,7 @@ mod stray_dirs;
 
 pub use crate::transports::ControllerQuic;
 
-use crate::cluster::Inbox;
+use crate::cluster::ClusterSink;
 use crate::cluster::addresses::NodeAddresses;
 use crate::cluster::dial::Dialer;
 use crate::disk_reads::{DiskReadQueue, MEMORY_POLL_MS};
@@ -43,11 +43,12 @@ use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::reconfig::MainThreadTask;
-use crate::store::EngineStore;
+use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::api::telemetry::Pushed;
+use broker::internal::{Input, Storage, ViaStore};
 use broker::store::LogId;
-use broker::{Broker, Input, Now};
+use broker::{Broker, Now};
 use engine::internal::LatencyHistogram;
 use engine::io::{OpCompletion, Owner};
 use engine::log::ShutdownError;
@@ -78,7 +79,13 @@ pub enum Turn {
 /// One core's event loop, and the state machines that it drives.
 ///
 /// Call [`Shard::turn`] until it returns [`Turn::Finished`], and park as it says in between. [`Shard::run`] does that.
-pub struct Shard {
+///
+/// The node runs `Shard<Direct>`; [`EngineStore`] explains `R`. The methods that reach most of the broker are never
+/// inlined, so that other crates link to this crate's instance of them and do not compile the broker again.
+pub struct Shard<R = ViaStore>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     io: Io,
 
     /// The transports of the broker's listeners, for clients and followers.
@@ -97,13 +104,15 @@ pub struct Shard {
     addresses: Option<NodeAddresses>,
 
     /// This shard's part of the broker. It owns the store, which has the logs of the shard's partitions.
-    broker: Broker<EngineStore>,
+    broker: Broker<EngineStore<R>>,
     mailboxes: Mailboxes,
     lifecycle: Arc<Lifecycle>,
     phase: Phase,
     /// The inputs that tasks and outgoing connections have produced for the broker: disk reads, and responses from
     /// other nodes.
-    inbox: Inbox,
+    inbox: Rc<RefCell<VecDeque<Input<EngineChunk>>>>,
+    /// Adds the results of cluster I/O to the inbox.
+    cluster_sink: ClusterSink,
     to_main_thread: Box<dyn FnMut(MainThreadTask)>,
     /// The first log write that failed before clients could connect.
     startup_failure: Option<String>,
@@ -145,18 +154,24 @@ struct FetchCounters {
     copied_bytes: u64,
 }
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Creates a shard around a broker whose logs have been recovered, and starts that broker.
+    #[inline(never)]
     pub fn with_transports(
         io: Io,
         transports: TransportSet,
-        broker: Broker<EngineStore>,
+        broker: Broker<EngineStore<R>>,
         mailboxes: Mailboxes,
         lifecycle: Arc<Lifecycle>,
         disk_reads: DiskReadQueue,
-    ) -> Shard {
-        let inbox = Inbox::default();
-        let dialer = Dialer::new(io.clone(), Rc::clone(&inbox));
+    ) -> Self {
+        let inbox = Rc::new(RefCell::new(VecDeque::new()));
+        let queue = Rc::clone(&inbox);
+        let cluster_sink: ClusterSink = Rc::new(move |input| queue.borrow_mut().push_back(Input::Cluster(input)));
+        let dialer = Dialer::with_sink(io.clone(), Rc::clone(&cluster_sink));
         let mut shard = Shard {
             io,
             broker,
@@ -164,6 +179,7 @@ impl Shard {
             lifecycle,
             phase: Phase::Serving,
             inbox,
+            cluster_sink,
             to_main_thread: Box::new(drop),
             startup_failure: None,
             transports,
@@ -202,7 +218,7 @@ impl Shard {
     }
 
     /// This shard's part of the broker.
-    pub fn broker(&self) -> &Broker<EngineStore> {
+    pub fn broker(&self) -> &Broker<EngineStore<R>> {
         &self.broker
     }
 
@@ -212,7 +228,7 @@ impl Shard {
     }
 
     /// Runs the event loop until `is_done` holds, and returns true. Returns false if the shard stops first.
-    pub fn run_until(&mut self, is_done: impl Fn(&Shard) -> bool) -> bool {
+    pub fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> bool {
         loop {
             match self.turn() {
                 Turn::Finished => return false,
@@ -248,6 +264,7 @@ impl Shard {
     }
 
     /// Runs one iteration of the event loop. It never blocks.
+    #[inline(never)]
     pub fn turn(&mut self) -> Turn {
         let began = self.io.now();
         let now = self.reap_completions();
@@ -350,14 +367,14 @@ impl Shard {
         // Completed disk reads, and responses from other nodes, such as a leader's Fetch responses.
         loop {
             let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
-            self.broker.handle(input, now);
+            self.broker.handle_input(input, now);
         }
         self.receive_remote_results(now);
 
         // Timers come last, so that a delayed fetch or produce that these inputs complete does not time out.
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
             self.report_disk_progress();
-            self.broker.handle(Input::Tick, now);
+            self.broker.handle_input(Input::Tick, now);
         }
     }
 

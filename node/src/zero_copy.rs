@@ -6,7 +6,8 @@
 //! small one.
 
 use crate::store::{EngineChunk, EngineStore};
-use broker::{Broker, ConnId, Input};
+use broker::internal::Storage;
+use broker::{Broker, ConnId};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
 use transport::server::ServerTransport;
@@ -16,7 +17,10 @@ const RECORDS_BYTES_MIN: usize = 32 << 10;
 
 /// Leases log buffer space for the large frames that started to arrive in this turn. Call it after the turn's appends,
 /// because an append revokes its log's lease.
-pub(crate) fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore>) {
+pub(crate) fn lease_buffers<R>(transport: &mut dyn ServerTransport, broker: &mut Broker<EngineStore<R>>)
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     while let Some(conn) = transport.poll_large_frame() {
         let Some((head, frame_bytes)) = transport.peek_large_frame(conn) else { continue };
         if let Some((records_start, buffer)) = lease_buffer(broker, ConnId(conn.0), head, frame_bytes) {
@@ -26,12 +30,15 @@ pub(crate) fn lease_buffers(transport: &mut dyn ServerTransport, broker: &mut Br
 }
 
 /// Leases the space for one frame that begins with `head`. Returns the position of its records, and the buffer for them.
-pub(crate) fn lease_buffer(
-    broker: &mut Broker<EngineStore>,
+pub(crate) fn lease_buffer<R>(
+    broker: &mut Broker<EngineStore<R>>,
     conn: ConnId,
     head: &[u8],
     frame_bytes: usize,
-) -> Option<(usize, Buf)> {
+) -> Option<(usize, Buf)>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     let produce = LargeProduce::peek(head, frame_bytes).filter(|it| it.records.len() >= RECORDS_BYTES_MIN)?;
     let log = broker.log_for_in_place_receive(conn, &produce.topic, produce.partition, produce.records.len())?;
 
@@ -42,14 +49,13 @@ pub(crate) fn lease_buffer(
     Some((produce.records.start, lease.into_buf()))
 }
 
-/// Turns a frame that was received as `head` and a leased `rest` into the broker's input: the request without its
-/// records, and the records.
-pub fn split_frame(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<EngineChunk> {
+/// Splits a frame that was received as `head` and a leased `rest` into the request without its records, and the records.
+pub(crate) fn split_frame(head: &Slice, rest: Buf) -> (EngineChunk, EngineChunk) {
     let produce = LargeProduce::peek(head, head.len() + rest.len());
     let (Some(produce), Ok(mut lease)) = (produce, Lease::from_buf(rest)) else {
         unreachable!("lease_buffers peeked into the same head, and gave a lease")
     };
     let frame = produce.without_records(head, &lease.as_slice()[produce.records.len()..]);
     lease.truncate(produce.records.len());
-    Input::SplitFrame { conn, seq, frame: EngineChunk::Slice(Slice::from(frame)), records: EngineChunk::leased(lease) }
+    (EngineChunk::Slice(Slice::from(frame)), EngineChunk::leased(lease))
 }

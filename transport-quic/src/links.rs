@@ -61,7 +61,7 @@ enum TaskResult {
     Confirmed(Vec<IpAddr>),
 }
 
-/// The state of the TCP probe that asks whether the peer serves QUIC.
+/// The state of the TCP probe that checks whether the peer serves QUIC.
 enum Probe {
     StartAt(Mono),
     /// Waits for the response until this deadline.
@@ -378,7 +378,7 @@ impl QuicLinks {
 
     fn connected(&mut self, number: u64) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        marks::reached!("links: a line over QUIC was made");
+        marks::reached!("links: a QUIC connection was established");
         connection.attempt = None;
         self.probes.close(LinkId(number));
         if self.without_quic.remove(&connection.to) {

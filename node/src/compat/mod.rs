@@ -3,6 +3,7 @@
 //! Each `in_*` module is re-exported by the module that had its items. Enums are re-exported, because variants cannot
 //! be imported through an alias.
 
+mod inbox;
 mod mail;
 mod methods;
 pub(crate) mod store;
@@ -52,14 +53,22 @@ pub(crate) mod in_root {
 
     #[deprecated(note = "only the broker itself needs it")]
     pub mod place {
-        #![expect(deprecated, reason = "the released function takes the released trait")]
+        #![expect(deprecated, reason = "the released functions use the released types")]
 
-        use crate::store::EngineStore;
-        use crate::zero_copy::lease_buffer;
-        pub use crate::zero_copy::split_frame as input;
-        use broker::{Broker, ConnId};
+        use crate::store::{EngineChunk, EngineStore};
+        use crate::zero_copy::{lease_buffer, split_frame};
+        use broker::{Broker, ConnId, Input};
+        use engine::mem::{Buf, Slice};
+
+        /// The broker's input for a frame that was received as `head` and a leased `rest`.
+        pub fn input(conn: ConnId, seq: u64, head: &Slice, rest: Buf) -> Input<EngineChunk> {
+            let (frame, records) = split_frame(head, rest);
+            Input::SplitFrame { conn, seq, frame, records }
+        }
 
         /// Leases log buffer space for the large frames that started to arrive in this turn.
+        // Only a caller compiles an inline function, and with it this form of the broker.
+        #[inline]
         pub fn large_frames(transport: &mut dyn transport::Transport, broker: &mut Broker<EngineStore>) {
             while let Some(conn) = transport.poll_large() {
                 let Some((head, frame_bytes)) = transport.large_front(conn) else { continue };
@@ -99,6 +108,10 @@ pub(crate) mod in_root {
 pub(crate) mod in_boot {
     #[deprecated(note = "use `node::internal`")]
     pub use crate::request_kinds::{is_produce as is_brief, is_serialized as is_large_ask, may_overtake};
+}
+
+pub(crate) mod in_cluster {
+    pub use super::inbox::*;
 }
 
 pub(crate) mod in_config {
@@ -144,8 +157,25 @@ pub(crate) mod in_notice {
 }
 
 pub(crate) mod in_recover {
+    use crate::recover::{RecoverError, ScanResult, open_broker};
+    use crate::shards::ShardSettings;
+    use crate::store::EngineStore;
+    use broker::{Broker, ShardId};
+    use engine::shard::Io;
+
+    /// Opens this shard's logs, and returns a broker that has them.
+    #[deprecated(note = "use `node::internal`")]
+    pub async fn open(
+        io: &Io,
+        me: ShardId,
+        settings: &ShardSettings,
+        found: ScanResult,
+    ) -> Result<Broker<EngineStore>, RecoverError> {
+        Box::pin(open_broker(io, me, settings, found)).await
+    }
+
     #[deprecated(note = "use `ScanResult`")]
-    pub type Found = crate::recover::ScanResult;
+    pub type Found = ScanResult;
 
     #[deprecated(note = "use `finish_take_over`")]
     pub use crate::recover::finish_take_over as taken_over;

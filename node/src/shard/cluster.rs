@@ -8,8 +8,10 @@ use super::Shard;
 use crate::cluster::dial::Resolver;
 use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
+use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::ClusterEffect;
-use broker::{Client, Input, Now};
+use broker::internal::{Input, Storage};
+use broker::{Client, Now};
 use engine::io::{Op, OpCompletion, Owner, Token};
 use engine::time::Mono;
 use security::tls::config::Connector;
@@ -29,7 +31,10 @@ const CONNECTIONS_MAX: usize = 4_096;
 /// The idle timeout of those connections, in milliseconds. Nodes reconnect when they need to.
 const IDLE_MS: u64 = 60_000;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Opens the controller listeners. Call it on shard 0, before the first turn.
     pub(crate) fn open_controller(&mut self, bindings: &mut [Box<dyn Binding>]) -> io::Result<()> {
         let context = self.controller_context();
@@ -72,7 +77,7 @@ impl Shard {
     pub(super) fn apply_cluster_effect(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
         let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));
-        let inbox = Rc::clone(&self.inbox);
+        let sink = Rc::clone(&self.cluster_sink);
         match effect {
             ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
             ClusterEffect::Send(link, frame) => self.dialer.send(link, frame),
@@ -86,10 +91,10 @@ impl Shard {
                 files.is_serving.set(self.lifecycle.is_open());
                 files.membership.set(self.broker.quorum().map(membership));
                 files.committed.set(self.broker.committed_metadata());
-                files.begin(Work::Op(op), inbox);
+                files.submit(Work::Op(op), sink);
             }
-            ClusterEffect::StoreSnapshot(id, bytes) => files().begin(Work::Snapshot(id, bytes), inbox),
-            ClusterEffect::StoreHighWatermarks(bytes) => files().store_high_watermarks_for(bytes, inbox),
+            ClusterEffect::StoreSnapshot(id, bytes) => files().submit(Work::Snapshot(id, bytes), sink),
+            ClusterEffect::StoreHighWatermarks(bytes) => files().write_high_watermarks(bytes, sink),
             ClusterEffect::ProbeDir(dir) => self.probe_dir(dir),
         }
     }
@@ -105,7 +110,7 @@ impl Shard {
             match event {
                 Event::Opened { conn, peer, local, subject } => {
                     let client = Client::at_controller(peer, local).with_subject(subject);
-                    self.broker.handle(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
+                    self.broker.handle_input(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
                 }
                 event => self.handle_transport_event(event, now),
             }
@@ -113,7 +118,7 @@ impl Shard {
     }
 
     /// Submits the socket operations of the links and the controller listener. The latter get `Owner::Node` tokens,
-    /// which tells their completions from those of the client listeners.
+    /// which distinguishes their completions from those of the client listeners.
     pub(super) fn submit_cluster_ops(&mut self) {
         self.dialer.transport.submit_ops();
         let as_node_token = |token: Token| Token::new(Owner::Node, token.payload());

@@ -5,7 +5,8 @@ use super::Shard;
 use crate::mailboxes::MigratedConnection;
 use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
-use broker::{Broker, Client, Input, Now, ShardId};
+use broker::internal::{Input, Storage};
+use broker::{Broker, Client, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
@@ -20,7 +21,10 @@ const LOGGER: &str = "node::shard::peers";
 const SAMPLED_BYTES_MAX: usize = 2 << 10;
 const SAMPLE_INTERVAL: u64 = 31;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Passes a request, or the opening or closing of a connection, from a transport to the broker.
     #[inline(always)]
     pub(super) fn handle_transport_event(&mut self, event: Event, now: Now) {
@@ -54,8 +58,9 @@ impl Shard {
                     self.identify(conn, &[]);
                 }
                 let conn = broker::ConnId(conn.0);
-                let input = zero_copy::split_frame(conn, seq, &head, rest);
-                return self.serve_timed(conn, 1, |broker| broker.handle(input, now));
+                let (frame, records) = zero_copy::split_frame(&head, rest);
+                let input = Input::SplitFrame { conn, seq, frame, records };
+                return self.serve_timed(conn, 1, |broker| broker.handle_input(input, now));
             }
             Event::Closed { conn, peer, reason } => {
                 self.log_disconnect("disconnected", peer, &reason);
@@ -69,12 +74,12 @@ impl Shard {
             Event::Refused { peer, reason } => return self.log_disconnect("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.log_accept_error(&error),
         };
-        self.broker.handle(input, now);
+        self.broker.handle_input(input, now);
     }
 
     /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it
     /// has one.
-    fn serve_timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore>)) {
+    fn serve_timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore<R>>)) {
         let started = (weight > 0 && self.broker.may_have_request_quota(conn)).then(|| self.io.now());
         serve(&mut self.broker);
         if let Some(started) = started {
@@ -82,7 +87,7 @@ impl Shard {
         }
     }
 
-    /// Asks the transport to migrate a connection, once it has no request in flight.
+    /// Makes the transport migrate a connection, once it has no request in flight.
     pub(super) fn move_connection(&mut self, conn: broker::ConnId, to: ShardId) {
         let (transport, conn) = super::cluster::transport_of(&mut self.transports, &mut self.controller, conn);
         transport.move_to(conn, usize::from(to.0));
@@ -147,10 +152,10 @@ impl Shard {
             let conn = broker::ConnId(conn.0);
             let input = match state {
                 // The connection has migrated from another shard, with its broker state.
-                Some(state) => Input::Arrived { conn, state },
+                Some(state) => Input::Migrated { conn, state },
                 None => Input::Opened { conn, client: Client::new(peer, local) },
             };
-            self.broker.handle(input, now);
+            self.broker.handle_input(input, now);
         }
     }
 

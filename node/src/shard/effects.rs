@@ -7,10 +7,10 @@
 use super::Shard;
 use super::cluster::transport_of;
 use crate::reconfig::{self, MainThreadTask};
-use crate::store::EngineChunk;
-use broker::internal::ShardEffect;
+use crate::store::{EngineChunk, EngineStore};
+use broker::internal::{Effect, Input, Storage};
 use broker::io::ReplyPart;
-use broker::{Effect, Input, Now, Responses};
+use broker::{Now, Responses};
 use engine::log::StorageEvent;
 use engine::mem::Slice;
 use engine::time::{Mono, Wall};
@@ -20,7 +20,10 @@ use std::sync::mpsc::channel;
 use transport::Control;
 use transport::replies::RequestOutcome;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Carries out the broker's effects and drives the logs, until neither has anything left to do.
     pub(super) fn process_effects(&mut self, mono: Mono) {
         let now = self.clock(mono);
@@ -77,7 +80,7 @@ impl Shard {
     }
 
     /// Carries out one effect of the broker.
-    fn apply_effect(&mut self, effect: ShardEffect<EngineChunk>) {
+    fn apply_effect(&mut self, effect: Effect<EngineChunk>) {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
@@ -90,12 +93,12 @@ impl Shard {
             Effect::Send { to, msg } => self.mailboxes.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => self.queue_read(ticket, log, range, may_be_empty),
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
-            // TLS keystores and truststores, not log storage.
-            Effect::TryStores { ticket, values, named } => self.validate_keystores(ticket, values, named),
-            Effect::FindTime { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
+            Effect::ValidateKeystores { ticket, values, changed_keys } => {
+                self.validate_keystores(ticket, values, changed_keys)
+            }
+            Effect::FindTimestamp { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
             Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
-            // A new metadata image was published.
-            Effect::Published => self.apply_metadata(),
+            Effect::MetadataPublished => self.apply_metadata(),
             Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
             Effect::Cluster(effect) => self.apply_cluster_effect(effect),
             Effect::Loggers(loggers) => (self.to_main_thread)(MainThreadTask::Loggers(loggers)),
@@ -156,7 +159,7 @@ impl Shard {
         self.io.spawn(async move {
             // The task is dropped if there is no main thread, as in the simulator. The change is then accepted.
             let result = reconfig::recv_from_thread(&io, receiver).await.unwrap_or(Ok(()));
-            inbox.borrow_mut().push_back(Input::StoresTried { ticket, result });
+            inbox.borrow_mut().push_back(Input::KeystoresValidated { ticket, result });
         });
     }
 }
@@ -175,7 +178,7 @@ fn log_storage_event(event: &StorageEvent) {
     match event {
         StorageEvent::Unwritable { error, .. } => {
             // The log refuses appends, and its durable records stay readable. The message calls that "offline".
-            marks::reached!("node: a log was fenced");
+            marks::reached!("node: a log became unwritable");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
         // The engine has already logged the shortage once, for all logs that it affects.
@@ -189,7 +192,7 @@ fn log_storage_event(event: &StorageEvent) {
             );
         }
         StorageEvent::AppendsResumed { id } => {
-            marks::reached!("node: a full log healed");
+            marks::reached!("node: appends resumed after a shortage");
             tracing::debug!(log = id.0, "appends are accepted again");
         }
         StorageEvent::Relocated { id, from, to } => {

@@ -3,14 +3,16 @@
 
 use super::Shard;
 use crate::disk_reads::{DiskRead, MAX_WAIT_MS, WaitLimit};
-use crate::store::{self, EngineChunk};
-use broker::Input;
-use broker::io::ReadFault;
+use crate::store::{self, EngineChunk, EngineStore};
+use broker::internal::{Input, ReadFault, Storage};
 use broker::store::{LogId, ReadRange};
 use engine::log::{Read, ReadError};
 use std::rc::Rc;
 
-impl Shard {
+impl<R> Shard<R>
+where
+    EngineStore<R>: Storage<Chunk = EngineChunk>,
+{
     /// Queues a read until there is memory for it. If it `may_be_empty`, it returns no records after a limited wait.
     /// `ticket` identifies it to the broker.
     pub(super) fn queue_read(&mut self, ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool) {
@@ -62,8 +64,8 @@ impl Shard {
         let result = match store.plan_read(log, range) {
             Read::Bytes(slices) => Ok(store::into_chunks(slices)),
             Read::End => Ok(Vec::new()),
-            // The records were deleted while the read waited. The fetch fails with OFFSET_OUT_OF_RANGE.
-            Read::OutOfRange => Err(ReadFault::Gone),
+            // The records were deleted while the read waited.
+            Read::OutOfRange => Err(ReadFault::OffsetOutOfRange),
             Read::Disk(plan) => {
                 let read = store.logs.read_disk(plan);
                 let (inbox, disk_reads) = (Rc::clone(&self.inbox), Rc::clone(&self.disk_reads));
@@ -71,9 +73,9 @@ impl Shard {
                     let result = read.await;
                     disk_reads.borrow_mut().complete(cost_bytes);
 
-                    // The engine's `Gone` only means a stale plan: the segment was replaced, truncated or deleted
-                    // during the read, for example by compaction. The records may still exist.
-                    if let Err(ReadError::Gone) = result {
+                    // The segment was replaced, truncated or deleted during the read, for example by compaction. The
+                    // records may still exist.
+                    if let Err(ReadError::STALE_PLAN) = result {
                         marks::reached!("node: a read met a segment that was replaced");
                         return disk_reads.borrow_mut().retry(request);
                     }
@@ -95,11 +97,11 @@ impl Shard {
         self.io.spawn(async move {
             let result = search.await;
             // A segment changed during the search, so it is planned again.
-            if let Err(ReadError::Gone) = result {
+            if let Err(ReadError::STALE_PLAN) = result {
                 return timestamp_retries.borrow_mut().push((ticket, log, timestamp));
             }
             let result = result.map(|hit| hit.map(|hit| EngineChunk::Slice(hit.bytes))).map_err(store::read_fault);
-            inbox.borrow_mut().push_back(Input::TimeFound { ticket, result });
+            inbox.borrow_mut().push_back(Input::TimestampFound { ticket, result });
         });
     }
 }

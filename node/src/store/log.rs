@@ -2,14 +2,14 @@
 
 use super::{EngineChunk, EngineStore, into_chunks};
 use broker::config::CleanerSettings;
-use broker::internal::{BatchMetadata, LogBounds, LogStorage, Native, NewLog, SegmentInfo};
+use broker::internal::{BatchMetadata, LogBounds, LogStorage, NewLog, SegmentInfo};
 use broker::store::{ReadRange, StoreRead};
-use engine::internal::RetentionHold;
-use engine::log::{Append, AppendError, CompactionTerms, FollowerAppendError, LeasedAppend, LogConfig, LogId, Read};
+use engine::internal::{AppendError, FollowerAppendError, RetentionHold};
+use engine::log::{Append, CompactionTerms, LeasedAppend, LogConfig, LogId, Read};
 use engine::mem::{Buf, Slice};
 use protocol::batch::BatchView;
 
-impl LogStorage<Native> for EngineStore {
+impl<R> LogStorage<R> for EngineStore<R> {
     type Chunk = EngineChunk;
 
     fn create(&mut self, log: &NewLog) -> LogId {
@@ -46,14 +46,14 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn append(&mut self, log: LogId, batch: Append<'_>) -> Result<(), AppendError> {
-        self.logs.append(log, batch).map(drop)
+        self.logs.append_as_leader(log, batch).map(drop)
     }
 
     #[inline(always)]
     fn append_chunk(&mut self, log: LogId, records: &mut EngineChunk, batch: BatchMetadata) -> Result<(), AppendError> {
         let bytes = records.len() as u64;
         let result = match records {
-            EngineChunk::Slice(slice) => LogStorage::<Native>::append(self, log, batch.with_bytes(slice)),
+            EngineChunk::Slice(slice) => LogStorage::<R>::append(self, log, batch.with_bytes(slice)),
             EngineChunk::Leased(..) => self.append_in_place(log, records, batch),
         };
         self.produced_bytes += if result.is_ok() { bytes } else { 0 };
@@ -112,7 +112,7 @@ impl LogStorage<Native> for EngineStore {
     }
 
     fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendError> {
-        self.logs.truncate_by_epoch(log, epoch, end)
+        self.logs.truncate_to_epoch_end(log, epoch, end)
     }
 
     fn truncate_fully_and_start_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendError> {
@@ -172,7 +172,7 @@ impl LogStorage<Native> for EngineStore {
     }
 }
 
-impl EngineStore {
+impl<R> EngineStore<R> {
     /// Returns the batches if they are in memory, and otherwise a plan for reading them from disk.
     pub(crate) fn plan_read(&self, log: LogId, range: ReadRange) -> Read {
         let ReadRange { from, upto, max_bytes, at_least_one } = range;
@@ -191,7 +191,7 @@ impl EngineStore {
             Ok(lease) => lease,
             Err(shared) => {
                 *records = shared;
-                return LogStorage::<Native>::append(self, log, batch.with_bytes(records));
+                return LogStorage::<R>::append(self, log, batch.with_bytes(records));
             }
         };
 
@@ -199,7 +199,7 @@ impl EngineStore {
         let offset_of_max_timestamp = last_offset;
         let append =
             LeasedAppend { lease, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };
-        match self.logs.append_leased(log, append) {
+        match self.logs.append_in_place(log, append) {
             Ok(_) => Ok(()),
             Err((error, append)) => {
                 // The broker may retry, so it gets the batch back.

@@ -104,9 +104,9 @@ impl TcpTransport {
         }
         self.dispatch_requests(slot);
 
-        // Requests that cannot be dispatched yet must not pin the receive buffer. `kept_bytes` counts the copies.
+        // Requests that cannot be dispatched yet must not pin the receive buffer.
         if let Some(conn) = self.conns[slot].as_mut() {
-            self.counters.kept_bytes += conn.channel.detach_queued(count) as u64;
+            self.counters.record_detached(conn.channel.detach_queued(count));
         }
         outcome
     }
@@ -116,14 +116,10 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
         while let Some((seq, received)) = conn.channel.next_frame(&self.limits) {
             self.budget.on_dispatched();
-            self.events.push_back(match received {
-                ReceivedFrame::Frame(frame) => Event::Frame { conn: conn.id, seq, frame },
-                // A zero-copy receive: `rest` is the caller's buffer.
-                ReceivedFrame::Placed { head, rest } => {
-                    self.zero_copy_count -= 1;
-                    Event::Placed { conn: conn.id, seq, head, rest }
-                }
-            });
+            if received.is_zero_copy() {
+                self.zero_copy_count -= 1;
+            }
+            self.events.push_back(received.into_event(conn.id, seq));
         }
     }
 
@@ -134,7 +130,7 @@ impl TcpTransport {
         else {
             return;
         };
-        let is_memory_short = self.budget.is_exhausted();
+        let is_budget_exhausted = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
         // Either way the timeout of its partial frame (`pace`) is paused, because the delay is not the peer's.
@@ -156,12 +152,12 @@ impl TcpTransport {
             conn.tls.is_none() && conn.channel.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
         self.head_receives += usize::from(conn.is_receiving_head);
         let into = match conn.tls {
-            Some(_) if !is_memory_short && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
+            Some(_) if !is_budget_exhausted && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
                 RecvInto::Buf(Buf::with_capacity(TLS_RECEIVE_BYTES))
             }
             Some(_) => RecvInto::Any,
             None if conn.is_receiving_head => conn.channel.inbound.target_head(),
-            None => conn.channel.inbound.target(is_memory_short),
+            None => conn.channel.inbound.target(is_budget_exhausted),
         };
 
         self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;

@@ -40,7 +40,7 @@ pub(super) async fn resolve(
         let path = names::swap(dir, base);
         let (end, stop) = range_end(io, &path, base).await?;
         let seen =
-            ObservedSwap { is_whole: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
+            ObservedSwap { is_complete: stop.is_none(), is_of_unfinished_split: cleaned.is_some_and(|c| c <= base) };
         let action = decide_swap(seen);
         let reason = match (&stop, action) {
             (Some(stop), _) => format!("offset {end}: {stop}"),
@@ -50,7 +50,7 @@ pub(super) async fn resolve(
         report.push(Repair { file: path.clone(), action, reason });
         match action {
             Action::Keep => {
-                marks::reached!("engine: a start finished a compaction");
+                marks::reached!("engine: recovery finished a compaction");
                 let others: Vec<_> = segments.iter().copied().filter(|other| (base + 1..end).contains(other)).collect();
                 swap::finish(io, dir, base, &others).await?;
                 outcome = SwapOutcome::Changed;

@@ -136,14 +136,14 @@ pub(crate) fn decide(observed: Observed) -> Action {
 }
 
 fn decide_by_neighbor(mut observed: Observed) -> Action {
-    observed.below_recovery_point &= !marks::planted!("engine: cut rot like a torn tail");
+    observed.below_recovery_point &= !marks::planted!("engine: truncate corruption like a torn tail");
     match (observed.end, observed.neighbor) {
         (End::OldFormat, Neighbor::Last) => Action::ReadOnly,
         (End::OldFormat, _) => Action::Keep,
         (_, Neighbor::Overlaps) => Action::ReadOnly,
         (End::Clean, Neighbor::Contiguous) => Action::Keep,
         (End::Torn, Neighbor::Contiguous) => Action::Cut,
-        (End::Clean, Neighbor::Last) if marks::planted!("engine: take a missing segment for the log's end") => {
+        (End::Clean, Neighbor::Last) if marks::planted!("engine: treat a missing segment as the log end") => {
             Action::Keep
         }
         (End::Clean, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,
@@ -160,14 +160,14 @@ fn decide_by_neighbor(mut observed: Observed) -> Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ObservedSwap {
     /// It has valid batches up to its end.
-    pub(super) is_whole: bool,
+    pub(super) is_complete: bool,
     /// There is a `.log.cleaned` file at or below its base offset.
     pub(super) is_of_unfinished_split: bool,
 }
 
 /// The second table of the module's comment. `Keep` completes the swap, and `Cut` removes the file.
 pub(super) fn decide_swap(observed: ObservedSwap) -> Action {
-    match (observed.is_of_unfinished_split, observed.is_whole) {
+    match (observed.is_of_unfinished_split, observed.is_complete) {
         (true, _) => Action::Cut,
         (false, true) => Action::Keep,
         (false, false) => Action::ReadOnly,
@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn every_row_of_a_swap() {
-        let decided = |is_whole, is_of_unfinished_split| decide_swap(ObservedSwap { is_whole, is_of_unfinished_split });
+        let decided =
+            |is_complete, is_of_unfinished_split| decide_swap(ObservedSwap { is_complete, is_of_unfinished_split });
         assert_eq!(
             [decided(true, false), decided(false, false), decided(true, true), decided(false, true)],
             [Action::Keep, Action::ReadOnly, Action::Cut, Action::Cut]

@@ -4,7 +4,7 @@
 //! 1. The log enters [`LogStatus::Truncating`], and its I/O in flight completes.
 //! 2. Its journal records are invalidated, so that a replay cannot restore the suffix.
 //! 3. The suffix is dropped in memory, and a scan finds the batch boundary at which the log will end.
-//! 4. A checkpoint lowers the recovery point, so that recovery does not take the truncation for data loss.
+//! 4. A checkpoint lowers the recovery point, so that recovery does not mistake the truncation for data loss.
 //! 5. Later segments are deleted, and the last one is shortened.
 //! 6. [`StorageEvent::Truncated`] reports the new log end offset.
 
@@ -75,14 +75,14 @@ impl LogSet {
     /// [`StorageEvent::Truncated`] follows, even if nothing is removed.
     ///
     /// A log that refuses appends returns that error, and is not changed.
-    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
+    pub fn truncate_to_epoch_end(&mut self, id: LogId, epoch: i32, leader_end: i64) -> Result<(), AppendError> {
         assert!(epoch >= 0 && leader_end >= 0, "epoch {epoch} cannot end at {leader_end}");
         let log = self.logs.get(id).ok_or(AppendError::Deleted)?;
         log.status.check_appendable()?;
 
         let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
-        let next_epoch_start = next_epoch_start
-            .filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
+        let next_epoch_start =
+            next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
         // The first segment may have batches of the divergent epoch below the log start offset, from which recovery
@@ -345,7 +345,7 @@ impl TruncationJob {
         for obsolete in obsolete_files.iter().rev() {
             let is_segment = obsolete.extension() == path.extension();
             if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| is_segment) {
-                stray_segments::preserve_segment(io, obsolete, stray_dir).await?;
+                stray_segments::keep_segment(io, obsolete, stray_dir).await?;
             }
             file_ops::unlink(io, obsolete).await?;
         }
@@ -356,7 +356,7 @@ impl TruncationJob {
 
         if let Some(stray_dir) = self.stray_dir.as_ref().filter(|_| *bytes > remaining.bytes) {
             let copy = names::segment(stray_dir, remaining.end_offset);
-            stray_segments::preserve_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
+            stray_segments::keep_bytes(io, path, remaining.bytes..*bytes, &copy).await?;
         }
 
         // Shorten the file only now that its index is durably gone. Recovery would trust an index that a crash brought

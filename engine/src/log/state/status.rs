@@ -108,10 +108,10 @@ impl LogStatus {
             LogStatus::Draining(need)
             | LogStatus::Suspended { need, .. }
             | LogStatus::Truncating { cause: TruncationCause::Shortage(need), .. } => {
-                Err(AppendError::Short(need.shortage))
+                Err(AppendError::Exhausted(need.shortage))
             }
-            LogStatus::Unwritable => Err(AppendError::Fenced),
-            LogStatus::Switching { .. } if marks::planted!("engine: append while a log changes its folder") => Ok(()),
+            LogStatus::Unwritable => Err(AppendError::Unwritable),
+            LogStatus::Switching { .. } if marks::planted!("engine: append while a log switches directories") => Ok(()),
             LogStatus::Truncating { cause: TruncationCause::Requested, .. } | LogStatus::Switching { .. } => {
                 Err(AppendError::Busy)
             }

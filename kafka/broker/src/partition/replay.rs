@@ -5,10 +5,10 @@ use super::fetch::disk::DiskRead;
 use super::replica::purgatory::Waiter;
 use super::replica::status::Health;
 use super::{PartitionKey, PartitionOutput, Partitions};
-use crate::io::{Now, Offset, ReadFault};
+use crate::io::{Now, Offset};
 use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
-use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
+use crate::store::{Chunk, LogId, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::batch::iter_batches;
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ impl<S: Storage> Partitions<S> {
                 self.deliver_replayed(log, &chunks);
                 self.continue_replay(log);
             }
-            // The system may only be short of memory or file descriptors, and there may be no other replica.
+            // The system may only be out of memory or file descriptors, and there may be no other replica.
             Err(ReadFault::Io(_)) if replay.retry_count < REPLAY_RETRIES_MAX => {
                 replay.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS);
                 replay.retry_count += 1;
@@ -119,7 +119,7 @@ impl<S: Storage> Partitions<S> {
                 StoreRead::Bytes(chunks) => self.deliver_replayed(log, &chunks),
                 StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Replay(log)),
                 StoreRead::End => return self.finish_replay(log, Ok(())),
-                StoreRead::OutOfRange => return self.finish_replay(log, Err(ReadFault::Gone)),
+                StoreRead::OutOfRange => return self.finish_replay(log, Err(ReadFault::OffsetOutOfRange)),
             }
         }
     }
@@ -159,7 +159,7 @@ impl<S: Storage> Partitions<S> {
     fn record_replay_result(&mut self, log: LogId, is_readable: bool) {
         let Some(key) = self.key_of(log) else { return };
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut()) {
-            leader.wants_successor =
+            leader.wants_handover =
                 !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
         if !is_readable {

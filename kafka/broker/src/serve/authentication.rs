@@ -9,7 +9,7 @@
 //! connection without a response, so that the client retries.
 
 use super::connections::{Context, connection_context};
-use super::effects::{Control, Effect};
+use super::host::{Control, Effect};
 use super::scram_users::KnownUsers;
 use crate::connections::auth::{Authentication, SaslState};
 use crate::connections::client::Identity;
@@ -205,7 +205,7 @@ impl<S: Storage> Broker<S> {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
             SaslState::Complete => {
-                marks::reached!("access: a request came after its session's end");
+                marks::reached!("access: a request arrived on an expired SASL session");
                 "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"
                     .to_owned()
             }

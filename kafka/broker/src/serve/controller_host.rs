@@ -13,8 +13,8 @@ use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::request::{Disconnect, Header, Request};
-use crate::serve::effects::Effect;
-use crate::serve::shard_message::{ShardEffect, ShardMessage};
+use crate::serve::host::Effect;
+use crate::serve::shard_message::ShardMessage;
 use crate::{Broker, Chunk, Origin, Storage};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
@@ -69,7 +69,7 @@ impl<C: Chunk> ControllerHost<C> {
     }
 
     /// Logs why a topic was not auto-created. The client gets no reason and retries forever, so the operator must be
-    /// told, but once per error code is enough.
+    /// notified, but once per error code is enough.
     pub(super) fn log_auto_create_failure(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
         if rejection.code == ErrorCode::TopicAlreadyExists || self.logged_failures.contains(&rejection.code) {
             tracing::debug!(topic, %rejection, "topic not auto-created");
@@ -99,7 +99,7 @@ impl<C: Chunk> ControllerHost<C> {
         self.deferred.push(request.clone());
     }
 
-    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<ShardEffect<C>>) {
+    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<Effect<C>>) {
         if loggers != self.loggers {
             self.loggers = loggers.clone();
             effects.push_back(Effect::Loggers(loggers));
@@ -110,7 +110,7 @@ impl<C: Chunk> ControllerHost<C> {
     /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be durable yet.
     fn awaited_change(&mut self, own_ticket: Option<ChangeTicket>) -> Option<ChangeTicket> {
         let ticket = own_ticket.or_else(|| self.controller()?.last_unfinished());
-        ticket.filter(|_| !marks::planted!("broker: answer a change before it is durable"))
+        ticket.filter(|_| !marks::planted!("broker: acknowledge a change before it is durable"))
     }
 
     fn take(&mut self, wanted: impl Fn(&PendingChange) -> bool) -> Vec<PendingChange> {
@@ -167,7 +167,7 @@ impl<S: Storage> Broker<S> {
         let report = plan.take_over_all(found, producer_id);
         controller.stage(plan);
         self.drive_controller();
-        report.tell()
+        report.log_and_list_topics()
     }
 
     /// Forwards a request to the controller's shard, or defers it until there is metadata. Returns false if the caller
@@ -204,12 +204,12 @@ impl<S: Storage> Broker<S> {
         }
 
         if is_at_broker
-            && let Some((values, named)) =
+            && let Some((values, changed_keys)) =
                 keystores::to_validate(request, self.access(request), &self.settings, &self.image)
         {
             let ticket = self.pending_requests.next_id();
             self.controller_host.awaiting_keystores.insert(ticket, (request.clone(), planner));
-            self.effects.push_back(Effect::TryStores { ticket, values, named });
+            self.effects.push_back(Effect::ValidateKeystores { ticket, values, changed_keys });
             return Ok(());
         }
         self.plan_change(request, planner)

@@ -18,7 +18,7 @@ use crate::partition::request::{
     FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
 };
 use crate::request::Header;
-use crate::serve::effects::Effect;
+use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::Endpoint;
 use crate::share::{dead_letters, leader};
@@ -448,7 +448,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Tells the owners of a delayed fetch's partitions that it no longer waits for new records.
+    /// Notifies the owners of a delayed fetch's partitions that it no longer waits for new records.
     fn cancel_delayed_fetch(&mut self, id: u64, fetch: &api::k01_fetch::DelayedFetch) {
         for &owner in &fetch.delaying_shards {
             if owner == self.shard {

@@ -1,12 +1,13 @@
 //! The storage operations on log directories (`log.dirs`): placing logs, moving them between directories (KIP-113), and
 //! keeping removed records in stray directories.
 
+use super::interface::Direct;
 use crate::log_dirs::DirId;
 use log_types::LogId;
 use protocol::strays::StrayReason;
 
 /// The log directories, as one shard uses them.
-pub trait DirStorage<Impl = ()> {
+pub trait DirStorage<Route = Direct> {
     // Placement
 
     /// The log directory that holds the log, and its future replica if it is being moved.
@@ -40,7 +41,7 @@ pub trait DirStorage<Impl = ()> {
 
     /// Makes the truncation that was just requested move the removed records to a stray directory. Returns that
     /// directory, or `None` if the truncation removes nothing.
-    fn preserve_truncated(&mut self, log: LogId) -> Option<String>;
+    fn keep_truncated(&mut self, log: LogId) -> Option<String>;
 
     /// Sets the reason that the names of this log's future stray directories record.
     fn set_stray_reason(&mut self, log: LogId, reason: StrayReason);

@@ -1,7 +1,7 @@
 //! The storage operations on a partition's log: roughly those of Kafka's `UnifiedLog` and `LogCleaner`.
 
 use super::dirs::DirChoice;
-use super::interface::Chunk;
+use super::interface::{Chunk, Direct};
 use crate::config::CleanerSettings;
 use log_types::{
     Append, AppendError, BatchMetadata, CompactionTerms, FollowerAppendError, LogBounds, LogConfig, LogId, ReadRange,
@@ -10,7 +10,7 @@ use log_types::{
 use protocol::batch::BatchView;
 
 /// The logs of one shard.
-pub trait LogStorage<Impl = ()> {
+pub trait LogStorage<Route = Direct> {
     /// The buffers that reads return.
     type Chunk: Chunk;
 
@@ -172,7 +172,7 @@ pub struct NewLog {
 pub enum StoreRead<C> {
     /// Whole batches. The first contains the fetch offset.
     Bytes(Vec<C>),
-    /// The batches are not in memory. Read them with [`Effect::ReadDisk`](crate::Effect::ReadDisk).
+    /// The batches are not in memory. Read them with [`Effect::ReadDisk`](crate::internal::Effect::ReadDisk).
     Disk,
     /// There is no batch between the fetch offset and the range's upper bound.
     End,
@@ -180,13 +180,27 @@ pub enum StoreRead<C> {
     OutOfRange,
 }
 
+/// Why reading from disk failed.
+///
+/// This is not the engine's `ReadError`, which describes one attempt on one file: the host plans a stale read again, and reports
+/// only the final result here. The broker also uses it for batches that it finds invalid itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadFault {
+    /// The bytes do not match their checksum. The text names the file, position and offsets.
+    Corrupt(String),
+    /// The device or file system returned an error.
+    Io(String),
+    /// Retention, a truncation or the deletion of the log has removed the records since the read was requested.
+    OffsetOutOfRange,
+}
+
 /// The message for producers and operators. The error's own is worded for a program that embeds the engine.
 pub(crate) fn append_error_message(error: AppendError) -> &'static str {
     match error {
-        AppendError::Fenced | AppendError::Deleted => "the replica is offline; the broker's log has the cause",
-        AppendError::Short(Shortage::Room) => "the disk is full",
-        AppendError::Short(Shortage::Files) => "the broker has too many open files",
-        AppendError::Short(Shortage::Memory) => "the broker's system is short of memory",
+        AppendError::Unwritable | AppendError::Deleted => "the replica is offline; the broker's log has the cause",
+        AppendError::Exhausted(Shortage::DiskSpace) => "the disk is full",
+        AppendError::Exhausted(Shortage::FileDescriptors) => "the broker has too many open files",
+        AppendError::Exhausted(Shortage::Memory) => "the broker's system is short of memory",
         AppendError::Busy => "the memory budget is exhausted",
     }
 }

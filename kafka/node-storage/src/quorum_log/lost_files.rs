@@ -7,8 +7,8 @@ use super::inspect::StateFile;
 use super::segment::Segment;
 use super::{FLUSHED, QuorumLog};
 use crate::metadata_log;
+use engine::internal::Shortage;
 use engine::io::{Op, OpenMode};
-use engine::log::Shortage;
 use engine::mem::Buf;
 use engine::shard::Io;
 use std::io;
@@ -64,7 +64,7 @@ impl QuorumLog {
     /// Makes later appends safe if a file is lost. Returns whether one is.
     pub async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
-        if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
+        if lost.is_empty() || marks::planted!("quorum: ignore deleted files") {
             return Ok(false);
         }
 

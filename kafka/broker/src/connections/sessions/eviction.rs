@@ -14,7 +14,7 @@ pub(super) fn session_bytes(partition_count: usize) -> usize {
 
 impl Sessions {
     /// Evicts sessions as far as the rules allow, and returns whether `new` then fits with `partition_count` partitions.
-    pub(super) fn make_room(&mut self, new: &Session, partition_count: usize, now_ms: u64) -> bool {
+    pub(super) fn evict_for(&mut self, new: &Session, partition_count: usize, now_ms: u64) -> bool {
         self.free_memory(new, session_bytes(partition_count), now_ms) && self.free_slot(new, partition_count, now_ms)
     }
 
@@ -41,7 +41,7 @@ impl Sessions {
         let same_kind = || self.by_id.iter().filter(|(_, it)| it.is_privileged == new.is_privileged);
         let slots = if new.is_privileged { self.privileged_slots } else { self.consumer_slots };
         let has_room = same_kind().count() < slots;
-        // Followers seldom fill their slots, so the sessions that they abandon are evicted even while there is room.
+        // Followers seldom fill their slots, so the sessions that they abandon are evicted even while slots are free.
         if has_room && !new.is_privileged {
             return true;
         }

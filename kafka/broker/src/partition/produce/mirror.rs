@@ -13,7 +13,7 @@ use crate::store::{AppendError, Chunk, FollowerAppendError, Shortage, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, NO_TIMESTAMP, ProducerBatch};
 
-/// The highest base offset of a mirrored batch. It leaves room for producers after the cutover.
+/// The highest base offset of a mirrored batch. It leaves offsets for producers after the cutover.
 const OFFSET_MAX: i64 = 1 << 62;
 
 impl<S: Storage> Partitions<S> {
@@ -57,7 +57,7 @@ impl<S: Storage> Partitions<S> {
         let partition = self.partition(&key)?;
         partition.check_can_append(params.acks)?;
         if partition.disk.is_full() {
-            return Err(storage_error(AppendError::Short(Shortage::Room)));
+            return Err(storage_error(AppendError::Exhausted(Shortage::DiskSpace)));
         }
         self.try_append_mirrored(now, reply_to, key, params)
     }

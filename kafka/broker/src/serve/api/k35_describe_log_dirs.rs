@@ -6,14 +6,15 @@
 //! volume's total and usable bytes, and version 5 whether the directory is cordoned (`cordoned.log.dirs`).
 //!
 //! KIPs: 113, 827, 1066. Deviations: topics and partitions are sorted. With `core.endpoints` each core is a broker and
-//! lists its own replicas; clients ask them all.
+//! lists its own replicas; clients query them all.
 
 use crate::config::cordon;
 use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
+use crate::serve::host::Effect;
 use crate::serve::log_dirs::PendingDescribe;
 use crate::serve::shard_message::ShardMessage;
-use crate::{Broker, Effect, Storage};
+use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,

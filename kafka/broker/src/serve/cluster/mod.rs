@@ -30,6 +30,7 @@ use crate::metadata::replay::Replay;
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
+use crate::serve::host::Effect;
 use crate::serve::producer_ids::granted_block;
 use crate::serve::shard_message::ShardMessage;
 use crate::serve::shares::produce_result;
@@ -37,7 +38,7 @@ use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Storage};
+use crate::{Broker, Chunk, Storage};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
@@ -197,7 +198,7 @@ impl<S: Storage> Broker<S> {
         self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
     }
 
-    /// Whether the shutdown may go on to close connections: see [`ClusterInput::Leave`].
+    /// Whether the shutdown may proceed to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         !self.settings.cluster().has_quorum_address() || self.cluster.is_shutdown_complete
     }
@@ -309,7 +310,7 @@ impl<S: Storage> Broker<S> {
             Purpose::Fetch(call) => {
                 self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
                 if self.cluster.fetchers.take_region_refresh() {
-                    self.cluster.region.doubt();
+                    self.cluster.region.schedule_refresh();
                 }
             }
             Purpose::Txn(TxnCall::Verifications(verifications)) => {

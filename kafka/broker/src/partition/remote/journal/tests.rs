@@ -49,7 +49,7 @@ impl Rig {
         self.journal.observe(key(index), &id(index), log, self.now_ms);
     }
 
-    /// Advances the time by an interval, and describes the requests. An object has room for four batches.
+    /// Advances the time by an interval, and describes the requests. An object holds four batches.
     fn interval(&mut self) -> String {
         self.now_ms += INTERVAL_MS;
         let now = Now { mono_ms: self.now_ms, wall_ms: 0 };
@@ -79,7 +79,8 @@ impl Rig {
         let mut batch = BatchBuilder::new().position(read.offsets.start, read.leader_epoch);
         batch.append(0, None, Some(&vec![0; BATCH_BYTES][..]), &[]);
         let (batch, is_readable) = (batch.build(), self.unreadable != Some(read.key.index));
-        let result = self.journal.handle_read(if is_readable { Ok(&batch[..]) } else { Err(ReadFault::Gone) });
+        let result =
+            self.journal.handle_read(if is_readable { Ok(&batch[..]) } else { Err(ReadFault::OffsetOutOfRange) });
         assert_eq!(result.is_ok(), is_readable);
     }
 

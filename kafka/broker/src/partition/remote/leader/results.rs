@@ -4,12 +4,11 @@ use super::machine::RemoteLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
 use super::{Led, backup};
-use crate::io::ReadFault;
 use crate::partition::producers::{Producers, snapshot};
 use crate::partition::remote::state::RemoteLog;
 use crate::partition::replay::concat_chunks;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::Storage;
+use crate::store::{ReadFault, Storage};
 use tiering::request::{Failure, Response, Resumed};
 
 /// A leader's request in flight.
@@ -89,7 +88,7 @@ impl<S: Storage> Partitions<S> {
                 tracing::warn!("{name}-{}: uploads wait, because its log cannot be read: {cause}", key.index);
             }
             ReadFault::Corrupt(_) | ReadFault::Io(_) => {}
-            ReadFault::Gone => marks::reached!("tiering: records were deleted during their upload"),
+            ReadFault::OffsetOutOfRange => marks::reached!("tiering: records were deleted during their upload"),
         }
     }
 
@@ -117,7 +116,7 @@ impl<S: Storage> Partitions<S> {
         let is_current = |led: &Led| Some(led.term) == term && led.leader.is_in_session(session);
         if !self.remote.leaders.by_key.get(&key).is_some_and(is_current) {
             marks::reached!("tiering: a leader ignored a stale result");
-            // The term may return before the next tick, and its session must not go on without this result.
+            // The term may return before the next tick, and its session must not continue without this result.
             if self.remote.leaders.by_key.get(&key).is_some_and(|led| Some(led.term) != term) {
                 self.reset_remote_leader(key);
             }
@@ -217,7 +216,7 @@ impl<S: Storage> Partitions<S> {
         let (mut session, partition) = (Session::new(id, summary, producers), &self.table[&key]);
         let first_dirty = self.store.first_dirty_offset(partition.log);
         let expired_before_ms = wall_ms.saturating_sub(partition.rules.delete_retention_ms);
-        if partition.rules.keys_required
+        if partition.rules.is_compacted()
             && backup::may_lack_tombstones(session.summary(), first_dirty, expired_before_ms)
         {
             session.require_rewrite();

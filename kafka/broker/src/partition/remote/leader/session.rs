@@ -6,16 +6,16 @@ use super::scheduler::{Backoff, Permit};
 use super::upload::{self, ExtentPlan, Upload};
 use super::view::LogView;
 use super::{RECHECK_MS, backup, retention};
-use crate::io::{ReadFault, Timer};
+use crate::io::Timer;
 use crate::partition::producers::Producers;
-use crate::store::ReadRange;
+use crate::store::{ReadFault, ReadRange};
 use tiering::summary::Summary;
 
 /// The extents of one partition that may be in flight. The service adds them to the manifest one after another, so more
 /// would only hold permits that other partitions can use.
 const APPENDS_MAX: usize = 4;
 
-/// Tells the results of a session from those of earlier ones. A shard never reuses it.
+/// Distinguishes the results of a session from those of earlier ones. A shard never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::partition) struct SessionId(pub(super) u64);
 
@@ -220,7 +220,7 @@ impl Session {
         Some(Progress::Append(built))
     }
 
-    /// After an error the extent is dropped, and is planned anew.
+    /// After an error the extent is dropped, and is planned again.
     pub(super) fn handle_read(&mut self, bytes: Result<&[u8], ReadFault>) -> Result<(), ReadFault> {
         let Reading::AwaitingRead(mut builder) = std::mem::replace(&mut self.reading, Reading::Idle) else {
             unreachable!("each read completes once, and a session has one at a time")

@@ -26,7 +26,6 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::status::{Health, Role};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
-use crate::replication::report::Condition;
 use crate::replication::session::{has_error_or_divergence, offset_and_epochs};
 use crate::store::{AppendError, FollowerAppendError, Storage, append_error_message};
 use decide::ResponseKind;
@@ -73,10 +72,7 @@ impl<S: Storage> Partitions<S> {
         };
 
         // A replica that lacks its oldest segments stays out of the ISR while they are being restored.
-        if offsets.missing_start().is_some()
-            && partition.is_repairing()
-            && partition.status.condition() != Condition::Verified
-        {
+        if offsets.missing_start().is_some() && partition.is_repairing() && !partition.status.is_verified() {
             return None;
         }
         if partition.has_outdated_state_file() || !timer.is_due(follower.backoff_until_ms()) {
@@ -119,7 +115,7 @@ impl<S: Storage> Partitions<S> {
         request: &FetchPartition,
         response: &PartitionData<'_>,
     ) -> bool {
-        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: take an answer for another offset") {
+        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: apply a stale fetch response") {
             return false;
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };
@@ -183,7 +179,7 @@ impl<S: Storage> Partitions<S> {
             .is_some_and(|next| offset_and_epochs(&next) == offset_and_epochs(request))
     }
 
-    /// After an error, backs off, or gives the log up if replication cannot resume from it.
+    /// After an error, backs off, or marks the log for re-replication if fetching cannot resume from it.
     fn handle_follower_result(&mut self, key: PartitionKey, result: Result<(), FollowerError>) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let Some(follower) = partition.follower_mut() else { return };

@@ -18,7 +18,7 @@ pub(crate) const PARSES_MAX: usize = 2;
 pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
 /// The number of ids that are skipped after a possible loss of records. It must exceed the number of ids that were lost.
 pub(crate) const ID_BLOCK: i32 = 100_000;
-/// How long a write is repeated after conflicts and unknown outcomes.
+/// How long a write is repeated after conflicts, unknown outcomes and failed catch-ups.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long after the start of a catch-up a lookup may succeed without another. Deletions and settings take this much longer.
 pub(crate) const LEASE: Duration = Duration::from_millis(25);

@@ -26,7 +26,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Registry {
     pub(crate) store: Store,
     pub(crate) verified: Verified,
-    writer: Writer,
+    pub(crate) writer: Writer,
     follower: Once,
     is_stopped: AtomicBool,
     requests: AtomicU64,

@@ -21,6 +21,8 @@ pub(crate) struct Writer {
     /// Writes of one node take turns, since they would only conflict with each other.
     turn: Mutex<()>,
     backoff_step: Duration,
+    /// See [`WRITE_TIMEOUT`].
+    pub(crate) timeout: Duration,
     /// The topic's reason for refusing the last write.
     pub(crate) refusal: Mutex<Option<String>>,
     pub(crate) writes: AtomicU64,
@@ -43,28 +45,38 @@ enum Step {
 
 impl Writer {
     pub(crate) fn new(backoff_step: Duration) -> Writer {
-        Writer { backoff_step, ..Writer::default() }
+        Writer { backoff_step, timeout: WRITE_TIMEOUT, ..Writer::default() }
     }
 
     /// Returns the decision that took effect.
     pub(crate) fn write(&self, store: &Store, decide: &dyn Fn(&State) -> Result<Decision>) -> Result<Decision> {
-        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let deadline = Instant::now() + self.timeout;
+        let mut steps = 0;
+        let mut back_off = || {
+            std::thread::sleep(self.backoff_step * steps);
+            steps = BACKOFF_STEPS_MAX.min(steps + 1);
+        };
 
         // Most registrations change nothing, and need not wait for those that do.
-        let decision = store.search(decide)?;
+        let decision = loop {
+            match store.search(decide) {
+                // The topic may only be between two leaders.
+                Err(error) if error.code == Code::Store && Instant::now() < deadline => back_off(),
+                result => break result?,
+            }
+        };
         if decision.records.is_empty() {
             return Ok(decision);
         }
 
         let _turn = lock(&self.turn);
-        let (mut unknown, mut steps, mut reason) = (Vec::new(), 0, "other writes took too long".to_owned());
+        let (mut unknown, mut reason) = (Vec::new(), "a failover or other writes took too long".to_owned());
         while Instant::now() < deadline {
             match self.round(store, decide, &mut unknown)? {
                 Step::Done(decision) => return Ok(decision),
                 Step::Retry(why) => reason = why,
             }
-            std::thread::sleep(self.backoff_step * steps);
-            steps = BACKOFF_STEPS_MAX.min(steps + 1);
+            back_off();
         }
         Err(Code::Timeout
             .with(format!("The write to `_schemas` timed out: {reason}. It may still take effect. Try again.")))

@@ -40,6 +40,8 @@ struct World {
     compacted: i64,
     access: Access,
     is_down: bool,
+    /// The number of requests for the end that fail before a leader is elected.
+    leaderless_requests: u32,
     /// It is also the leader epoch.
     losses: i32,
     /// The losses that the nodes' metadata lacks, until they have noticed that it is behind.
@@ -119,7 +121,11 @@ impl Cluster {
 
 impl Log for Cluster {
     fn end(&mut self) -> Result<Option<End>, String> {
-        let world = self.world();
+        let mut world = self.world();
+        if world.leaderless_requests > 0 {
+            world.leaderless_requests -= 1;
+            return Err("no leader yet".to_owned());
+        }
         let end = world.topic_id.map(|id| End {
             topic_id: [id; 16],
             leader: Leader { id: 1, epoch: world.losses },

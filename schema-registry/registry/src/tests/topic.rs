@@ -195,7 +195,24 @@ fn without_a_leader_only_known_ids_are_served() {
             ("GET /subjects/s/versions/latest", NONE, Err(50001)),
         ],
     );
-    check(&cluster.node(), &[("POST /subjects/t/versions", record(&["a"]), Err(50001))]);
+
+    let mut writer = cluster.node();
+    writer.writer.timeout = Duration::from_millis(10);
+    check(&writer, &[("POST /subjects/t/versions", record(&["a"]), Err(50001))]);
+}
+
+#[test]
+fn a_write_that_arrives_during_a_failover_waits_for_the_new_leader() {
+    let cluster = Cluster::default();
+    let node = cluster.node();
+    for row in [
+        ("POST /subjects/s/versions", record(&[]), id(1)),
+        ("POST /subjects/s/versions", record(&[]), id(1)),
+        ("DELETE /subjects/s", NONE, Ok(json!([1]))),
+    ] {
+        cluster.world().leaderless_requests = 3;
+        check(&node, &[row]);
+    }
 }
 
 #[test]

@@ -120,6 +120,23 @@ def test_a_record_is_decoded_in_the_only_context_that_has_its_id(avsc):
         assert ours("consume", "boxes", "--exit", "--decode", *options, node.registry).out == line
 
 
+def test_an_id_in_two_contexts_is_resolved_by_subject_or_reported(avsc):
+    def consume(path=""):
+        result = ours("consume", "boxes", "--exit", "--decode", *options, node.registry + path)
+        return result.out, "add /contexts/.eu" in result.err
+
+    with started() as node:
+        options = ["-b", node.address, "--registry-url"]
+        schemas(node, "register", "unrelated", avsc(record({"name": "inches", "type": "int"})))
+        schemas(node, "register", ":.eu:boxes-value", avsc(record({"name": "cm", "type": "int"})))
+        ours("produce", "boxes", "--encode", *options, f"{node.registry}/contexts/.eu", stdin=b'{"cm":3}\n')
+        assert consume() == (b'{"cm":3}\n', False)
+
+        schemas(node, "register", "boxes-value", avsc(record({"name": "inches", "type": "int"})))
+        assert consume() == (b'{"inches":3}\n', True)
+        assert consume("/contexts/.eu") == (b'{"cm":3}\n', False)
+
+
 @pytest.mark.parametrize("kind", SCHEMAS)
 def test_confluents_tools_round_trip(node, kind, tmp_path):
     common = ["--bootstrap-server", node.address, "--topic", kind, "--property", f"schema.registry.url={node.registry}"]

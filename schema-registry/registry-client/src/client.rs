@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::http::Http;
-use crate::subject::referenced;
+use crate::subject::{context, referenced};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemas::limits::{DEPENDENCIES_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
 use schemas::wire::{SchemaId, format_guid};
@@ -141,6 +141,28 @@ impl Client {
             (SchemaId::Guid(guid), _) => format!("/schemas/guids/{}", format_guid(guid)),
         };
         self.read("GET", &path, None, Definition::from_json)
+    }
+
+    /// The subjects of this name in named contexts that have `id` for another schema than [`Client::definition`] returns.
+    ///
+    /// A record does not say which context its id belongs to. The list is empty if the registry's URL selects a named context.
+    pub fn conflicting_subjects(&self, id: i32, subject: &str) -> Result<Vec<String>, Error> {
+        let path = format!("/subjects?deleted=true&subjectPrefix={}", escape(&format!(":*:{subject}")));
+        let is_namesake = |it: &String| it != subject && it[context(it).len()..] == *subject;
+        let definition = |subject: &str| self.definition(SchemaId::Id(id), Some(subject));
+
+        let mut conflicting = Vec::new();
+        for other in self.read("GET", &path, None, strings)?.into_iter().filter(is_namesake) {
+            let path = format!("/schemas/ids/{id}/subjects?deleted=true&subject={}", escape(&other));
+            let holders = match self.read("GET", &path, None, strings) {
+                Err(Error::Rejected { status: 400..=499, .. }) => continue,
+                result => result?,
+            };
+            if holders.contains(&other) && definition(&other)? != definition(subject)? {
+                conflicting.push(other);
+            }
+        }
+        Ok(conflicting)
     }
 
     /// Registers a schema unless the subject has it already, and returns its id.

@@ -64,7 +64,7 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
     Ok(json.to_string())
 }
 
-/// The response for an id in this context. An id never changes its meaning, so a success is right even from an old state.
+/// The response for an id in this context. There it never changes its meaning, so a success is right even from an old state.
 pub(crate) fn schema(view: &View<'_>, id: SchemaId, context: &str, shape: Shape) -> Result<String> {
     let version = first_readable(view, id, context)?;
     match shape {
@@ -73,20 +73,28 @@ pub(crate) fn schema(view: &View<'_>, id: SchemaId, context: &str, shape: Shape)
     }
 }
 
+/// The requested context, if it has the id and no other one is a better match. Only then does a lookup need no catch-up.
+pub(crate) fn known_context<'a>(view: &View<'a>, id: SchemaId) -> Option<&'a str> {
+    let requested = requested_context(view);
+    (holders(view, id, requested).next().is_some() && context_of(view, id) == requested).then_some(requested)
+}
+
 /// The context that the parameter `subject` names.
-pub(crate) fn requested_context<'a>(view: &View<'a>) -> &'a str {
+fn requested_context<'a>(view: &View<'a>) -> &'a str {
     subject::context(view.query.text("subject").unwrap_or_default())
 }
 
 /// The requested context, unless only another one has the id under a subject of the requested name.
+///
+/// Every context counts from 1, so the requested one often has the same id for an unrelated subject.
 fn context_of<'a>(view: &View<'a>, id: SchemaId) -> &'a str {
     let (requested, name) = (requested_context(view), view.query.text("subject"));
-    let SchemaId::Id(number) = id else { return requested };
-    if holders(view, id, requested).next().is_some() {
+    let (SchemaId::Id(number), Some(name)) = (id, name) else { return requested };
+    let all = view.state.with_id(number);
+    if all.iter().any(|it| &*it.subject == name) {
         return requested;
     }
-    let elsewhere = view.state.with_id(number).iter().find(|it| Some(subject::split(&it.subject).1) == name);
-    elsewhere.map_or(requested, |it| it.context())
+    all.iter().find(|it| subject::split(&it.subject).1 == name).map_or(requested, |it| it.context())
 }
 
 /// The versions that have this id. A GUID is the same in every context.

@@ -148,9 +148,8 @@ impl Registry {
     pub(crate) fn known_schema(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
         let Route::Read(Read::Schema(id, shape)) = request.route else { return None };
         self.with_view(state, caller, &request.query, |view| {
-            read::schema(view, id, read::requested_context(view), shape)
+            read::schema(view, id, read::known_context(view, id)?, shape).ok()
         })
-        .ok()
     }
 
     /// The response to a lookup or a registration that repeats a subject's newest text. It needs no parse, but a leased state.

@@ -327,3 +327,21 @@ fn subjects_follow_the_acls_of_their_topics() {
         ],
     );
 }
+
+#[test]
+fn an_id_in_two_contexts_is_that_of_the_requested_subject() {
+    check(
+        &Cluster::default().node(),
+        &[
+            ("POST /subjects/s/versions", record(&["us"]), id(1)),
+            ("POST /subjects/:.eu:t/versions", record(&["eu"]), id(1)),
+            ("GET /schemas/ids/1?subject=t", NONE, Ok(record(&["eu"]))),
+            ("GET /schemas/ids/1/subjects?subject=t", NONE, Ok(json!([":.eu:t"]))),
+            ("GET /schemas/ids/1?subject=:.:t", NONE, Ok(record(&["us"]))),
+            ("GET /schemas/ids/1?subject=other", NONE, Ok(record(&["us"]))),
+            ("GET /schemas/ids/1", NONE, Ok(record(&["us"]))),
+            ("POST /subjects/t/versions", record(&["us"]), id(1)),
+            ("GET /schemas/ids/1?subject=t", NONE, Ok(record(&["us"]))),
+        ],
+    );
+}

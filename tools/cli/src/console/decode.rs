@@ -5,10 +5,11 @@ use super::format::WriteError;
 use crate::failure::Failure;
 use crate::registry::{Registry, is_registry_key};
 use client::record::Consumed;
-use client::text::escaped_message;
+use client::text::{escaped, escaped_message};
+use registry_client::subject::context;
 use registry_client::{Codec, Decoded, Undecoded};
 use schemas::Style;
-use schemas::wire::{KEY_HEADER, VALUE_HEADER};
+use schemas::wire::{KEY_HEADER, SchemaId, VALUE_HEADER};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -39,6 +40,8 @@ struct Part {
     header: &'static str,
     style: Style,
     reported: BTreeSet<String>,
+    /// The ids that have been checked for a second meaning, by subject. The registry has a schema for each, which bounds their number.
+    checked: BTreeMap<String, BTreeSet<i32>>,
 }
 
 /// Whether this is one of Confluent's formatters.
@@ -96,7 +99,8 @@ impl Decoder {
     }
 
     fn new(registry: Registry, [key, value]: [Option<Style>; 2]) -> Decoder {
-        let part = |name, header, style| Part { name, header, style, reported: BTreeSet::new() };
+        let part =
+            |name, header, style| Part { name, header, style, reported: BTreeSet::new(), checked: BTreeMap::new() };
         let parts = [key.map(|it| part("key", KEY_HEADER, it)), value.map(|it| part("value", VALUE_HEADER, it))];
         Decoder { codec: Codec::new(registry.client.clone()), registry, parts, is_strict: false, ids: None }
     }
@@ -116,7 +120,11 @@ impl Decoder {
             };
 
             let header = record.headers.iter().rfind(|it| it.0 == part.header).and_then(|it| it.1.as_deref());
-            let result = self.codec.decode(&format!("{}-{}", record.topic, part.name), bytes, header, part.style);
+            let subject = format!("{}-{}", record.topic, part.name);
+            let result = self.codec.decode(&subject, bytes, header, part.style);
+            if let Ok(Decoded { id: SchemaId::Id(id), .. }) | Err(Undecoded::Payload(SchemaId::Id(id), _)) = &result {
+                part.report_conflict(&subject, *id, &self.registry, log);
+            }
             match (result, &self.ids) {
                 (Ok(Decoded { json, .. }), None) => *slot = Some(owned(json)),
                 (Ok(Decoded { json, id, .. }), Some((separator, _))) => {
@@ -135,6 +143,24 @@ impl Decoder {
 }
 
 impl Part {
+    /// Reports once that another context has `id` under the same subject. The wrong schema can decode a record without an error.
+    fn report_conflict(&mut self, subject: &str, id: i32, registry: &Registry, log: &mut dyn Write) {
+        if self.checked.get(subject).is_some_and(|ids| ids.contains(&id)) {
+            return;
+        }
+        self.checked.entry(subject.to_owned()).or_default().insert(id);
+
+        // A registry without contexts may reject the query.
+        for other in registry.client.conflicting_subjects(id, subject).unwrap_or_default() {
+            let (name, subject, context) = (self.name, escaped(subject), escaped(context(&other).trim_matches(':')));
+            let _ = writeln!(
+                log,
+                "notice: {subject} has another schema with id {id} in the context {context}. If a {name} was written with \
+                 that one, it is decoded wrongly: add /contexts/{context} to the registry's URL"
+            );
+        }
+    }
+
     fn report(&mut self, record: &Consumed<'_>, reason: &Undecoded, registry: &Registry, log: &mut dyn Write) {
         let kind = match reason {
             Undecoded::NoSchemaId => String::new(),
@@ -195,6 +221,25 @@ mod tests {
         let log = String::from_utf8(log).unwrap();
         assert_eq!(log.lines().count(), 2, "{log}");
         assert!(log.contains("no schema id") && log.contains("schema 8 is not available"), "{log}");
+    }
+
+    #[test]
+    fn an_id_with_another_schema_in_another_context_is_reported_once() {
+        let schema = |text: &str| json!({"schemaType": "JSON", "schema": text});
+        let fake = Fake::new([
+            ("GET /subjects", json!(["t-value", ":.copy:t-value", ":.eu:t-value", ":.eu:t-value2", ":.us:t-value"])),
+            ("GET /schemas/ids/7/subjects", json!([":.copy:t-value", ":.eu:t-value", ":.eu:t-value2"])),
+            ("GET /schemas/ids/7", schema("true")),
+            ("GET /schemas/ids/7?subject=t-value", schema("{}")),
+            ("GET /schemas/ids/7?subject=%3A.copy%3At-value", schema("{}")),
+        ]);
+        let (mut decoder, mut log) = (Decoder::lenient(fake.registry(), false), Vec::new());
+        for _ in 0..2 {
+            let decoded = decoder.decode(&sample(None, Some("\0\0\0\0\x07[1]")), &mut log).unwrap();
+            assert_eq!(decoded, sample(None, Some("[1]")));
+        }
+        let log = String::from_utf8(log).unwrap();
+        assert!(log.lines().count() == 1 && log.contains("add /contexts/.eu to"), "{log}");
     }
 
     #[test]

@@ -114,6 +114,12 @@ impl Handler for Registry {
         http.header("authorization").is_some_and(|header| !self.verified.contains(header))
     }
 
+    fn may_stall(&self, http: &http_server::Request) -> bool {
+        let parse = || Request::parse("GET", &format!("{}?{}", http.path, http.query), b"").ok();
+        let request = http.is_reading().then(parse).flatten();
+        request.and_then(|it| self.store.peek(|state| Some(self.needs_no_broker(state, &it)))) != Some(true)
+    }
+
     fn respond(&self, http: &http_server::Request) -> Response {
         self.response(self.admit(http).and_then(|(caller, request)| self.execute(&caller, &request)))
     }

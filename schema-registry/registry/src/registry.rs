@@ -152,6 +152,16 @@ impl Registry {
         })
     }
 
+    /// Whether an authorized caller gets its response without a catch-up, whatever the lease.
+    pub(crate) fn needs_no_broker(&self, state: &State, request: &Request) -> bool {
+        let view = View { state, parser: &self.store.parser, query: &request.query, allows: &|_| true };
+        match request.route {
+            Route::Constant(_) => true,
+            Route::Read(Read::Schema(id, _)) => read::known_context(&view, id).is_some(),
+            Route::Read(_) | Route::Write(_) => false,
+        }
+    }
+
     /// The response to a lookup or a registration that repeats a subject's newest text. It needs no parse, but a leased state.
     pub(crate) fn known_version(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
         let (action, name, content) = match &request.route {

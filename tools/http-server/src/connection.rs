@@ -29,9 +29,11 @@ pub(crate) struct Service {
     handler: Arc<dyn Handler>,
     pub(crate) limits: Limits,
     threads: Arc<Semaphore>,
-    /// The shares of `threads` for large responses, which a peer may read slowly, and for unverified credentials.
+    /// The shares of `threads` for large responses, which a peer may read slowly, for unverified credentials, and for requests that
+    /// may stall.
     large_responses: Arc<Semaphore>,
     unverified: Arc<Semaphore>,
+    stalling: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
 }
 
@@ -42,7 +44,8 @@ impl Service {
         let body_bytes = Arc::new(Semaphore::new(limits.handlers_max * limits.body_bytes_max));
         let large_responses = Arc::new(Semaphore::new(limits.handlers_max.div_ceil(2)));
         let unverified = Arc::new(Semaphore::new(limits.handlers_max.div_ceil(4)));
-        Service { handler, limits, threads, large_responses, unverified, body_bytes }
+        let stalling = Arc::new(Semaphore::new(limits.handlers_max.div_ceil(2)));
+        Service { handler, limits, threads, large_responses, unverified, stalling, body_bytes }
     }
 
     /// Runs the handler on a thread. `None` if it discarded a large response, because it had no `share` and none was free.
@@ -51,16 +54,24 @@ impl Service {
         job: Arc<Job>,
         share: Option<OwnedSemaphorePermit>,
     ) -> io::Result<Option<hyper::Response<Chunks>>> {
-        let is_unverified = self.handler.is_unverified(&job.request);
-        let unverified = if is_unverified { Some(acquire(&self.unverified).await?) } else { None };
+        // A request waits in one queue only. Otherwise those in the second would hold all permits of the first.
+        let admission = if self.handler.is_unverified(&job.request) {
+            Some(acquire(&self.unverified).await?)
+        } else if self.handler.may_stall(&job.request) {
+            Some(acquire(&self.stalling).await?)
+        } else {
+            None
+        };
         let thread = acquire(&self.threads).await?;
 
         let (sender, receiver) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
             // The handler keeps its permits while it runs, so that a peer that disconnects cannot start any number of them.
             // It does not keep the connection's slot, which the accept loop waits for after an eviction.
-            let _permits = (thread, unverified);
+            let _thread = thread;
             let response = self.handler.respond(&job.request);
+            // A peer that reads slowly must not hold up its queue.
+            drop(admission);
 
             // Waiting for a share would hold this thread, or the response's memory. Only a read can be repeated instead.
             let is_large = matches!(&response.body, Body::Complete(bytes) if bytes.len() > CHUNK_BYTES);

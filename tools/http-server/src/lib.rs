@@ -33,6 +33,12 @@ pub trait Handler: Send + Sync + 'static {
         false
     }
 
+    /// Whether [`respond`](Self::respond) may wait for another server. Such requests share half of the threads, so that an outage
+    /// there does not hold up those that can be served from memory. It must not block.
+    fn may_stall(&self, _request: &Request) -> bool {
+        false
+    }
+
     /// Responds on a thread of its own, and may block. A GET with a large response may be run twice.
     fn respond(&self, request: &Request) -> Response;
 

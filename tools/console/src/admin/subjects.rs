@@ -45,7 +45,8 @@ pub(super) fn failure(error: Error) -> Failure {
 
 /// One version, with the subject's other versions and its compatibility level.
 fn subject(registry: &Client, name: &str, selector: VersionSelector) -> Result<Value, Error> {
-    let Version { version, id, definition, .. } = registry.version(name, selector)?;
+    let Version { subject, version, id, definition } = registry.version(name, selector)?;
+    let definition = definition.under(&subject);
     let escaped = escape(name);
     let versions = optional(registry, &format!("/subjects/{escaped}/versions"))?;
     let config = optional(registry, &format!("/config/{escaped}?defaultToGlobal=true"))?;
@@ -69,6 +70,9 @@ fn schema(registry: &Client, id: SchemaId, subject: Option<&str>) -> Result<Valu
         SchemaId::Id(id) => optional(registry, &format!("/schemas/ids/{id}/versions{query}"))?,
         SchemaId::Guid(_) => Value::Null,
     };
+
+    // The lookup may have succeeded in another context than that of `subject`, and the references are then in that one too.
+    let definition = definition.under(uses[0]["subject"].as_str().or(subject).unwrap_or_default());
 
     let uses = uses.as_array().into_iter().flatten().filter_map(|it| {
         let (subject, version) = (it["subject"].as_str()?, it["version"].as_i64()?);
@@ -94,4 +98,33 @@ fn parse_version(text: Option<&str>) -> Result<VersionSelector, Failure> {
     let Some(text) = text else { return Ok(VersionSelector::Latest) };
     let number = text.parse().map_err(|_| Failure::usage(format!("version: expected a number, got `{text}`")))?;
     Ok(VersionSelector::Number(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use registry_client::Transport;
+
+    /// Has only `:.eu:box`, with id 2, which references `size` without a context.
+    struct Registry;
+
+    impl Transport for Registry {
+        fn send(&self, _: &str, path: &str, _: Option<&str>) -> Result<(u16, String), String> {
+            let references = json!([{"name": "Size", "subject": "size", "version": 1}]);
+            let version =
+                json!({"subject": ":.eu:box", "version": 1, "id": 2, "schema": "{}", "references": references});
+            let document = if path.starts_with("/schemas/ids/2/versions") { json!([version]) } else { version };
+            Ok((200, document.to_string()))
+        }
+    }
+
+    #[test]
+    fn a_reference_links_to_the_context_of_its_schema() {
+        let registry = Client::new(Registry);
+        for page in
+            [subject(&registry, ":.eu:box", VersionSelector::Latest), schema(&registry, SchemaId::Id(2), Some("box"))]
+        {
+            assert_eq!(page.unwrap()["definition"]["references"][0]["subject"], ":.eu:size");
+        }
+    }
 }

@@ -58,7 +58,8 @@ def avsc(tmp_path):
 
 
 def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
-    assert "nothing was compared" in schemas(node, "check", "life", avsc(record(ID))).err
+    assert "nothing was compared" in schemas(node, "check", "life", avsc(record(ID)), code=5).err
+    assert document(node, "check", "life", avsc(record(ID)), "--allow-new")["new_subject"]
     registered = document(node, "register", "life", avsc(record(ID), "utf-16"))
     assert registered["version"] == 1
     assert schemas(node, "check", "life", avsc(record(ID))).err == ""

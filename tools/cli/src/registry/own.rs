@@ -57,8 +57,8 @@ enum Action {
     Get(GetArgs),
     /// Register a schema as a subject's next version, unless the subject has it already.
     Register(DefinitionArgs),
-    /// Check whether a subject would accept a schema. Exits with 0 if so, and with 1 if not.
-    Check(DefinitionArgs),
+    /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not, and with 5 if there is no such subject.
+    Check(CheckArgs),
     /// Delete a subject or a version. Records that use it stay readable, unless the deletion is permanent.
     Delete(DeleteArgs),
     /// Show or change the compatibility level and the mode, globally or of a subject.
@@ -78,6 +78,15 @@ struct GetArgs {
     /// The schema id, as records carry it.
     #[arg(long, value_name = "N")]
     id: Option<i32>,
+}
+
+#[derive(Clone, Debug, Args)]
+struct CheckArgs {
+    #[command(flatten)]
+    definition: DefinitionArgs,
+    /// Accept any valid schema if the subject has no versions yet.
+    #[arg(long)]
+    allow_new: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -207,8 +216,8 @@ fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut
     Ok(writeln!(io.out, "The schema is {place} {}, with id {id}.", escaped(subject))?)
 }
 
-fn check(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let (subject, definition) = (&args.subject, args.load(registry)?);
+fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>) -> Outcome {
+    let (subject, definition) = (&args.definition.subject, args.definition.load(registry)?);
     let Verdict { is_compatible, messages } =
         registry.run(|client| match found(client.check(subject, &definition))? {
             Some(verdict) => Ok(verdict),
@@ -217,14 +226,22 @@ fn check(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io
                 .parse(&definition.clone().under(subject), Strictness::New)
                 .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
         })?;
+
     // A misspelled subject would otherwise pass in CI unnoticed.
-    if is_compatible && registry.client.versions(subject).is_err_and(|error| error.is_not_found()) {
-        io.notice(format!("the subject {} has no versions, so nothing was compared", escaped(subject)));
+    let is_new = registry.run(|client| found(client.versions(subject)))?.is_none();
+    if is_compatible && is_new {
+        let message = format!("the subject {} has no versions, so nothing was compared", escaped(subject));
+        if !args.allow_new {
+            let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";
+            return Err(Failure::not_found(message).hint(hint));
+        }
+        io.notice(message);
     }
 
     if output == Output::Json {
         let document = json!({
             "schema": "ringlog.schemas.check/v1", "subject": subject, "compatible": is_compatible, "problems": messages,
+            "new_subject": is_new,
         });
         print_json(io, &document)?;
     } else {

@@ -35,7 +35,7 @@ fn check_distinguishes_a_verdict_from_an_outage() {
         std::fs::write(&file, schema).unwrap();
         run(
             &Fake::new([("POST /compatibility/subjects/s/versions", response)]),
-            &["check", "s", file.to_str().unwrap()],
+            &["check", "s", file.to_str().unwrap(), "--allow-new"],
         )
     };
 
@@ -55,6 +55,23 @@ fn check_distinguishes_a_verdict_from_an_outage() {
     let failure = check("{}", json!({"error_code": 40101})).0.unwrap_err();
     assert_eq!(failure.exit, Exit::Denied);
     assert!(failure.hints[0].contains("SASL") && failure.hints[1].contains("basic.auth.user.info"));
+}
+
+#[test]
+fn check_fails_for_a_subject_without_versions_unless_that_is_allowed() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("s.json");
+    std::fs::write(&file, "{}").unwrap();
+    let fake = Fake::new([("POST /compatibility/subjects/s/versions", json!({"is_compatible": true}))]);
+    let check = |options: &[&str]| {
+        let (outcome, out) = run(&fake, &[&["check", "s", file.to_str().unwrap(), "-o", "json"][..], options].concat());
+        outcome.map(|()| out.parse::<Value>().unwrap()["new_subject"].as_bool()).map_err(|failure| failure.exit)
+    };
+
+    assert_eq!(check(&[]), Err(Exit::NotFound));
+    assert_eq!(check(&["--allow-new"]), Ok(Some(true)));
+    fake.set("GET /subjects/s/versions", json!([1]));
+    assert_eq!(check(&[]), Ok(Some(false)));
 }
 
 #[test]

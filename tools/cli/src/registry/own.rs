@@ -228,8 +228,8 @@ fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>)
         })?;
 
     // A misspelled subject would otherwise pass in CI unnoticed.
-    let is_new = registry.run(|client| found(client.versions(subject)))?.is_none();
-    if is_compatible && is_new {
+    let is_new = is_compatible && registry.run(|client| found(client.versions(subject)))?.is_none();
+    if is_new {
         let message = format!("the subject {} has no versions, so nothing was compared", escaped(subject));
         if !args.allow_new {
             let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";

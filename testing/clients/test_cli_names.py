@@ -48,14 +48,14 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
     file, port = settings(tmp_path)
     cluster = run(bin_folder / "kafka-storage.sh", "random-uuid").stdout.strip()
     assert len(cluster) == 22
-    formatted = run(bin_folder / "kafka-storage.sh", "format", "--standalone", "-t", cluster, "-c", file, "--feature", "group.version=0")
-    assert "--feature has no effect" in formatted.stderr
+    run(bin_folder / "kafka-storage.sh", "format", "--standalone", "-t", cluster, "-c", file, "--feature", "share.version=2")
     said = run(bin_folder / "kafka-server-start.sh", "-daemon", file, "--override", "num.partitions=3", cwd="/").stdout
     pid = int(re.search(r"process (\d+), log ", said)[1])
     assert f"127.0.0.1:{port}" in said and str(tmp_path / "logs" / "server.log") in said
     at = ("--bootstrap-server", f"127.0.0.1:{port}")
     run(bin_folder / "kafka-topics.sh", *at, "--create", "--topic", "orders")
     assert "PartitionCount: 3" in run(bin_folder / "kafka-topics.sh", *at, "--describe", "--topic", "orders").stdout
+    assert re.search(r"share\.version .* FinalizedVersionLevel: 2 ", run(bin_folder / "kafka-features.sh", *at, "describe").stdout)
     assert cluster in (tmp_path / "logs" / "server.log").read_text()
     # Another one, to be told apart by its id.
     other, _ = settings(tmp_path, "other", node=7)

@@ -115,9 +115,14 @@ def test_group_version_switches_the_consumer_protocol(cluster):
         await_assignment(consumer)
 
 
-def test_a_cluster_begins_with_the_levels_of_kafkas_formatter(tmp_path):
+@pytest.mark.parametrize("formatter", ["kafka", "ringlog"])
+def test_a_cluster_begins_with_the_levels_of_its_formatter(tmp_path, formatter):
     with Cluster([Node(tmp_path, 1, "controller"), Node(tmp_path, 2, "broker")], SETTINGS) as cluster:
-        servers.java("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", cluster[1].file, "--release-version", "3.9")
+        line = ["format", "-t", CLUSTER_ID, "-c", cluster[1].file, "--release-version", "3.9"]
+        if formatter == "kafka":
+            servers.java("kafka.tools.StorageTool", *line)
+        else:
+            ours("kafka-storage", *line)
         cluster.start().create("t", 1, 1)
         assert b"FinalizedVersionLevel: 3.9-IV0" in ours("kafka-features", "--bootstrap-server", cluster[2].address, "describe").out
 

@@ -211,9 +211,14 @@ fn is_ours(config: &ConfigRecord<'_>) -> bool {
 
 /// What `kafka-storage format` puts into `bootstrap.checkpoint`: the levels of a new cluster.
 pub fn bootstrap(now_ms: i64) -> Vec<u8> {
+    bootstrap_with(&FEATURES, now_ms)
+}
+
+/// A `bootstrap.checkpoint` with these feature levels.
+pub(crate) fn bootstrap_with(levels: &[(&str, i16)], now_ms: i64) -> Vec<u8> {
     let mut out = Batches::new(0, 0, now_ms);
     out.control(&[QuorumRecord::SnapshotHeader(SnapshotHeaderRecord::default())]);
-    out.data(FEATURES.map(|(name, level)| record::feature(name, level)), 0);
+    out.data(levels.iter().map(|(name, level)| record::feature(name, *level)), 0);
     out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
     out.bytes
 }

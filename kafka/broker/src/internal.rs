@@ -48,6 +48,11 @@ pub fn may_have_remote_objects(image: &MetadataImage) -> bool {
         || image.topics().any(|topic| topic.overrides.contains_key(EVER_TIERED))
 }
 
+/// The contents of a `bootstrap.checkpoint` with these feature levels, of which `metadata.version` is the first.
+pub fn bootstrap_checkpoint(levels: &[(&str, i16)], now_ms: i64) -> Vec<u8> {
+    crate::hand_back::bootstrap_with(levels, now_ms)
+}
+
 /// The log start offset in the payload of a replica's remote state file, or 0 if that is malformed.
 pub fn remote_log_start(state: &[u8]) -> i64 {
     crate::partition::remote::stored_log_start(state)

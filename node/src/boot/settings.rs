@@ -113,8 +113,8 @@ fn broker_settings(
     }
 
     broker.cluster.clone_from(&config.cluster);
-    if config.shares_metadata_log()
-        && let Some(bootstrap) = kafka_bootstrap::read(&config.data_dirs)
+    if let Some(bootstrap) = kafka_bootstrap::read(&config.data_dirs)
+        && (config.shares_metadata_log() || kafka_bootstrap::suits_private_log(bootstrap.metadata_version()))
     {
         for (feature, level) in bootstrap.features() {
             broker.statics.insert(format!("{BOOTSTRAP_PREFIX}{feature}"), level.to_string());

@@ -10,12 +10,14 @@ use crate::commands::failed;
 use crate::config::{self, Config};
 use crate::identity::{self, Identity};
 use crate::initial_users;
+use crate::kafka_bootstrap;
 use crate::metadata_log::FOLDER;
 use broker::metadata::batches::NO_TIMESTAMP;
 use broker::metadata::snapshot::SnapshotId;
 use broker::settings::ClusterSettings;
 use clap::Args;
 use cli::failure::{Failure, Outcome};
+use cli::internal::InitialLevelArgs;
 use cli::io::Io;
 use protocol::Uuid;
 use raft::{Address, Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
@@ -32,7 +34,7 @@ pub struct FormatArgs {
     bootstrap: BootstrapArgs,
 }
 
-/// Which cluster, and who votes first.
+/// Which cluster, who votes first, and at which feature levels.
 #[derive(Clone, Debug, Args)]
 pub struct BootstrapArgs {
     /// Cluster id; random if omitted.
@@ -51,6 +53,8 @@ pub struct BootstrapArgs {
     /// user.
     #[arg(short = 'S', long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
+    #[command(flatten)]
+    pub(crate) levels: InitialLevelArgs,
 }
 
 impl FormatArgs {
@@ -68,6 +72,13 @@ impl BootstrapArgs {
         users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))
     }
 
+    /// Reports that the chosen feature levels, if any, come too late.
+    pub(crate) fn ignore_levels(&self, io: &mut Io<'_>) {
+        if self.levels.is_given() {
+            io.notice("--release-version and --feature apply only to a new cluster: change levels with kafka-features");
+        }
+    }
+
     /// Writes the cluster id to the log directories, unless they already have one.
     pub fn format(&self, config: &Config, io: &mut Io<'_>) -> Outcome {
         let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
@@ -80,8 +91,10 @@ impl BootstrapArgs {
         if let Some(stored) = join::stored(&config.data_dirs).map_err(failed)? {
             initial_users::write(data, &users).map_err(|error| failed(format!("{shown}: {error}")))?;
             io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
+            self.ignore_levels(io);
             return Ok(());
         }
+        let levels = self.levels.levels(io)?;
         let (running, past) = join::ask_controllers_with_progress(cluster, &config.security.to_controllers, io).unzip();
         if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {
             return Err(failed(format!("the configured controllers are already running, as cluster {id}"))
@@ -99,10 +112,14 @@ impl BootstrapArgs {
             io.notice("the configured controllers are already running: this node joins them");
         }
         let voters = voters.filter(|_| !rejoins);
+        if !levels.is_empty() && voters.as_ref().map_or(cluster.voters.len(), |all| all.iter().count()) > 1 {
+            io.notice("the first leader sets the feature levels, so format every controller with the same ones");
+        }
         let write = || {
             // Without static voters, the operator names the initial ones and adds further ones explicitly.
             past.filter(|_| rejoins || !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
             initial_users::write(data, &users)?;
+            kafka_bootstrap::write(data, &levels)?;
             let Some(voters) = &voters else { return Ok(()) };
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             fs::create_dir_all(data.join(FOLDER))?;

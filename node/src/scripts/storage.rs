@@ -6,6 +6,7 @@ use crate::cluster::format::{BootstrapArgs, check_id};
 use crate::commands::failed;
 use crate::config::Config;
 use crate::identity::{self, Identity};
+use crate::kafka_bootstrap;
 use clap::{Args, Subcommand};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -48,12 +49,6 @@ struct FormatArgs {
     /// No effect: log directories that are already formatted are always skipped.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// No effect: every log directory begins with the same feature levels.
-    #[arg(short, long, value_name = "VERSION")]
-    release_version: Option<String>,
-    /// No effect: every log directory begins with the same feature levels.
-    #[arg(short, long, value_name = "NAME=LEVEL")]
-    feature: Vec<String>,
 }
 
 pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
@@ -62,9 +57,7 @@ pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
         Action::Format(args) => format(args, io),
         Action::Info { config } => info(&load(config)?, io),
         Action::VersionMapping(_) | Action::FeatureDependencies(_) => {
-            io.notice(
-                "every directory begins with the same feature levels; `kafka-features` has this command, and `describe`",
-            );
+            io.notice("`kafka-features` has this command, and `describe`");
             Ok(())
         }
     }
@@ -78,10 +71,6 @@ fn load(path: &Path) -> Result<Config, Failure> {
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     let users = args.bootstrap.users()?;
     let config = load(&args.config)?;
-    let ignored = [("--release-version", args.release_version.is_some()), ("--feature", !args.feature.is_empty())];
-    for (option, _) in ignored.into_iter().filter(|(_, is_given)| *is_given) {
-        io.notice(format!("{option} has no effect: change feature levels with kafka-features once the broker runs"));
-    }
 
     let offers = config.security.listeners.values().flat_map(|listener| &listener.offers);
     for (name, salted) in &users {
@@ -104,6 +93,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         let keys = "log.dirs, controller.quorum.bootstrap.servers and advertised.listeners";
         io.notice(format!("this node will be a separate single-node cluster. To join another, check {keys}"));
     }
+    let levels = standalone_levels(&args.bootstrap, &config, io)?;
     for dir in &config.data_dirs {
         let stored = identity::stored(dir).map_err(failed)?;
         let shown = dir.display();
@@ -131,8 +121,30 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     let data = &config.data_dirs[0];
-    crate::initial_users::write(data, &users).map_err(|error| failed(format!("{}: {error}", data.display())))?;
+    let written = crate::initial_users::write(data, &users).and_then(|()| kafka_bootstrap::write(data, &levels));
+    written.map_err(|error| failed(format!("{}: {error}", data.display())))?;
     Ok(writeln!(io.out, "Nothing has to be formatted: start the broker.")?)
+}
+
+/// The chosen feature levels, if a standalone broker can begin with them.
+fn standalone_levels(
+    args: &BootstrapArgs,
+    config: &Config,
+    io: &mut Io<'_>,
+) -> Result<Vec<(&'static str, i16)>, Failure> {
+    if config.data_dirs.iter().any(|dir| has_more(dir)) {
+        args.ignore_levels(io);
+        return Ok(Vec::new());
+    }
+    let levels = args.levels.levels(io)?;
+    if levels.first().is_some_and(|(_, metadata)| !kafka_bootstrap::suits_private_log(*metadata)) {
+        io.notice(
+            "a standalone broker cannot begin below release 4.3, so it gets the default feature levels. For older ones, \
+             create a cluster of one node with `ringlog format`",
+        );
+        return Ok(Vec::new());
+    }
+    Ok(levels)
 }
 
 /// Whether the directory has more than a new file system does.
@@ -212,12 +224,31 @@ mod tests {
     }
 
     #[test]
+    fn feature_levels_are_stored_only_where_they_can_apply() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let format = |name: &str, options: &str| {
+            let data = temp.path().join(name);
+            let (_, err) = storage(&format!("format -t x -c FILE {options}"), &data).expect("valid options");
+            (kafka_bootstrap::read(&[data]).map(|image| image.metadata_version()), err)
+        };
+        assert_eq!(format("new", "--release-version 4.4"), (Some(33), String::new()));
+
+        let (level, err) = format("new", "--release-version 4.3");
+        assert!(level == Some(33) && err.contains("apply only to a new cluster"), "{level:?} {err}");
+        let (level, err) = format("old", "--release-version 3.9");
+        assert!(level.is_none() && err.contains("cannot begin below release 4.3"), "{level:?} {err}");
+    }
+
+    #[test]
     fn invalid_options_are_refused() {
         let temp = tempfile::tempdir().expect("a directory");
         let data = temp.path().join("data");
-        for line in
-            ["format -t a=b -c FILE", "format -t x -S SCRAM-SHA-256=[name=a] -c FILE", "format -t x -c /nowhere"]
-        {
+        for line in [
+            "format -t a=b -c FILE",
+            "format -t x -S SCRAM-SHA-256=[name=a] -c FILE",
+            "format -t x -c /nowhere",
+            "format -t x -r 2.8 -c FILE",
+        ] {
             assert!(storage(line, &data).is_err(), "{line}");
             assert!(!data.exists(), "{line}");
         }

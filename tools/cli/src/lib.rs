@@ -46,6 +46,7 @@ pub mod zookeeper;
 /// For the `ringlog` binary only. It can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::cluster::features::initial::InitialLevelArgs;
     pub use crate::registry::{ConfluentApplet, RegistryCommand};
 }
 

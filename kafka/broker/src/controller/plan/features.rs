@@ -56,7 +56,7 @@ impl Plan {
         }
     }
 
-    /// The level that Kafka's `kafka-storage format` chose, if it has formatted this node for a version that is supported.
+    /// The level that `kafka-storage format` chose, if it has formatted this node for a version that is supported.
     fn bootstrap_level(&self, feature: &str) -> Option<i16> {
         let statics = &self.image.settings().statics;
         let level = |name: &str| statics.get(&[features::BOOTSTRAP_PREFIX, name].concat())?.parse::<i16>().ok();

@@ -1,5 +1,6 @@
 //! `kafka-features`: Kafka 4.4.0's options and standard output.
 
+pub(crate) mod initial;
 mod levels;
 
 use crate::client::{Client, Error};

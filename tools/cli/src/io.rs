@@ -37,6 +37,17 @@ impl<'a> Io<'a> {
         // Who closes standard error does not want to know.
         let _ = writeln!(self.err, "notice: {}", escaped_message(text));
     }
+
+    /// Prompts with a warning, and returns whether the user typed yes. `None` if no one is at a terminal to reply.
+    pub(crate) fn confirm(&mut self, warning: &str) -> io::Result<Option<bool>> {
+        if !self.watched || !io::stdin().is_terminal() {
+            return Ok(None);
+        }
+        write!(self.err, "warning: {}\nType yes to continue: ", escaped_message(warning))?;
+        let mut reply = String::new();
+        io::stdin().read_line(&mut reply)?;
+        Ok(Some(reply.trim() == "yes"))
+    }
 }
 
 /// What is written to standard output at once, unless it is flushed before.

@@ -15,7 +15,6 @@ use registry_client::{Verdict, Version, VersionSelector, escape};
 use schemas::Strictness;
 use schemas::wire::SchemaId;
 use serde_json::{Value, json};
-use std::io::IsTerminal;
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "Examples:
@@ -286,13 +285,11 @@ fn delete(registry: &Registry, args: &DeleteArgs, output: Output, io: &mut Io<'_
 
 fn confirm(what: &str, io: &mut Io<'_>) -> Outcome {
     let warning = format!("after a permanent deletion, records that use {what} may no longer be decodable");
-    if !io.watched || !std::io::stdin().is_terminal() {
-        return Err(Failure::usage(warning).hint("add --yes to confirm"));
+    match io.confirm(&warning)? {
+        Some(true) => Ok(()),
+        Some(false) => Err(Failure::failed("not confirmed; nothing was deleted")),
+        None => Err(Failure::usage(warning).hint("add --yes to confirm")),
     }
-    write!(io.err, "warning: {warning}\nType yes to continue: ")?;
-    let mut reply = String::new();
-    std::io::stdin().read_line(&mut reply)?;
-    if reply.trim() == "yes" { Ok(()) } else { Err(Failure::failed("not confirmed; nothing was deleted")) }
 }
 
 fn config(registry: &Registry, args: &ConfigArgs, output: Output, io: &mut Io<'_>) -> Outcome {

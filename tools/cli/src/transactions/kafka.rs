@@ -1,7 +1,8 @@
 //! `kafka-transactions`: Kafka 4.3.1's sub-commands, options, standard output and exit codes.
 //!
 //! Deviations: a command line that the parser refuses ends with 2; the words of errors are ours; a topic or partition that does
-//! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging.
+//! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging;
+//! `abort` warns if the transaction does not hang, and at a terminal waits for confirmation.
 
 use crate::client::{Client, TopicPartition};
 use crate::exit::Exit;
@@ -13,10 +14,11 @@ use crate::options::KafkaArgs;
 use clap::{Args, Subcommand};
 use client::admin::transactions::coordinators;
 use client::admin::transactions::hanging::{self, Scope};
-use client::admin::transactions::partitions::{self, Marker, Replica};
-use client::text::joined;
+use client::admin::transactions::partitions::{self, Marker, Open, Replica};
+use client::text::{escaped, joined};
 use client::time::now_ms;
 use protocol::messages::ListTransactionsRequest;
+use protocol::messages::describe_producers::ProducerState;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -58,7 +60,7 @@ enum Action {
         #[command(flatten)]
         place: PlaceArgs,
     },
-    /// Write an abort marker into one partition, without checking whether the transaction hangs.
+    /// Write an abort marker into one partition. Warns, and prompts at a terminal, if the transaction does not hang.
     Abort(AbortArgs),
     /// Print transactions that are open in a partition and unknown to their coordinator.
     FindHanging(FindArgs),
@@ -211,7 +213,7 @@ fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
     if let Some(start_offset) = args.start_offset {
         let mut client = cluster.connect(io)?;
         let marker = partitions::open_at(&mut client, &place, start_offset)?.marker()?;
-        return Ok(partitions::abort(&mut client, &place, marker)?);
+        return write_marker(&mut client, &place, marker, io);
     }
     let missing = |option: &str| {
         Failure::usage(format!("{option} is missing")).hint(
@@ -223,7 +225,31 @@ fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
         producer_epoch: args.producer_epoch.ok_or_else(|| missing("--producer-epoch"))?,
         coordinator_epoch: args.coordinator_epoch.ok_or_else(|| missing("--coordinator-epoch"))?,
     };
-    Ok(partitions::abort(&mut cluster.connect(io)?, &place, marker)?)
+    write_marker(&mut cluster.connect(io)?, &place, marker, io)
+}
+
+/// Checks with the coordinators first. Without a terminal it only warns, because scripts rely on Kafka's tool, which always writes.
+fn write_marker(client: &mut Client, place: &TopicPartition, marker: Marker, io: &mut Io<'_>) -> Outcome {
+    let producer = ProducerState { producer_id: marker.producer_id, ..ProducerState::default() };
+    let warning = match hanging::owner(client, &Open { place: place.clone(), producer }) {
+        Ok(None) => None,
+        Ok(Some(owner)) => Some(format!(
+            "the transaction does not hang: broker {} knows it as `{}` ({}). This aborts it in {place} alone, and its other \
+             partitions may still commit; forceTerminateTransaction aborts it in all of them",
+            owner.coordinator,
+            escaped(&owner.id),
+            escaped(&owner.state)
+        )),
+        Err(failure) => Some(failure.message),
+    };
+    if let Some(warning) = warning {
+        match io.confirm(&warning)? {
+            Some(true) => {}
+            Some(false) => return Err(Failure::failed("not confirmed; nothing was aborted")),
+            None => io.notice(warning),
+        }
+    }
+    Ok(partitions::abort(client, place, marker)?)
 }
 
 fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcome {

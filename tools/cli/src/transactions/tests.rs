@@ -196,6 +196,22 @@ fn a_marker_is_written_for_what_hangs_or_by_force() {
 }
 
 #[test]
+fn kafkas_abort_warns_unless_the_transaction_hangs() {
+    for which in ["--start-offset 42", "--producer-id 7 --producer-epoch 3 --coordinator-epoch -1"] {
+        for (model, warning) in [
+            (Model::default(), ""),
+            (ongoing(&[1]), ""),
+            (ongoing(&[0]), "does not hang: broker 1 knows it as `pay day` (Ongoing)"),
+            (Model { list_error: Some(ErrorCode::UnknownServerError), ..Model::default() }, "cannot determine"),
+        ] {
+            let ran = run(model, &format!("kafka-transactions abort --topic t --partition 0 {which}"));
+            assert!(ran.code == 0 && ran.model.markers.len() == 1, "{ran:?}");
+            assert!(ran.err.contains(warning) && ran.err.is_empty() == warning.is_empty(), "{ran:?}");
+        }
+    }
+}
+
+#[test]
 fn no_marker_is_written_for_anything_else() {
     for (model, line, code, expect) in [
         (ongoing(&[0]), ABORT, 1, "does not hang: broker 1 knows it as `pay day` (Ongoing)"),

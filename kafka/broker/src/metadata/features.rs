@@ -90,6 +90,12 @@ pub(crate) fn highest(feature: &str) -> i16 {
     finalizable().find(|(name, ..)| *name == feature).map_or(0, |(.., max)| max)
 }
 
+/// The level that `kafka-storage format` chose, if it has formatted this node for a version that is supported.
+pub(crate) fn bootstrap_level(statics: &Values, feature: &str) -> Option<i16> {
+    let level = |name: &str| statics.get(&[BOOTSTRAP_PREFIX, name].concat())?.parse::<i16>().ok();
+    (level(METADATA_VERSION)? >= *METADATA_VERSIONS.start()).then(|| level(feature).unwrap_or(0))
+}
+
 /// What a node registers with.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
     finalizable().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])

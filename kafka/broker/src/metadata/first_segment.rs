@@ -5,8 +5,8 @@
 
 use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
-use super::features::{RINGLOG_VERSION, TIERED_STORAGE_SINCE};
-use super::record::{self, FEATURES, METADATA_VERSIONS, Record, config_changes};
+use super::features::{self, GROUP_VERSION, RINGLOG_VERSION, TIERED_STORAGE_SINCE};
+use super::record::{self, FEATURES, METADATA_VERSION, METADATA_VERSIONS, Record, config_changes};
 use super::replay::Replay;
 use crate::config::resource::ResourceType;
 use protocol::btree::CollectBTree;
@@ -41,18 +41,35 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
         out.data([AbortTransactionRecord::default().into()], level);
     }
     if level == 0 {
-        level = record::DEFAULT_METADATA_VERSION;
-        let group_types = record::GROUP_TYPE_FEATURES.into_iter().filter(|_| target.version() == 0);
-        let needs_version = target.begins_with_tiered_storage() || target.begins_with_schemas();
-        let tiering = needs_version.then_some((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
-        out.data(
-            FEATURES.into_iter().chain(group_types).chain(tiering).map(|(name, level)| record::feature(name, level)),
-            level,
-        );
+        let levels = initial_levels(target);
+        level = levels[0].1;
+        out.data(levels.into_iter().map(|(name, level)| record::feature(name, level)), level);
     }
     // The note comes last: it alone says which topics' folders may be removed.
     out.data(changes(before, target).into_iter().chain(target.note()), level);
     out.bytes
+}
+
+/// The feature levels of a log that has none, with `metadata.version` first.
+fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
+    let mut levels = FEATURES.to_vec();
+    if target.version() == 0 {
+        levels.extend(record::GROUP_TYPE_FEATURES);
+
+        // A new broker takes those that `format` chose, but such a log never has a `metadata.version` below the default.
+        let chosen = |name: &str| features::bootstrap_level(&target.settings().statics, name);
+        if chosen(METADATA_VERSION).is_some_and(|level| level >= record::DEFAULT_METADATA_VERSION) {
+            for (name, level) in &mut levels {
+                *level = chosen(name).unwrap_or(0).min(features::highest(name));
+            }
+            // Only a record disables the consumer protocol.
+            levels.retain(|(name, level)| *level > 0 || *name == GROUP_VERSION);
+        }
+    }
+    if target.begins_with_tiered_storage() || target.begins_with_schemas() {
+        levels.push((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
+    }
+    levels
 }
 
 fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {

@@ -7,7 +7,7 @@ use crate::metadata::features::{
     self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES, RINGLOG_VERSION,
     TIERED_STORAGE_SINCE,
 };
-use crate::metadata::record::{self, METADATA_VERSION, METADATA_VERSIONS};
+use crate::metadata::record::{self, METADATA_VERSION};
 use protocol::ErrorCode;
 use protocol::messages::AbortTransactionRecord;
 
@@ -42,7 +42,8 @@ impl Plan {
             let others = [(ELR_VERSION, elr)].into_iter().chain(record::GROUP_TYPE_FEATURES);
             for (name, default) in record::FEATURES.into_iter().chain(others) {
                 let highest = if name == ELR_VERSION { elr } else { features::highest(name) };
-                let level = self.bootstrap_level(name).map_or(default, |level| level.min(highest));
+                let chosen = features::bootstrap_level(&self.image.settings().statics, name);
+                let level = chosen.map_or(default, |level| level.min(highest));
                 // Kafka's formatter omits level 0. Where its default is 1, the operator has disabled the feature.
                 if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
                     self.push_level(name, level);
@@ -54,13 +55,6 @@ impl Plan {
             }
             self.add_kafkas_first_users();
         }
-    }
-
-    /// The level that `kafka-storage format` chose, if it has formatted this node for a version that is supported.
-    fn bootstrap_level(&self, feature: &str) -> Option<i16> {
-        let statics = &self.image.settings().statics;
-        let level = |name: &str| statics.get(&[features::BOOTSTRAP_PREFIX, name].concat())?.parse::<i16>().ok();
-        (level(METADATA_VERSION)? >= *METADATA_VERSIONS.start()).then(|| level(feature).unwrap_or(0))
     }
 
     /// Sets a level that every registered node supports. A lower level is a safe downgrade.

@@ -58,7 +58,8 @@ def avsc(tmp_path):
 
 
 def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
-    assert "nothing was compared" in schemas(node, "check", "life", avsc(record(ID))).err
+    assert "nothing was compared" in schemas(node, "check", "life", avsc(record(ID)), code=5).err
+    assert document(node, "check", "life", avsc(record(ID)), "--allow-new")["new_subject"]
     registered = document(node, "register", "life", avsc(record(ID), "utf-16"))
     assert registered["version"] == 1
     assert schemas(node, "check", "life", avsc(record(ID))).err == ""
@@ -118,6 +119,23 @@ def test_a_record_is_decoded_in_the_only_context_that_has_its_id(avsc):
         line, options = b'{"size":{"cm":3}}\n', ["-b", node.address, "--registry-url"]
         ours("produce", "boxes", "--encode", *options, f"{node.registry}/contexts/.eu", stdin=line)
         assert ours("consume", "boxes", "--exit", "--decode", *options, node.registry).out == line
+
+
+def test_an_id_in_two_contexts_is_resolved_by_subject_or_reported(avsc):
+    def consume(path=""):
+        result = ours("consume", "boxes", "--exit", "--decode", *options, node.registry + path)
+        return result.out, "add /contexts/.eu" in result.err
+
+    with started() as node:
+        options = ["-b", node.address, "--registry-url"]
+        schemas(node, "register", "unrelated", avsc(record({"name": "inches", "type": "int"})))
+        schemas(node, "register", ":.eu:boxes-value", avsc(record({"name": "cm", "type": "int"})))
+        ours("produce", "boxes", "--encode", *options, f"{node.registry}/contexts/.eu", stdin=b'{"cm":3}\n')
+        assert consume() == (b'{"cm":3}\n', False)
+
+        schemas(node, "register", "boxes-value", avsc(record({"name": "inches", "type": "int"})))
+        assert consume() == (b'{"inches":3}\n', True)
+        assert consume("/contexts/.eu") == (b'{"cm":3}\n', False)
 
 
 @pytest.mark.parametrize("kind", SCHEMAS)

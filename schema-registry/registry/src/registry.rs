@@ -26,7 +26,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Registry {
     pub(crate) store: Store,
     pub(crate) verified: Verified,
-    writer: Writer,
+    pub(crate) writer: Writer,
     follower: Once,
     is_stopped: AtomicBool,
     requests: AtomicU64,
@@ -148,9 +148,18 @@ impl Registry {
     pub(crate) fn known_schema(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
         let Route::Read(Read::Schema(id, shape)) = request.route else { return None };
         self.with_view(state, caller, &request.query, |view| {
-            read::schema(view, id, read::requested_context(view), shape)
+            read::schema(view, id, read::known_context(view, id)?, shape).ok()
         })
-        .ok()
+    }
+
+    /// Whether an authorized caller gets its response without a catch-up, whatever the lease.
+    pub(crate) fn needs_no_broker(&self, state: &State, request: &Request) -> bool {
+        let view = View { state, parser: &self.store.parser, query: &request.query, allows: &|_| true };
+        match request.route {
+            Route::Constant(_) => true,
+            Route::Read(Read::Schema(id, _)) => read::known_context(&view, id).is_some(),
+            Route::Read(_) | Route::Write(_) => false,
+        }
     }
 
     /// The response to a lookup or a registration that repeats a subject's newest text. It needs no parse, but a leased state.

@@ -284,7 +284,7 @@ fn the_queue_of_misses_is_bounded() {
 #[test]
 fn a_steady_reader_downloads_whole_runs_and_a_failed_run_is_split() {
     let (mut rig, mut position) = (Rig::new(UNLIMITED), 0);
-    for _ in 0..6 {
+    for _ in 0..WINDOW_MAX.ilog2() {
         position = rig.consume(0, position, END);
         rig.round_trip();
     }

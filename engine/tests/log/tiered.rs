@@ -4,7 +4,7 @@
 use crate::rig::{Rig, limits, new_log, small};
 use engine::internal::RetentionHold;
 use engine::io::sim::SimWorld;
-use engine::log::{LogConfig, LogId, LogLimits, StorageEvent};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 
 const CHECK_MS: u64 = 100;
 
@@ -45,6 +45,29 @@ fn a_future_timestamp_keeps_no_uploaded_segment() {
     rig.set().set_retention_hold(id, RetentionHold::Upload, uploaded_end);
     rig.pass(3 * CHECK_MS);
     assert_eq!(rig.set().offsets(id).start, uploaded_end);
+}
+
+#[test]
+fn the_snapshot_that_replaces_deleted_segments_survives_a_power_failure_without_fsync() {
+    for seed in 0..8 {
+        let config = LogConfig { durability: Durability::None, retention_bytes: 1, ..small() };
+        let (world, mut rig, id) = new_log(seed, config, LogLimits { retention_check_ms: CHECK_MS, ..limits() });
+        rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+        while rig.set().describe_segments(id).len() < 2 {
+            rig.write(id, 1, 4000);
+        }
+        rig.write_many(id, 3, 1, 4000);
+
+        // The snapshot covers records of the active segment.
+        let (uploaded_end, end) = (rig.set().describe_segments(id)[0].end, rig.set().offsets(id).end);
+        rig.set().put_snapshot(id, end, b"state".to_vec());
+        rig.set().set_retention_hold(id, RetentionHold::Upload, uploaded_end);
+        rig.until("local retention", |rig| rig.set().offsets(id).start == uploaded_end);
+        rig.pass(CHECK_MS);
+
+        let rig = rig.restart_after(SimWorld::crash, &world);
+        assert_eq!(rig.recovered["t-0"].0, Some((end, b"state".to_vec())), "seed {seed}");
+    }
 }
 
 #[test]

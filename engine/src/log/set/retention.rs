@@ -12,6 +12,7 @@ use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::maintenance::retention::{Candidate, Choice, choose};
 use crate::log::maintenance::segment_removal::{Removed, SegmentRemoval};
 use crate::log::state::{Log, ObsoleteSegment, Segment};
+use crate::log::write::writer::SegmentWriter;
 use crate::mem;
 use crate::time::Wall;
 use log_types::Offset;
@@ -30,11 +31,17 @@ const RECYCLED_PER_SHARD_MAX: usize = 8;
 pub(super) type RemovalCheckpoints = BTreeMap<usize, SharedCheckpoint>;
 
 impl LogSet {
-    /// Keeps retention from deleting the records at and above `offset`, and has no other effect. It replaces the
-    /// previous offset of the same `hold`; `i64::MAX` releases the hold.
+    /// Keeps retention from deleting the records at and above `offset`. It replaces the previous offset of the same
+    /// `hold`; `i64::MAX` releases the hold.
     pub fn set_retention_hold(&mut self, id: LogId, hold: RetentionHold, offset: i64) {
-        if let Some(log) = self.logs.get_mut(id) {
-            log.retention.holds.set(hold, Offset(offset));
+        let Some(log) = self.logs.get_mut(id) else { return };
+        let was_tiered = log.retention.holds.is_tiered();
+        log.retention.holds.set(hold, Offset(offset));
+
+        // The snapshots so far were written without a flush of their records.
+        if !was_tiered && log.retention.holds.is_tiered() && !log.needs_fsync() {
+            log.writers.iter_mut().for_each(SegmentWriter::request_flush);
+            self.run_queue.push(log);
         }
     }
 

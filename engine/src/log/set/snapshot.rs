@@ -8,6 +8,7 @@ use crate::log::format::envelope::{self, Kind};
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Log, Snapshot};
+use crate::log::write::writer::SegmentWriter;
 
 impl LogSet {
     /// Stores the caller's state after all records below the offset `upto`. Recovery returns the newest snapshot that
@@ -22,8 +23,11 @@ impl LogSet {
     }
 
     /// Starts to write the log's waiting snapshot, if it has one.
-    pub(super) fn start_snapshot(&self, log: &mut Log) {
+    pub(super) fn start_snapshot(&mut self, log: &mut Log) {
         if !log.snapshots.is_write_due(self.now) || !log.dir.exists || !log.status.is_online() {
+            return;
+        }
+        if !self.flush_for_snapshot(log) {
             return;
         }
         let Some((snapshot, obsolete)) = log.snapshots.begin_write() else { return };
@@ -47,6 +51,25 @@ impl LogSet {
             }
             LogOutcome::SnapshotWritten { retry: None }
         });
+    }
+
+    /// Returns whether the next snapshot may be written, and otherwise requests the flush that it waits for.
+    ///
+    /// Local retention deletes the segments below a tiered log's snapshot, although their producers stay in the
+    /// partition. Recovery discards a snapshot of records that a power failure has dropped, so those are flushed first.
+    fn flush_for_snapshot(&mut self, log: &mut Log) -> bool {
+        if log.snapshots.awaited_flush().is_none()
+            && log.retention.holds.is_tiered()
+            && !log.needs_fsync()
+            && let Some(position) = log.writers.back().map(|last| (last.base, last.written()))
+        {
+            log.writers.iter_mut().for_each(SegmentWriter::request_flush);
+            log.snapshots.await_flush(position);
+            self.run_queue.push(log);
+        }
+
+        let Some(position) = log.snapshots.awaited_flush() else { return true };
+        log.writers.iter().all(|writer| !writer.is_flush_requested() || (writer.base, writer.synced()) >= position)
     }
 
     pub(super) fn handle_snapshot_written(&mut self, id: LogId, retry: Option<Snapshot>) {

@@ -9,11 +9,17 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// The base offset of a segment, and a byte position in it.
+type LogPosition = (i64, u64);
+
 #[derive(Default)]
 pub(crate) struct Snapshots {
     /// The offsets of the snapshots that are on disk or being written, ascending.
     offsets: Vec<i64>,
     pending: Option<Snapshot>,
+    /// A snapshot that waits for the log to be flushed up to this position. No newer one replaces it, or a busy log
+    /// would never write any.
+    awaiting_flush: Option<Box<(Snapshot, LogPosition)>>,
     /// The offset of the snapshot that is being written.
     writing: Option<i64>,
     /// The last write failed because of a resource shortage.
@@ -40,7 +46,7 @@ impl Snapshots {
     /// otherwise, and during a shortage, which only the deletion of segments may end.
     pub(crate) fn replay_start(&self) -> Option<i64> {
         let newest = self.offsets.iter().copied().rfind(|&offset| Some(offset) != self.writing);
-        ((self.pending.is_some() || self.is_writing()) && !self.has_shortage).then(|| newest.unwrap_or(0))
+        ((self.is_waiting() || self.is_writing()) && !self.is_short).then(|| newest.unwrap_or(0))
     }
 
     /// Queues a snapshot, in place of any that has not been written yet.
@@ -49,12 +55,27 @@ impl Snapshots {
     }
 
     pub(crate) fn is_write_due(&self, now: Mono) -> bool {
-        self.pending.is_some() && !self.is_writing() && self.retry_at <= now
+        self.is_waiting() && !self.is_writing() && self.retry_at <= now
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.pending.is_some() || self.awaiting_flush.is_some()
+    }
+
+    /// How far the log must be flushed before the next write, once [`Snapshots::await_flush`] has set that.
+    pub(crate) fn awaited_flush(&self) -> Option<LogPosition> {
+        self.awaiting_flush.as_ref().map(|awaiting| awaiting.1)
+    }
+
+    /// Makes the queued snapshot the next one to be written.
+    pub(crate) fn await_flush(&mut self, position: LogPosition) {
+        assert!(self.awaiting_flush.is_none(), "one snapshot at a time waits for a flush");
+        self.awaiting_flush = self.pending.take().map(|snapshot| Box::new((snapshot, position)));
     }
 
     /// Returns the snapshot to write, and the offsets of the old ones to delete afterwards.
     pub(crate) fn begin_write(&mut self) -> Option<(Snapshot, Vec<i64>)> {
-        let snapshot = self.pending.take()?;
+        let snapshot = self.awaiting_flush.take().map(|awaiting| awaiting.0).or_else(|| self.pending.take())?;
         self.writing = Some(snapshot.offset);
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.offsets.push(snapshot.offset);
@@ -78,6 +99,7 @@ impl Snapshots {
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
     pub(crate) fn truncate_to(&mut self, end: i64) -> Vec<i64> {
         self.pending.take_if(|snapshot| snapshot.offset > end);
+        self.awaiting_flush.take_if(|awaiting| awaiting.0.offset > end);
         self.offsets.extract_if(.., |offset| *offset > end).collect()
     }
 
@@ -87,7 +109,7 @@ impl Snapshots {
     }
 
     pub(crate) fn discard_pending(&mut self) {
-        self.pending = None;
+        (self.pending, self.awaiting_flush) = (None, None);
     }
 }
 
@@ -125,6 +147,19 @@ mod tests {
         snapshots.end_write();
         snapshots.retry(snapshot, Mono(5));
         assert_eq!(snapshots.replay_start(), None);
+    }
+
+    #[test]
+    fn a_snapshot_that_awaits_a_flush_keeps_the_log_and_is_not_replaced() {
+        let mut snapshots = Snapshots::recovered(vec![10]);
+        snapshots.queue(at(20));
+        snapshots.await_flush((15, 500));
+        assert_eq!((snapshots.replay_start(), snapshots.awaited_flush()), (Some(10), Some((15, 500))));
+
+        snapshots.queue(at(30));
+        assert_eq!(snapshots.begin_write().unwrap().0.offset, 20);
+        snapshots.end_write();
+        assert_eq!((snapshots.is_write_due(Mono(0)), snapshots.awaited_flush()), (true, None));
     }
 
     #[test]

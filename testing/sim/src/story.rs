@@ -351,6 +351,7 @@ async fn finish(me: &mut Actor) -> Checked {
     // A backup keeps calling the bucket, and has extents of every topic.
     if me.scene.plan.has(Feature::Backup) {
         clients::backup::audit(me).await?;
+        tiering::audit_idle_partitions(me).await?;
     } else if me.scene.plan.has(Feature::Tiered) {
         tiering::audit(me).await?;
     }

@@ -154,11 +154,12 @@ fn result_without_records<S: Storage>(
     let (offsets, is_follower) = (&partition.offsets, params.is_from_follower());
     let Offset(high_watermark) = offsets.high_watermark();
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
-    let publishes_early = marks::planted!("broker: publish the high watermark early");
+    let publishes_early = marks::planted!("broker: publish the watermark early");
+    let stable = if is_follower { partition.stable_offset_for_followers() } else { partition.last_stable_offset() };
     FetchResult {
         code: ErrorCode::None,
         high_watermark: if publishes_early { offsets.log_end().0 } else { high_watermark },
-        last_stable_offset: partition.last_stable_offset().0,
+        last_stable_offset: stable.0,
         // Followers must not delete the records of segments that this replica has lost.
         log_start: if is_follower { offsets.log_start_before_loss().0 } else { partition.visible_log_start().0 },
         diverging_epoch: diverging_epoch(store, partition, params),

@@ -1,6 +1,4 @@
-//! The exponential backoffs between one replica's requests to the bucket.
-
-use crate::io::Offset;
+//! The exponential backoff between one replica's requests to the bucket.
 
 const DELAY_MS_MIN: u64 = 500;
 const DELAY_MS_MAX: u64 = 30_000;
@@ -26,55 +24,9 @@ impl Backoff {
     }
 }
 
-/// Spaces out the reads of a manifest that does not yet cover a segment which is due for deletion.
-///
-/// Replicas roll at different offsets, so that segment may end in the leader's active one, which an idle partition never uploads.
-/// The pauses of an idle log therefore grow without a limit.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct UploadWait {
-    tiered_end: Offset,
-    since_ms: u64,
-    /// The time of the last read, and the log end offset then.
-    last_read: (u64, Offset),
-}
-
-impl UploadWait {
-    /// The state after a read at `now_ms`; `None` if it is too early for one.
-    pub(super) fn next_read(wait: Option<Self>, tiered_end: Offset, log_end: Offset, now_ms: u64) -> Option<Self> {
-        let last_read = (now_ms, log_end);
-        let Some(wait) = wait.filter(|wait| wait.tiered_end == tiered_end) else {
-            return Some(UploadWait { tiered_end, since_ms: now_ms, last_read });
-        };
-
-        let (read_ms, read_log_end) = wait.last_read;
-        // An append may have sealed the leader's segment, so a long wait before it no longer counts.
-        let earliest_ms = if log_end == read_log_end { 0 } else { now_ms.saturating_sub(2 * DELAY_MS_MAX) };
-        let since_ms = wait.since_ms.max(earliest_ms);
-        let pause_ms = (read_ms.saturating_sub(since_ms) / 2).max(DELAY_MS_MIN);
-        (now_ms >= read_ms + pause_ms).then_some(UploadWait { tiered_end, since_ms, last_read })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_idle_log_reads_its_manifest_ever_more_rarely() {
-        const DAY_MS: u64 = 86_400_000;
-        let (mut wait, mut read_count) = (None, 0);
-        for now_ms in (0..100 * DAY_MS).step_by(300_000) {
-            let next = UploadWait::next_read(wait, Offset(5), Offset(9), now_ms);
-            read_count += usize::from(next.is_some());
-            wait = next.or(wait);
-        }
-        assert!((20..30).contains(&read_count), "{read_count}");
-
-        let now_ms = wait.unwrap().last_read.0 + DELAY_MS_MAX;
-        for (tiered_end, log_end, is_due) in [(5, 9, false), (5, 10, true), (6, 9, true)] {
-            assert_eq!(UploadWait::next_read(wait, Offset(tiered_end), Offset(log_end), now_ms).is_some(), is_due);
-        }
-    }
 
     #[test]
     fn the_delay_doubles_up_to_its_limit_and_starts_over_after_a_pause() {

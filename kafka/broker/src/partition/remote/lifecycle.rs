@@ -166,6 +166,7 @@ impl<C> Partition<C> {
         if let Some(remote) = &mut self.remote {
             (remote.confirmed_end, remote.file.verified_end, remote.lost) = (Offset(0), Offset(0), None);
             (remote.restart, remote.file.restart, remote.file.enabled_at) = (Restart::Idle, None, 0);
+            remote.check.upload_wait.forget_read();
         }
         self.save_remote_state(store);
     }

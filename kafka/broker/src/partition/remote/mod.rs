@@ -8,6 +8,7 @@
 //! | [`mod@file`] | The format of the remote state file |
 //! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
 //! | [`verify`] | Checking the manifest against the local log, and handling a gap between them |
+//! | [`upload_wait`] | When a replica reads the manifest for a segment that is due for deletion |
 //! | [`health`] | Whether the bucket is failing, and since when |
 //! | [`probe`] | Checking the bucket at the node's start |
 //! | [`report`] | What operators see of each partition |
@@ -31,6 +32,7 @@ mod restart;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
+mod upload_wait;
 mod verify;
 
 pub(crate) use file::stored_log_start;

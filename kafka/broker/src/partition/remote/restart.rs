@@ -201,6 +201,7 @@ impl<C> Partition<C> {
             }
         }
 
+        remote.check.upload_wait.forget_read();
         remote.file.restart = None;
         if remote.restart != Restart::Searching {
             remote.restart = Restart::Idle;

@@ -113,8 +113,23 @@ fn a_due_segment_causes_one_read_of_the_manifest() {
     rig.reach_upload_hold();
     rig.reach_upload_hold();
     assert_eq!(rig.describe(&manifest(0, 0)), 1);
-    rig.world.advance(600_000);
-    assert_eq!(rig.describe(&manifest(0, 0)), 0);
+
+    // Storage reports the segment at each retention check.
+    for _ in 0..5 {
+        rig.world.advance(300_000);
+        rig.reach_upload_hold();
+        assert_eq!(rig.describe(&manifest(0, 0)), 0);
+    }
+}
+
+#[test]
+fn a_failed_read_for_a_due_segment_is_repeated() {
+    let mut rig = Rig::new();
+    for result in [Err(Failure::Unavailable("timed out".to_owned())), manifest(0, 0)] {
+        rig.reach_upload_hold();
+        assert_eq!(rig.describe(&result), 1);
+        rig.world.advance(300_000);
+    }
 }
 
 #[test]

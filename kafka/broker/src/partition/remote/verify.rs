@@ -1,14 +1,16 @@
 //! Checks the manifest against a replica's own log, before the replica relies on it.
 //!
-//! A replica reads the manifest only when a local segment is due for deletion, when it does not know its log start offset, when
-//! the last summary does not reach its local log, or when a reassignment is about to delete other replicas.
+//! A replica reads the manifest only when a local segment is due for deletion and [may have been uploaded](super::upload_wait), when
+//! it does not know its log start offset, when the last summary does not reach its local log, or when a reassignment is about to
+//! delete other replicas.
 //!
 //! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other replicas. If
 //! none has them, only these offsets are given up. The log start offset stays, because raising it would delete the whole remote tier.
 
 use super::RemoteCall;
-use super::backoff::{Backoff, UploadWait};
+use super::backoff::Backoff;
 use super::epochs::epoch_at;
+use super::upload_wait::UploadWait;
 use crate::io::Offset;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
@@ -25,7 +27,7 @@ pub(super) struct ManifestCheck {
     backoff: Backoff,
     /// For the next request.
     next: DescribeCall,
-    upload_wait: Option<UploadWait>,
+    pub(super) upload_wait: UploadWait,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,11 +86,14 @@ impl<S: Storage> Partitions<S> {
     /// Only the upload hold keeps a segment on disk.
     pub(in crate::partition) fn handle_upload_hold_reached(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let log_end = partition.offsets.log_end();
-        let Some(remote) = partition.tiered_mut().filter(|remote| !remote.is_raising_hold()) else { return };
-        if let Some(wait) = UploadWait::next_read(remote.check.upload_wait, remote.confirmed_end, log_end, self.now_ms)
-        {
-            remote.check.upload_wait = Some(wait);
+        let (epoch, durable) = (partition.metadata.leader_epoch(), partition.offsets.durable());
+        // A read that is in flight may be older than the evidence. Storage repeats the event at its next retention check.
+        let Some(remote) = partition.tiered_mut().filter(|it| it.check.phase == Phase::Idle && !it.is_raising_hold())
+        else {
+            return;
+        };
+        let unconfirmed = remote.confirmed_end..Offset(remote.summary().map_or(0, |summary| summary.offsets.end));
+        if remote.check.upload_wait.begin_read(epoch, unconfirmed, durable) {
             self.check_manifest(key);
         }
     }
@@ -147,15 +152,18 @@ impl<S: Storage> Partitions<S> {
     }
 
     pub(super) fn handle_manifest(&mut self, key: PartitionKey, call: DescribeCall, result: Result<Response, Failure>) {
+        let mut verdict = None;
         let outcome = match result {
-            Ok(Response::Summary(summary)) => match self.apply_summary(key, summary) {
-                Some(Verdict::Accept { .. }) => Ok(()),
-                Some(Verdict::Outdated) => {
-                    Err("it is older than one that this replica has seen. Check remote.log.storage.url".to_owned())
+            Ok(Response::Summary(summary)) => {
+                match self.apply_summary(key, summary).inspect(|it| verdict = Some(*it)) {
+                    Some(Verdict::Accept { .. }) => Ok(()),
+                    Some(Verdict::Outdated) => {
+                        Err("it is older than one that this replica has seen. Check remote.log.storage.url".to_owned())
+                    }
+                    Some(Verdict::Diverged) => Err("its leader epochs differ from those of the log".to_owned()),
+                    None => Err("the log is being truncated".to_owned()),
                 }
-                Some(Verdict::Diverged) => Err("its leader epochs differ from those of the log".to_owned()),
-                None => Err("the log is being truncated".to_owned()),
-            },
+            }
             Ok(_) => Err("the response is not a summary".to_owned()),
             Err(failure) => Err(failure.to_string()),
         };
@@ -167,8 +175,10 @@ impl<S: Storage> Partitions<S> {
         let is_settled = outcome.is_ok() && partition.is_remote_tier_confirmed();
         let Some(remote) = &mut partition.remote else { return };
         remote.check.phase = Phase::Idle;
-        // After an outage the disk may be full, and the log idle for that reason.
-        remote.check.upload_wait.take_if(|_| outcome.is_err());
+        // A failed read is repeated. A manifest that has diverged stays as it is until the leader writes it.
+        if matches!(verdict, None | Some(Verdict::Outdated)) {
+            remote.check.upload_wait.forget_read();
+        }
         if is_settled {
             remote.check = ManifestCheck { upload_wait: remote.check.upload_wait, ..ManifestCheck::default() };
         } else if remote.check.backoff.extend(self.now_ms)
@@ -270,6 +280,21 @@ impl<S: Storage> Partitions<S> {
 }
 
 impl<C> Partition<C> {
+    /// The field `LastStableOffset` of a response to a follower. Only stable records are uploaded, so the tiered end is a lower
+    /// bound of that offset.
+    #[inline]
+    pub(in crate::partition) fn stable_offset_for_followers(&self) -> Offset {
+        self.tiered().map_or(Offset::MAX, |remote| remote.file.verified_end).min(self.last_stable_offset())
+    }
+
+    /// A follower has got [`Partition::stable_offset_for_followers`] from its leader.
+    #[inline]
+    pub(in crate::partition) fn record_leader_tiered_end(&mut self, tiered_end: Offset) {
+        if let Some(remote) = self.tiered_mut() {
+            remote.check.upload_wait.handle_report(tiered_end);
+        }
+    }
+
     /// Whether a manifest that was read since this replica opened has all records below the local log.
     pub(in crate::partition) fn is_remote_tier_confirmed(&self) -> bool {
         self.tiered().is_none_or(|remote| {

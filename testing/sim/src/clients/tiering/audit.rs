@@ -24,16 +24,36 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
         write_until_swept(me, key).await?;
     }
 
-    let idle_ms = IDLE_MS_MAX.min(me.scene.plan.seconds * 1_000 + 1_000);
     let deadline = me.now().plus_millis(SETTLE_MS);
     loop {
         me.until(SETTLE_MS, check_settled).await?;
         let before = me.scene.bucket.last_call().map(|call| call.number);
-        me.sleep(idle_ms).await;
+        me.sleep(idle_ms(&me.scene)).await;
         let Some(call) = me.scene.bucket.last_call().filter(|call| Some(call.number) != before) else { break };
         ensure!(me.now() < deadline, "polling: an idle cluster keeps calling the bucket, last with {call:?}");
     }
     check_call_counts(&me.scene)
+}
+
+/// With a backup the controller keeps writing the head, and each partition moves its last records from the journal to an extent at a
+/// time of its own. So each must fall silent, but not all at once.
+pub(crate) async fn audit_idle_partitions(me: &Actor) -> Checked {
+    let count_of = |tier: &Tier| tier.call_count() + tier.download_count();
+    let mut busy = Vec::from_iter(me.scene.truth.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
+    let deadline = me.now().plus_millis(SETTLE_MS);
+    while let Some(&(key, _)) = busy.first() {
+        ensure!(me.now() < deadline, "polling: an idle partition keeps calling the bucket; {}", *me.scene.tier(key));
+        me.sleep(idle_ms(&me.scene)).await;
+        busy.retain_mut(|(key, count)| {
+            let before = std::mem::replace(count, count_of(&me.scene.tier(*key)));
+            *count != before
+        });
+    }
+    Ok(())
+}
+
+fn idle_ms(scene: &Scene) -> u64 {
+    IDLE_MS_MAX.min(scene.plan.seconds * 1_000 + 1_000)
 }
 
 /// A sweep that has failed is repeated only after the next upload.
@@ -102,8 +122,11 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let segments = scene.node(id).segments(key);
     let Some((oldest, newer)) = segments.split_first() else { return Ok(()) };
 
-    // A follower's segment may end above the leader's last sealed one.
-    let is_uploaded = oldest.end <= scene.tier(key).tiered_end();
+    // A follower's segment may end above the leader's last sealed one. The leader then has nothing to upload, so neither of them
+    // learns of a predecessor's late write.
+    let leader = topic.partitions[key.index as usize].leader;
+    let sealed_end = scene.node(leader).segments(key).last().map_or(i64::MAX, |active| active.base);
+    let is_uploaded = oldest.end <= scene.tier(key).tiered_end().min(sealed_end);
     let leads = scene.replica(id, key).is_some_and(|replica| replica.leads);
     let newer_bytes: u64 = newer.iter().map(|segment| segment.size_bytes).sum();
     // An active segment with only the oldest message format has no timestamp, so its age does not make it roll.

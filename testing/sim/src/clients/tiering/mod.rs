@@ -3,7 +3,7 @@
 
 mod audit;
 
-pub(crate) use audit::audit;
+pub(crate) use audit::{audit, audit_idle_partitions};
 
 use super::admin::{self, LASTING_TOPIC, PASSING_TOPIC};
 use super::configs;

@@ -42,6 +42,14 @@ fn a_reassignment_removes_no_replica_until_the_manifest_reaches_the_local_log() 
 }
 
 #[test]
+fn a_leader_reports_its_tiered_end_in_place_of_the_last_stable_offset() {
+    let mut rig = Rig::new();
+    assert_eq!(rig.partition().stable_offset_for_followers(), Offset(0));
+    assert!(rig.world.brokers[0].partitions.accept_summary(rig.key, manifest(0, 4).unwrap()));
+    assert_eq!(rig.partition().stable_offset_for_followers(), Offset(4));
+}
+
+#[test]
 fn a_follower_whose_bucket_lacks_the_leaders_manifest_reports_it() {
     let mut rig = Rig::new();
     rig.assign([2, 1], &[]);

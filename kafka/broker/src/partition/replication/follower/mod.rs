@@ -129,6 +129,9 @@ impl<S: Storage> Partitions<S> {
         if partition.region.observer().is_some() {
             self.apply_source_offsets(key, response);
         } else {
+            if !has_error_or_divergence(response) {
+                partition.record_leader_tiered_end(Offset(response.last_stable_offset));
+            }
             self.apply_leader_offsets(key, LeaderEpoch(request.current_leader_epoch), Offset::MAX, response);
         }
         self.handle_follower_result(key, result);

@@ -85,6 +85,12 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "2002028"],
     // All nodes lose power during a partition's first write, which one of the two that return has kept.
     &["--nodes", "--seed", "4211021"],
+    // A power cut follows a producer snapshot of records that are not flushed, and local retention.
+    &["--tiered", "--seed", "5000329", "--seconds", "10"],
+    // The due segments of an idle follower end in its leaders' active ones.
+    &["--nodes", "--tiered", "--seed", "10", "--only", "tiered,reassignments,elections,transactions,bucket-outage"],
+    // An audit reads through the smallest block cache while the producers continue.
+    &["--nodes", "--tiered", "--seed", "5001001", "--seconds", "10"],
     // A journal fails while unwritable logs on several shards have records in it.
     &[
         "--nodes",

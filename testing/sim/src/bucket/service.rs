@@ -58,7 +58,9 @@ impl ServiceHost {
     pub(crate) fn new(bucket: &Rc<SimBucket>, node: i32, mut rng: Rng) -> ServiceHost {
         let timers = Rc::new(Timers { world: bucket.world.clone(), waiting: RefCell::default(), count: Cell::new(0) });
         let upload_bytes = pick(&mut rng, &[64 << 10, 64 << 20]);
-        let cache_bytes = pick(&mut rng, &[256 << 10, 32 << 20]);
+        // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit falls ever
+        // further behind the producers.
+        let cache_bytes = pick(&mut rng, &[4 << 20, 32 << 20]);
         let client = Client { bucket: Rc::clone(bucket), node, timers: Rc::clone(&timers) };
         let clock = SimClock { timers: Rc::clone(&timers), rng: RefCell::new(rng) };
         let service = Service::new(Rc::new(client), Rc::new(clock), Arc::default());

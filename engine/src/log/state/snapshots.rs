@@ -46,7 +46,7 @@ impl Snapshots {
     /// otherwise, and during a shortage, which only the deletion of segments may end.
     pub(crate) fn replay_start(&self) -> Option<i64> {
         let newest = self.offsets.iter().copied().rfind(|&offset| Some(offset) != self.writing);
-        ((self.is_waiting() || self.is_writing()) && !self.is_short).then(|| newest.unwrap_or(0))
+        ((self.is_waiting() || self.is_writing()) && !self.has_shortage).then(|| newest.unwrap_or(0))
     }
 
     /// Queues a snapshot, in place of any that has not been written yet.

@@ -154,7 +154,7 @@ fn result_without_records<S: Storage>(
     let (offsets, is_follower) = (&partition.offsets, params.is_from_follower());
     let Offset(high_watermark) = offsets.high_watermark();
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
-    let publishes_early = marks::planted!("broker: publish the watermark early");
+    let publishes_early = marks::planted!("broker: publish the high watermark early");
     let stable = if is_follower { partition.stable_offset_for_followers() } else { partition.last_stable_offset() };
     FetchResult {
         code: ErrorCode::None,

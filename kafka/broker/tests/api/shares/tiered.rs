@@ -19,7 +19,7 @@ fn offload(q: &mut Queue<'_>, start: i64) -> Block {
     let (shard, id) = world.log_of(q.topic, 0);
     let broker = &mut world.brokers[shard];
     let batches = broker.store().bytes_of(id);
-    LogStorage::<()>::advance_log_start(broker.store_mut(), id, start);
+    LogStorage::advance_log_start(broker.store_mut(), id, start);
     broker.store_mut().lose_below(id, start);
     broker.handle_storage_event(&StorageEvent::LogStartAdvanced { id, start }, world.now);
     Block { offsets: 0..start, batches, aborted: Vec::new(), following: Vec::new() }

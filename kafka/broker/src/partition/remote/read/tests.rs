@@ -13,7 +13,7 @@ use tiering::request::{BLOCK_BYTES, Block, BlockHint};
 
 /// Each block covers four offsets, with one batch for each that is not in the gap.
 const BLOCK_OFFSETS: i64 = 4;
-const END: i64 = 800;
+const END: i64 = 1_600;
 const VALUE_BYTES: usize = 8 << 10;
 const UNLIMITED: usize = usize::MAX / 2;
 

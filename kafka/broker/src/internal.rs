@@ -53,9 +53,9 @@ pub fn remote_log_start(state: &[u8]) -> i64 {
     crate::partition::remote::stored_log_start(state)
 }
 
-/// The contents of a log directory's first probe file, as the process with this incarnation id writes them.
-pub fn first_probe_contents(incarnation: protocol::Uuid) -> Vec<u8> {
-    crate::cluster::probe_files::first_contents(incarnation)
+/// The contents that a log directory's probe file stands for if it is missing or corrupt.
+pub fn first_probe_contents() -> Vec<u8> {
+    crate::cluster::probe_files::first_contents()
 }
 
 pub fn per_ip_default(connections_max: usize) -> usize {

@@ -1,11 +1,13 @@
 //! One probe of a log directory for the broker's [watchdog](broker::cluster::health).
 
 use broker::cluster::health::Probed;
+use broker::internal::first_probe_contents;
 use broker::log_dirs::Volume;
 use engine::io::{FileId, Op, OpenMode};
 use engine::log;
 use engine::mem::Slice;
 use engine::shard::Io;
+use node_storage::checkpoints::PRIVATE;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,24 +17,30 @@ const FILE: &str = ".ringlog/disk-probe";
 /// An upper bound on the file's size.
 const FILE_BYTES_MAX: u64 = 4 << 10;
 
-/// The contents of the last probe in `dir`. Empty if the file is missing or torn, or if a release up to 0.3 wrote it.
-/// The file then gets `first_contents`.
-pub(crate) async fn read_or_create(io: &Io, dir: &Path, first_contents: &[u8]) -> Vec<u8> {
-    let file = log::read_whole(io, &dir.join(FILE), FILE_BYTES_MAX).await.unwrap_or_default();
-    let found = log::open_copy(&file).map(<[u8]>::to_vec).unwrap_or_default();
-    if found.is_empty() {
-        // The first probe repeats this write, and reports a failure.
-        let _ = write(io, dir.join(FILE), &log::seal_copy(first_contents)).await;
+/// Release 0.3 overwrites so many bytes at the start of the file, where the envelope has its magic.
+const OVERWRITTEN_BYTES: usize = 8;
+
+/// The contents of the last probe in `dir`, or nothing after a read error.
+///
+/// No crash removes or corrupts a file that a probe has written: it fits in one sector. So a directory without a valid
+/// one is at its first generation.
+pub(crate) async fn read(io: &Io, dir: &Path) -> Vec<u8> {
+    match log::read_whole(io, &dir.join(FILE), FILE_BYTES_MAX).await {
+        Ok(file) => decode(&file).unwrap_or_else(first_probe_contents),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => first_probe_contents(),
+        Err(_) => Vec::new(),
     }
-    found
 }
 
 /// Writes and flushes `contents`, which always have the same length, in `dir`, and measures its volume.
 pub(crate) async fn probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed {
-    match write_and_measure(io, dir, contents).await {
-        Ok(volume) => Probed::Written(volume),
-        Err(error) => classify(&error),
-    }
+    write_and_measure(io, dir, contents, None).await.map_or_else(|error| classify(&error), Probed::Written)
+}
+
+/// As [`probe`], until one has succeeded in this process. It also makes the file's name durable.
+pub(crate) async fn first_probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed {
+    let parent = Some(dir.join(PRIVATE));
+    write_and_measure(io, dir, contents, parent).await.map_or_else(|error| classify(&error), Probed::Written)
 }
 
 /// Checks that the file of an earlier probe is still in `dir`, and returns the result of this probe if it is not.
@@ -57,22 +65,35 @@ pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
 pub(crate) async fn probe_journal(io: &Io, prefix: &Path) {
     let mut path = prefix.as_os_str().to_owned();
     path.push("disk-probe");
-    let _ = write(io, path.into(), &io.wall().0.to_be_bytes()).await;
+    let _ = write(io, path.into(), &io.wall().0.to_be_bytes(), None).await;
 }
 
-async fn write(io: &Io, path: PathBuf, bytes: &[u8]) -> io::Result<()> {
+fn decode(file: &[u8]) -> Option<Vec<u8>> {
+    let mut repaired = log::seal_copy(&[]);
+    repaired.truncate(OVERWRITTEN_BYTES);
+    repaired.extend_from_slice(file.get(OVERWRITTEN_BYTES..)?);
+    log::open_copy(&repaired).ok().map(<[u8]>::to_vec)
+}
+
+/// `parent` is flushed concurrently, so that the probe still measures the latency of one flush.
+async fn write(io: &Io, path: PathBuf, bytes: &[u8], parent: Option<PathBuf>) -> io::Result<()> {
     let file = FileId(io.call(Op::Open { path, mode: OpenMode::Write, len: 0 }).await.result?);
+    let parent_flush = parent.map(|path| io.call(Op::SyncDir { path }));
     let bufs = vec![Slice::copy_of(bytes)];
     let mut written = io.call(Op::WriteV { file, at: 0, bufs }).await.result;
     if written.is_ok() {
         written = io.call(Op::SyncData { file }).await.result;
     }
     io.detach(Op::Close { file });
+
+    if let Some(flush) = parent_flush {
+        written = written.and(flush.await.result);
+    }
     written.map(drop)
 }
 
-async fn write_and_measure(io: &Io, dir: &Path, contents: &[u8]) -> io::Result<Volume> {
-    write(io, dir.join(FILE), &log::seal_copy(contents)).await?;
+async fn write_and_measure(io: &Io, dir: &Path, contents: &[u8], parent: Option<PathBuf>) -> io::Result<Volume> {
+    write(io, dir.join(FILE), &log::seal_copy(contents), parent).await?;
     let done = io.call(Op::FreeSpace { path: dir.to_owned(), free: 0, total: 0 }).await;
     done.result?;
     let Op::FreeSpace { free, total, .. } = done.op else { unreachable!("a completion returns its op") };
@@ -86,5 +107,21 @@ fn classify(error: &io::Error) -> Probed {
         (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => Probed::NoSpace,
         (_, Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN | libc::EINTR)) => Probed::Inconclusive,
         _ => Probed::Failed(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_of_release_0_3_leaves_the_generation_readable() {
+        let mut file = log::seal_copy(b"generation 7");
+        file[..OVERWRITTEN_BYTES].copy_from_slice(&1_800_000_000_000_i64.to_be_bytes());
+        assert_eq!(decode(&file), Some(b"generation 7".to_vec()));
+
+        for length in 0..file.len() {
+            assert_eq!(decode(&file[..length]), None, "{length} bytes");
+        }
     }
 }

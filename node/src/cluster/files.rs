@@ -256,21 +256,18 @@ impl ClusterFiles {
     }
 }
 
-/// Records this process in the log directories, of which the offline ones are `None`. Returns its predecessors, and what
-/// each probe file held.
-///
-/// The probe files come first. A snapshot with this incarnation and without them would pass for the original.
+/// Records this process in `data`. Returns its predecessors, and what the probe file of each log directory holds. The
+/// offline ones are `None` in `dirs`.
 async fn note_process(
     io: &Io,
     data: &Path,
     dirs: &[Option<PathBuf>],
     own: Uuid,
 ) -> io::Result<(Predecessors, Vec<Vec<u8>>)> {
-    let first_contents = broker::internal::first_probe_contents(own);
     let mut probe_contents = Vec::new();
     for dir in dirs {
         probe_contents.push(match dir {
-            Some(dir) => disk_probe::read_or_create(io, dir, &first_contents).await,
+            Some(dir) => disk_probe::read(io, dir).await,
             None => Vec::new(),
         });
     }

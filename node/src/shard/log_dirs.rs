@@ -47,10 +47,12 @@ impl Shard {
             if let Some((prefix, _probing)) = journal {
                 disk_probe::probe_journal(&io, &prefix).await;
             }
-            let presence = if was_probed { disk_probe::check_present(&io, &path).await } else { Ok(()) };
-            let mut result = match presence {
-                Ok(()) => disk_probe::probe(&io, &path, &contents).await,
-                Err(failure) => failure,
+            let mut result = if !was_probed {
+                disk_probe::first_probe(&io, &path, &contents).await
+            } else if let Err(failure) = disk_probe::check_present(&io, &path).await {
+                failure
+            } else {
+                disk_probe::probe(&io, &path, &contents).await
             };
             if !was_probed && matches!(result, Probed::Written(_)) {
                 probed_dirs.borrow_mut().push(dir);

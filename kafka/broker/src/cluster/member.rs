@@ -166,11 +166,7 @@ impl Member {
         let history = History {
             is_outdated: self.is_outdated(image, cluster),
             incarnations: self.past.incarnations.clone(),
-            generations: self.probe_files.found(
-                &cluster.directory_ids,
-                image.broker(broker_id),
-                &self.past.incarnations,
-            ),
+            generations: self.probe_files.found(&cluster.directory_ids),
         };
         let encode = move |writer: &mut protocol::Writer, version| history.encode(&request, writer, version);
         Call { encode: Box::new(encode), ..Call::of(BrokerRegistrationRequest::default()) }
@@ -187,7 +183,7 @@ impl Member {
         }
 
         // Only the metadata log's directory has the incarnation ids. If that disk alone is new or old, the others may be current.
-        let found = self.probe_files.found(ids, Some(last), &self.past.incarnations);
+        let found = self.probe_files.found(ids);
         let is_current = |id: &Uuid| found.0.get(id).is_some_and(|it| it.broker_epoch == last.broker_epoch);
         if !last.log_dirs.is_empty() && last.log_dirs.iter().all(is_current) {
             return false;

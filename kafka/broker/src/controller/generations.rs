@@ -3,6 +3,7 @@
 //! A registered broker raises each directory's generation with every probe of its disk, and reports the durable ones with its heartbeats.
 //! The controller stores the last report when the broker's session ends, and every minute for a broker that has the only in-sync replica of
 //! a partition. A directory that registers with a lower generation is a copy from before that.
+//! So is one without a probe file, because a generation is reported only once the file is durable.
 //!
 //! They are stored as configs of a broker that cannot exist, which Kafka and earlier releases keep and ignore. The key is the broker's id.
 //!

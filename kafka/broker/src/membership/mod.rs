@@ -142,7 +142,7 @@ impl Membership {
 
     /// Takes what the previous process has left, before any other call. See [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_past(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
-        self.member.probe_files = ProbeFiles::new(probe_contents, self.member.incarnation);
+        self.member.probe_files = ProbeFiles::new(probe_contents);
         self.screen.stored_committed = committed;
     }
 

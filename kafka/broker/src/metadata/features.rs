@@ -37,6 +37,8 @@ pub(crate) const EXTERNAL_JOURNALS_SINCE: i16 = 2;
 pub(crate) const JOURNALED_CREATION_SINCE: i16 = 2;
 /// The first in which topics may use tiered storage.
 pub(crate) const TIERED_STORAGE_SINCE: i16 = 2;
+/// A broker that supports this level keeps the generations of its log directories, whatever level is in force.
+pub(crate) const GENERATIONS_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.
 pub const UPGRADE_PENDING: &str = "ringlog.upgrade.pending";
 

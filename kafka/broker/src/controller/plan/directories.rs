@@ -15,7 +15,7 @@ use crate::controller::elect::{self, Election};
 use crate::controller::generations::{Generation, Generations};
 use crate::controller::history::History;
 use crate::metadata::PartitionImage;
-use crate::metadata::features::RINGLOG_REPLICATION;
+use crate::metadata::features::{GENERATIONS_SINCE, RINGLOG_REPLICATION, RINGLOG_VERSION};
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of, was_in_sync};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
@@ -97,6 +97,11 @@ impl Plan {
         has_all: bool,
     ) {
         let id = new.broker_id;
+        if old.is_some_and(|it| !keeps_generations(it)) {
+            // Whatever is stored predates a downgrade, or a return to Kafka, which removes the probe files.
+            Generations::default().store(self, id);
+        }
+
         let rolled_back = history.map(|it| it.generations.rolled_back(&self.image, id)).unwrap_or_default();
         let found = Found { rolled_back, ..Found::new(new, history) };
         let is_rolled_back = !found.rolled_back.0.is_empty();
@@ -170,6 +175,10 @@ impl Plan {
         elect::assign_directory(&mut wanted, id, directory);
         self.change_partition(partition, wanted, election);
     }
+}
+
+fn keeps_generations(broker: &RegisterBrokerRecord<'_>) -> bool {
+    broker.features.iter().any(|it| it.name == RINGLOG_VERSION && it.max_supported_version >= GENERATIONS_SINCE)
 }
 
 /// The generations from `first` up to the registration `end_epoch`, after which only the copy was used.

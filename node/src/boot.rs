@@ -5,6 +5,7 @@
 //! then the shards.
 
 mod cluster;
+mod mounts;
 mod plan;
 mod settings;
 mod storage;
@@ -34,7 +35,7 @@ use crate::{data_dir, ensemble, initial_topics, journal_dirs, metrics, output};
 use broker::config::{Layers, TopicSettings, Values};
 use broker::store::Durability;
 use node_storage::quorum_log::Inspected;
-use plan::{Facts, StartupPlan};
+use plan::{Facts, MetadataLog, StartupPlan};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
@@ -106,6 +107,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 
     // Entering a cluster may block for as long as no controller responds.
     let plan = StartupPlan::new(Facts::gather(args, &config, is_controller_optional));
+    if plan.metadata_log != MetadataLog::Shared {
+        mounts::check_new_cluster(&config).map_err(io::Error::other).map_err(system("create a cluster"))?;
+    }
     let membership = cluster::enter(plan.entry, &mut config, args)?;
     if let Some(reloader) = &reloader {
         cluster::check_stored_trust(reloader, &config)
@@ -131,6 +135,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     };
     let bound_early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let mut dirs = LockedDirs::open(&config.data_dirs)?;
+    dirs.check_generations()?;
     let checked_log = dirs.check_metadata_log(&plan, &config, unlocked_log)?;
     let (sockets, zookeeper) = bound_early.map_or_else(bind, Ok)?;
     let (controller_address, controller_sockets) = bind_controller(&plan, &config)?.unzip();
@@ -169,6 +174,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     // Starting the threads is the last step that can fail without a trace in the log directories.
     let spawned = Shards::spawn(&settings, bindings, signals, remote.as_ref())?;
     dirs.commit()?;
+    let watch = mounts::watch(&paths).map_err(system("start a thread"))?;
     let mut shards = spawned.open_logs(checked_log)?;
 
     let (addresses, driver_notes) = (bound_addresses(&sockets), shards.caps.notes.clone());
@@ -218,7 +224,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 
     // The log directories stay locked until every shard has closed its logs.
     shards.wait()?;
-    drop(dirs);
+    drop((watch, dirs));
     Ok(())
 }
 

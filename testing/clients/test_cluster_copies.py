@@ -234,7 +234,6 @@ def test_a_snapshot_from_a_brokers_first_start_waits_for_the_original(tmp_path):
         node = cluster.start().add(Node(tmp_path, 3, "broker")).start()
         wait_for((node.data / ".ringlog/incarnations").exists, every=0)
         copy = snapshot(node, tmp_path / "snapshot")
-        assert (copy / ".ringlog/disk-probe").read_bytes()
 
         node.ready()
         create(cluster, "single", [3])
@@ -249,8 +248,9 @@ def test_a_snapshot_from_a_brokers_first_start_waits_for_the_original(tmp_path):
         assert cluster.read("single") == {0: VALUES}
 
 
-@pytest.mark.full
-def test_an_old_copy_of_one_data_disk_stops_only_its_own_partitions(tmp_path):
+@pytest.mark.parametrize("probe", [
+    "missing", *(pytest.param(it, marks=pytest.mark.full) for it in ("intact", "torn", "of release 0.3"))])
+def test_an_old_copy_of_one_data_disk_stops_only_its_own_partitions(tmp_path, probe):
     with Cluster([Node(tmp_path, 9, "controller"), Node(tmp_path, 1, "broker")], LONG_SESSIONS) as cluster:
         node, disk, copy = Node(tmp_path, 3, "broker"), tmp_path / "second", tmp_path / "copy"
         cluster.add(node, {"log.dirs": f"{node.data},{disk}"})
@@ -260,6 +260,11 @@ def test_an_old_copy_of_one_data_disk_stops_only_its_own_partitions(tmp_path):
         [on_disk] = [topic for topic in ("a", "b") if (disk / f"{topic}-0").exists()]
         node.stop()
         shutil.copytree(disk, copy)
+        file = copy / ".ringlog/disk-probe"
+        if probe == "missing":
+            file.unlink()
+        elif probe != "intact":
+            file.write_bytes(file.read_bytes()[:-1] if probe == "torn" else bytes(8))
         node.start().ready()
         assert not any(cluster.write(topic, [b"last"]) for topic in ("a", "b"))
         await_later_generation(disk)

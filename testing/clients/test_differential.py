@@ -18,7 +18,7 @@ DELIBERATE = [
     (r"config of the broker (group\.consumer\.reconciliation\..*|offsets\.topic\.delete\.enable)", "settings of ours"),
     (r"config of the broker (fetch\.sessions|group\.offsets|producer\.state|responses|transaction\.state)\.bytes\.max", "settings of ours"),
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
-    (r"config of the broker (admin\.token|log\.journal\.dirs|balancer\..*|(decommissioned|duplicate|maintenance)\.brokers)", "settings of ours"),
+    (r"config of the broker (admin\.token|auto\.format\.enable|log\.journal\.dirs|balancer\..*|(decommissioned|duplicate|maintenance)\.brokers)", "settings of ours"),
     (r"config of the broker (admin\.)?schema\.registry\..*", "settings of ours"),
     (r"config of the broker remote\.log\.(backup\.|storage\.(?!manager\.|system\.)).*", "settings of ours"),
     (r"config of the broker share\.coordinator\.state\.topic\.prune\.interval\.ms", "Kafka has it too, and does not list it"),

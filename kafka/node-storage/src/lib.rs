@@ -6,6 +6,7 @@
 pub mod checkpoints;
 pub mod corruption;
 pub mod data_dir;
+pub mod dir_generations;
 mod error;
 pub mod identity;
 mod inode_reserve;

@@ -11,6 +11,7 @@ use crate::identity::{self, Identity, IdentityError};
 use crate::log_dirs::{LogDirsError, Places};
 use crate::shards::ShardsError;
 use crate::{metadata_log, stopped};
+use node_storage::dir_generations::DirGenerations;
 use node_storage::member::{check_never_shared, is_member};
 use node_storage::quorum_log::Inspected;
 use protocol::Uuid;
@@ -36,6 +37,17 @@ impl LockedDirs {
     /// The online directories. The first has the metadata log.
     pub(super) fn usable_paths(&self) -> Vec<PathBuf> {
         self.log_dirs.usable().iter().map(|dir| dir.path.clone()).collect()
+    }
+
+    /// Refuses an old copy among the directories of a single node. In a cluster, the controller stops only its
+    /// partitions.
+    pub(super) fn check_generations(&self) -> Result<(), LogDirsError> {
+        let paths = self.usable_paths();
+        let Err((path, why)) = DirGenerations::read(&paths).check() else { return Ok(()) };
+
+        let is_single =
+            !is_member(&paths[0]) || stopped::node_of(&paths[0]).is_some_and(|(id, image)| image.is_cluster_of(id));
+        if is_single { Err(LogDirsError::Io { path, error: io::Error::other(why) }) } else { Ok(()) }
     }
 
     /// Refuses a metadata log that this node cannot start from. Returns the log if the check had to read it.
@@ -96,7 +108,10 @@ impl LockedDirs {
         let is_new_cluster = !is_shared && self.log_dirs.usable().iter().all(|dir| dir.is_new);
         if is_new_cluster && (config.is_set_up || config.shares_metadata_log()) {
             let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-            tracing::info!("{shown} is empty: creating a new cluster. If there should be data, is the disk mounted?");
+            tracing::warn!(
+                "{shown} is empty: creating a new cluster. If there should be data, stop this node and mount the disk. To \
+                 refuse such a start, set auto.format.enable=false"
+            );
         }
 
         let identity = identity::establish_as(&paths, config.node_id, config.cluster_id.as_deref())?;

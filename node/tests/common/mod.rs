@@ -271,9 +271,10 @@ impl Broker {
         }
     }
 
-    /// The warnings so far, except the one that every start logs on a machine without io_uring.
+    /// The warnings so far, except those of every first start and of every start on a machine without io_uring.
     pub fn configuration_warnings(&self) -> Vec<String> {
-        self.log_so_far().into_iter().filter(|line| line.contains("WARN") && !line.contains("io_uring")).collect()
+        let is_expected = |line: &str| line.contains("io_uring") || line.contains("creating a new cluster");
+        self.log_so_far().into_iter().filter(|line| line.contains("WARN") && !is_expected(line)).collect()
     }
 
     /// Everything logged so far.

@@ -7,6 +7,10 @@ use crate::config::broker::why::RECOVERY;
 use crate::config::value::Rule::{Any, AnyOf, DefaultOr, Min, OneOf, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
+    boolean("auto.format.enable", None, Any, Fixed).used(
+        "Ringlog only: whether a standalone broker creates a cluster in unformatted log directories. If unset, it does \
+         unless their volume is in /etc/fstab and not mounted.",
+    ),
     int("compression.gzip.level", Some("-1"), DefaultOr(1, 9), Cluster)
         .used("Compression level of gzip for topics without a compression.gzip.level; -1 uses the codec default."),
     int("compression.lz4.level", Some("9"), Range(1, 17), Cluster)

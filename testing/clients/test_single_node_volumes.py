@@ -1,5 +1,6 @@
 """A single node does not serve an old copy of one disk, and a volume that is mounted late stays intact."""
 import contextlib
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -55,7 +56,7 @@ def test_an_old_copy_of_one_disk_stops_the_start(tmp_path, is_formatted):
         node.stop()
         shutil.rmtree(disk)
         copy.rename(disk)
-        subprocess.run(refusal(node).split("run: ")[-1].splitlines()[0].split(), check=True)
+        subprocess.run(shlex.split(refusal(node).split("run: ")[-1].splitlines()[0]), check=True)
         node.start().ready()
 
 

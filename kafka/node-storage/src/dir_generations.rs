@@ -70,7 +70,7 @@ impl DirGenerations {
             |dir: &&Dir| dir.found.zip(self.durable.get(&dir.id)).is_some_and(|(found, durable)| found < *durable);
         let Some(outdated) = self.dirs.iter().find(is_outdated) else { return Ok(()) };
 
-        let files = Vec::from_iter(self.dirs.iter().map(|dir| dir.path.join(FILE).display().to_string()));
+        let files = Vec::from_iter(self.dirs.iter().map(|dir| format!("'{}'", dir.path.join(FILE).display())));
         let text = format!(
             "this log directory is an older copy than the node's others, so it lacks what was written since. Put the \
              original back, or restore all directories from one backup. To give up the newer records and reuse their \

@@ -191,7 +191,7 @@ fn the_window_of_a_fast_reader_doubles_up_to_its_limit() {
         position = rig.consume(0, position, END);
         in_flight.push(rig.round_trip());
     }
-    assert_eq!(in_flight[..8], [1, 2, 4, 8, 16, 32, 64, 64]);
+    assert_eq!(in_flight[..9], [1, 2, 4, 8, 16, 32, 64, 128, 128]);
     assert_eq!(rig.download_count as i64, END / BLOCK_OFFSETS);
 }
 

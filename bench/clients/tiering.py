@@ -3,7 +3,7 @@
 usage: .cache/venv/bin/python bench/clients/tiering.py capacity [--megabytes 20000] [--disk-megabytes 2000] [--kills 6] [--outage-seconds 60]
        .cache/venv/bin/python bench/clients/tiering.py replica [--megabytes 10000] [--local-megabytes 200]
        .cache/venv/bin/python bench/clients/tiering.py read [--megabytes 1000] [--latency-ms 30] [--downloads 16]
-       .cache/venv/bin/python bench/clients/tiering.py latency [--megabytes 2000] [--seconds 20] [--rate 500] [--throttle BYTES_PER_S]
+       .cache/venv/bin/python bench/clients/tiering.py latency [--megabytes 2000] [--seconds 20] [--rate 500] [--throttle BYTES_PER_S] [--isolated 1]
        .cache/venv/bin/python bench/clients/tiering.py memory [--megabytes 1000] [--readers 100] [--seconds 30]
 
 Nodes, clients and MinIO share this machine's CPUs and the disk of $TMPDIR, which needs room for twice `--megabytes`. `capacity` needs
@@ -131,9 +131,17 @@ def consume_seconds(address: str, count: int) -> float:
         return time.monotonic() - start
 
 
-def replay_seconds(node: Node, count: int) -> float:
+def yield_cpu(pid: int) -> None:
+    """Leaves a process only the CPU time that no other needs. Its later threads inherit that."""
+    for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        os.sched_setscheduler(int(thread.name), os.SCHED_IDLE, os.sched_param(0))
+
+
+def replay_seconds(node: Node, count: int, is_isolated: bool = False) -> float:
     """Reads the first records in another process, so that the threads of this one do not wait for the interpreter's lock."""
     with multiprocessing.get_context("spawn").Pool(1) as pool:
+        if is_isolated:
+            yield_cpu(pool.apply(os.getpid))
         return pool.apply(consume_seconds, [node.address, count])
 
 
@@ -224,7 +232,12 @@ def read(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool:
 
 
 def latency(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool:
-    """The latency of rebalance.py's producer on three nodes, while another topic is uploaded and then read from the bucket."""
+    """The latency of rebalance.py's producer on three nodes, while another topic is uploaded and then read from the bucket.
+
+    With `--isolated 1`, the bucket and the consumer stand for other hosts: they get only idle CPU time, and the bucket is in /dev/shm.
+    """
+    if args.isolated:
+        yield_cpu(minio.process.pid)
     throttles = {f"remote.log.manager.{it}.max.bytes.per.second": args.throttle for it in ("copy", "fetch") if args.throttle}
     with Cluster([Node(home, it) for it in (1, 2, 3)], INTERVALS | minio.new_bucket().settings | throttles) as cluster:
         configs = topic_configs(args.megabytes * MB // 8)
@@ -242,7 +255,7 @@ def latency(home: pathlib.Path, minio: Minio, args: argparse.Namespace) -> bool:
             "before": lambda: time.sleep(args.seconds),
             "uploads": upload,
             "deletion": lambda: await_offload(leader, configs),
-            "replay": lambda: replay_seconds(leader, args.megabytes * RECORDS_PER_MB),
+            "replay": lambda: replay_seconds(leader, args.megabytes * RECORDS_PER_MB, bool(args.isolated)),
             "after": lambda: time.sleep(args.seconds),
         }
         writer.start()
@@ -296,7 +309,7 @@ OPTIONS = {
     capacity: {"megabytes": 20_000, "disk-megabytes": 2000, "kills": 6, "outage-seconds": 60},
     replica: {"megabytes": 10_000, "local-megabytes": 200},
     read: {"megabytes": 1000, "latency-ms": 30, "downloads": 16, "rounds": 3},
-    latency: {"megabytes": 2000, "seconds": 20, "rate": 500, "throttle": 0},
+    latency: {"megabytes": 2000, "seconds": 20, "rate": 500, "throttle": 0, "isolated": 0},
     memory: {"megabytes": 1000, "readers": 100, "seconds": 30},
 }
 
@@ -311,7 +324,12 @@ def main() -> int:
             command.add_argument(f"--{option}", type=int, default=default, help="default: %(default)s")
     args = parser.parse_args()
 
-    with tempfile.TemporaryDirectory(prefix="ringlog-bench-") as home, Minio(pathlib.Path(home)) as minio:
+    bucket_parent = "/dev/shm" if getattr(args, "isolated", 0) else None
+    with (
+        tempfile.TemporaryDirectory(prefix="ringlog-bench-") as home,
+        tempfile.TemporaryDirectory(prefix="ringlog-bucket-", dir=bucket_parent) as bucket_home,
+        Minio(pathlib.Path(bucket_home)) as minio,
+    ):
         return int(not args.measure(pathlib.Path(home), minio, args))
 
 

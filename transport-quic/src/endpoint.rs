@@ -233,9 +233,9 @@ impl ServerTransport for QuicTransport {
         assert!(self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
         let Some(connection) = self.connections[slot_from_id(conn)].as_mut() else { return };
         let Some(stream) = connection.channel(conn) else { return };
-        let moved_bytes = stream.channel.inbound.moved_bytes();
+        let copied_before = stream.channel.inbound.copied_bytes();
         stream.channel.inbound.receive_into(at, buffer);
-        self.shared.counters.moved_bytes += stream.channel.inbound.moved_bytes() - moved_bytes;
+        self.shared.counters.record_copied(stream.channel.inbound.copied_bytes() - copied_before);
         self.shared.zero_copy_count += 1;
         stream.account(&mut self.shared);
     }
@@ -261,11 +261,11 @@ impl ServerTransport for QuicTransport {
     }
 
     fn set_read_pressure(&mut self, on: bool) {
-        self.shared.budget.is_pressed = on;
+        self.shared.budget.set_read_pressure(on);
     }
 
     fn set_memory_demand(&mut self, bytes: usize) {
-        self.shared.budget.wanted_bytes = bytes;
+        self.shared.budget.set_memory_demand(bytes);
     }
 
     fn stop(&mut self) {

@@ -136,14 +136,14 @@ impl Stream {
                 Err(ReadError::Reset(_)) => return Err(self.channel.inbound.eof_reason()),
                 Err(ReadError::Blocked) => {
                     self.unread = Unread::Nothing;
-                    self.channel.pace.on_receive_started(0, shared.now);
+                    self.channel.frame_timeout_mut().on_receive_started(0, shared.now);
                     return Ok(());
                 }
             }
         }
 
         // Reading stopped at a limit, which must not count against the peer.
-        self.channel.pace.pause();
+        self.channel.frame_timeout_mut().pause();
         Ok(())
     }
 
@@ -152,7 +152,7 @@ impl Stream {
         self.last_active_at = shared.now;
         shared.counters.receives += 1;
         shared.counters.received_bytes += bytes.len() as u64;
-        shared.counters.moved_bytes += bytes.len() as u64;
+        shared.counters.record_copied(bytes.len() as u64);
 
         let decode_chunk = |inbound: &mut Inbound, frames: &mut Vec<ReceivedFrame>| inbound.push(bytes, frames);
         let (frames, counters, is_small_receive) =
@@ -199,7 +199,7 @@ impl Stream {
         outcome: RequestOutcome,
         shared: &mut Shared,
     ) -> Option<CloseReason> {
-        shared.counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
+        shared.counters.record_responses(u64::from(matches!(outcome, RequestOutcome::Send(_))));
         let close = self.channel.complete_request(seq, outcome);
         shared.budget.on_completed(1);
         self.account(shared);

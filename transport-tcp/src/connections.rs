@@ -220,8 +220,7 @@ impl ServerTransport for TcpTransport {
 
     fn complete_request(&mut self, id: ConnId, seq: u64, outcome: RequestOutcome) {
         self.complete(id, 1, |channel, counters| {
-            // `answers` counts the responses that are queued for sending.
-            counters.answers += u64::from(matches!(outcome, RequestOutcome::Send(_)));
+            counters.record_responses(u64::from(matches!(outcome, RequestOutcome::Send(_))));
             channel.complete_request(seq, outcome)
         });
     }
@@ -229,7 +228,7 @@ impl ServerTransport for TcpTransport {
     fn reply_copied(&mut self, id: ConnId, seqs: Range<u64>, frames: &[u8]) {
         let count = seqs.end - seqs.start;
         self.complete(id, count as usize, |channel, counters| {
-            counters.answers += count;
+            counters.record_responses(count);
             channel.reply_copied(seqs, frames)
         });
     }
@@ -251,23 +250,23 @@ impl ServerTransport for TcpTransport {
     fn peek_large_frame(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
         let slot = self.slot_of(conn).filter(|_| self.zero_copy_count < ZERO_COPY_FRAMES_MAX)?;
         let conn = self.conn(slot);
-        let (front, len) =
+        let (received, len) =
             conn.channel.inbound.peek_large_frame().filter(|_| conn.phase == Phase::Open && !conn.recv_pending)?;
-        self.budget.has_room(len).then_some((front, len))
+        self.budget.has_room(len).then_some((received, len))
     }
 
     fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
         assert!(
-            self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()),
+            self.peek_large_frame(conn).is_some_and(|(received, _)| at <= received.len()),
             "the buffer starts within the received bytes"
         );
         let Some(slot) = self.slot_of(conn) else { return };
         let Some(conn) = self.conns[slot].as_mut() else { return };
 
         let before = conn.channel.inbound.held_bytes();
-        let moved_bytes = conn.channel.inbound.moved_bytes();
+        let copied_before = conn.channel.inbound.copied_bytes();
         conn.channel.inbound.receive_into(at, buffer);
-        self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;
+        self.counters.record_copied(conn.channel.inbound.copied_bytes() - copied_before);
         self.budget.account(before, conn.channel.inbound.held_bytes());
         self.zero_copy_count += 1;
     }
@@ -286,7 +285,7 @@ impl ServerTransport for TcpTransport {
     }
 
     fn set_read_pressure(&mut self, on: bool) {
-        self.budget.is_pressed = on;
+        self.budget.set_read_pressure(on);
     }
 
     fn reserve_memory(&mut self, id: ConnId, bytes: usize) {
@@ -297,7 +296,7 @@ impl ServerTransport for TcpTransport {
     }
 
     fn set_memory_demand(&mut self, bytes: usize) {
-        self.budget.wanted_bytes = bytes;
+        self.budget.set_memory_demand(bytes);
     }
 
     fn stop(&mut self) {
@@ -422,18 +421,23 @@ impl TcpTransport {
             return self.refuse(socket);
         }
 
-        let moving = Detached::accepted(peer, local, self.listeners[listener].tls.as_ref(), &self.limits, now);
+        let detached = Detached::accepted(peer, local, self.listeners[listener].tls.as_ref(), &self.limits, now);
         if let Some(own_shard) = self.own_shard
             && let to = self.admission.assign_shard(own_shard)
             && to != own_shard
         {
-            self.counters.moved_away += 1;
-            return self.leaving.push_back(Migration { to, conn: None, socket, moving: moving.into_moving() });
+            self.counters.record_migration();
+            return self.leaving.push_back(Migration {
+                to,
+                conn: None,
+                socket,
+                moving: detached.into_migration_state(),
+            });
         }
 
         // A TLS connection is reported once its handshake is complete.
-        let is_handshaking = moving.is_handshaking();
-        let conn = self.register(socket, moving, now);
+        let is_handshaking = detached.is_handshaking();
+        let conn = self.register(socket, detached, now);
         if !is_handshaking {
             self.events.push_back(Event::Opened { conn, peer, local, subject: None });
         }
@@ -451,7 +455,8 @@ impl TcpTransport {
 
         let mut conn = Conn::new(id, socket, detached);
         self.budget.account(0, conn.channel.cost_bytes());
-        let due = conn.handshake_deadline().or(conn.channel.pace.begun_at().map(|_| conn.channel.pace.deadline()));
+        let frame_timeout = conn.channel.frame_timeout();
+        let due = conn.handshake_deadline().or(frame_timeout.begun_at().map(|_| frame_timeout.deadline()));
         conn.has_frame_timer = due.is_some();
         self.frame_timers.extend(due.map(|at| Reverse((at, id))));
         self.conns[slot] = Some(conn);

@@ -53,7 +53,7 @@ impl Detached {
         self.tls.as_ref().is_some_and(|tls| tls.handshake_deadline.is_some())
     }
 
-    pub(crate) fn into_moving(self) -> MigrationState {
+    pub(crate) fn into_migration_state(self) -> MigrationState {
         let (peer, local, is_established) = (self.peer, self.local, !self.is_handshaking());
         MigrationState { peer, local, is_established, state: Parcel::new(NAMESPACE, self) }
     }

@@ -47,6 +47,28 @@ impl Budget {
         }
     }
 
+    /// Applies or lifts backpressure from outside the transport. While it is on, no new frame is read.
+    #[inline]
+    pub fn set_read_pressure(&mut self, on: bool) {
+        self.is_pressed = on;
+    }
+
+    #[inline]
+    fn has_read_pressure(&self) -> bool {
+        self.is_pressed
+    }
+
+    /// Sets the bytes that other components are waiting for. Stalled peers are evicted to free that much.
+    #[inline]
+    pub fn set_memory_demand(&mut self, bytes: usize) {
+        self.wanted_bytes = bytes;
+    }
+
+    #[inline]
+    fn memory_demand_bytes(&self) -> usize {
+        self.wanted_bytes
+    }
+
     /// Bytes that all channels hold.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes
@@ -70,7 +92,7 @@ impl Budget {
 
     /// Whether new frames must wait for memory.
     pub fn is_exhausted(&self) -> bool {
-        self.is_pressed || self.used_bytes >= self.max_bytes
+        self.has_read_pressure() || self.used_bytes >= self.max_bytes
     }
 
     /// Whether `bytes` more fit within the budget.
@@ -101,7 +123,7 @@ impl Budget {
     /// Whether a channel may exceed the budget, by at most half, because its unread bytes block another channel's frame
     /// (QUIC streams share a flow-control window).
     pub fn may_overcommit(&self, inbound: &Inbound) -> bool {
-        !self.is_pressed
+        !self.has_read_pressure()
             && self.used_bytes + inbound.growth_bytes(true) < self.max_bytes.saturating_add(self.max_bytes / 2)
     }
 
@@ -121,7 +143,7 @@ impl Budget {
         // While a channel overcommits, other frames wait for memory even though the budget may not be quite
         // exhausted.
         let headroom_bytes = if self.overcommit_permit_holder.is_some() { self.max_bytes / 32 } else { 0 };
-        (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
+        (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.memory_demand_bytes())
     }
 
     /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may spend the
@@ -204,7 +226,7 @@ mod tests {
         assert_eq!((budget.excess_bytes(), budget.is_exhausted()), (0, false));
         budget.account(9, 20);
         assert_eq!((budget.excess_bytes(), budget.is_exhausted(), budget.used_bytes()), (11, true, 110));
-        budget.wanted_bytes = 50;
+        budget.set_memory_demand(50);
         assert_eq!(budget.excess_bytes(), 50);
     }
 }

@@ -11,14 +11,15 @@ use crate::event::CloseReason;
 use crate::inbound::{Inbound, ReceivedFrame};
 use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
 use crate::pace::FrameTimeout;
-use crate::replies::{Replies, RequestOutcome};
+use crate::replies::{NoResponse, Replies, RequestOutcome};
 use crate::server::Control;
 use engine::mem::Slice;
 use engine::time::Mono;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The state of a channel's one request that may have a large response, such as a Fetch: see [`Limits::is_large_ask`].
+/// The state of a channel's one request that may have a large response, such as a Fetch: see
+/// [`Limits::may_have_large_response`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LargeRequest {
     /// None is in flight.
@@ -72,6 +73,18 @@ impl Channel {
         }
     }
 
+    /// The timeout of the partial frame.
+    #[inline]
+    pub fn frame_timeout(&self) -> &FrameTimeout {
+        &self.pace
+    }
+
+    /// The timeout of the partial frame, to pause or resume it.
+    #[inline]
+    pub fn frame_timeout_mut(&mut self) -> &mut FrameTimeout {
+        &mut self.pace
+    }
+
     /// Applies `control`. On an error, the caller closes the channel after the responses that are ready.
     pub fn control(&mut self, control: Control, limits: &Limits) -> Result<(), CloseReason> {
         match control {
@@ -113,9 +126,9 @@ impl Channel {
         debug_assert!(frames.is_empty(), "the scratch vector is drained after each receive");
 
         let (arrived_before, _) = self.inbound.progress();
-        let moved_bytes = self.inbound.moved_bytes();
+        let copied_before = self.inbound.copied_bytes();
         let outcome = decode(&mut self.inbound, frames);
-        counters.moved_bytes += self.inbound.moved_bytes() - moved_bytes;
+        counters.record_copied(self.inbound.copied_bytes() - copied_before);
 
         let count = frames.len();
         counters.frames += count as u64;
@@ -128,7 +141,7 @@ impl Channel {
         }
 
         let (arrived, has_partial_frame) = (self.inbound.progress().0, self.inbound.has_partial_frame());
-        self.pace.received(arrived.saturating_sub(arrived_before), has_partial_frame, count > 0, now);
+        self.frame_timeout_mut().received(arrived.saturating_sub(arrived_before), has_partial_frame, count > 0, now);
         (count, outcome)
     }
 
@@ -240,8 +253,7 @@ impl Channel {
                     self.unsent_bytes += bytes;
                     self.outbox.extend(parts.into_iter().filter(|part| !part.is_empty()));
                 }
-                // No response, as for `acks=0`.
-                RequestOutcome::Silence => {}
+                NoResponse => {}
                 RequestOutcome::Close(reason) => return Some(reason),
             }
         }
@@ -284,7 +296,7 @@ impl Channel {
         self.stalled_since = None;
 
         // The next large request is dispatched only once this response has left memory.
-        if self.unsent_bytes == 0 && matches!(self.large, LargeRequest::Responded(seq) if self.replies.has_passed(seq))
+        if self.unsent_bytes == 0 && matches!(self.large, LargeRequest::Responded(seq) if self.replies.is_released(seq))
         {
             self.large = LargeRequest::Idle;
         }
@@ -303,15 +315,16 @@ impl Channel {
     /// The bytes that a stalled peer pins: responses that it does not read, or a frame that it does not finish while
     /// the transport `is_reading`. Call it periodically.
     pub fn blocking_bytes(&mut self, is_reading: bool, now: Mono) -> usize {
-        let unfinished_bytes = if is_reading && self.pace.is_stalled(now) { self.inbound.held_bytes() } else { 0 };
+        let unfinished_bytes =
+            if is_reading && self.frame_timeout().is_stalled(now) { self.inbound.held_bytes() } else { 0 };
         self.stalled_bytes(now).unwrap_or(unfinished_bytes)
     }
 
     /// When to check the partial frame again, if there is one. Fails if it has timed out, which it cannot unless the
     /// transport `is_reading`.
     pub fn check_frame_timeout(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
-        let Some(begun_at) = self.pace.begun_at() else { return Ok(None) };
-        let at = if is_reading { self.pace.deadline() } else { now.plus_millis(FRAME_GRACE_MS) };
+        let Some(begun_at) = self.frame_timeout().begun_at() else { return Ok(None) };
+        let at = if is_reading { self.frame_timeout().deadline() } else { now.plus_millis(FRAME_GRACE_MS) };
         if at > now {
             return Ok(Some(at));
         }
@@ -345,7 +358,7 @@ impl Channel {
 fn bytes_of(outcome: &RequestOutcome) -> usize {
     match outcome {
         RequestOutcome::Send(parts) => parts.iter().map(|part| part.len()).sum(),
-        RequestOutcome::Silence | RequestOutcome::Close(_) => 0,
+        NoResponse | RequestOutcome::Close(_) => 0,
     }
 }
 

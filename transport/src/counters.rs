@@ -29,6 +29,24 @@ impl TransportCounters {
     pub fn record_detached(&mut self, bytes: usize) {
         self.kept_bytes += bytes as u64;
     }
+
+    /// Counts bytes that were copied from receive buffers into a partial frame's buffer.
+    #[inline]
+    pub fn record_copied(&mut self, bytes: u64) {
+        self.moved_bytes += bytes;
+    }
+
+    /// Counts responses that were queued for sending.
+    #[inline]
+    pub fn record_responses(&mut self, count: u64) {
+        self.answers += count;
+    }
+
+    /// Counts a connection that has migrated to another shard.
+    #[inline]
+    pub fn record_migration(&mut self) {
+        self.moved_away += 1;
+    }
 }
 
 impl std::iter::Sum for TransportCounters {

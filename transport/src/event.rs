@@ -23,7 +23,8 @@ pub enum Event {
         /// The subject of the peer's verified TLS certificate.
         subject: Option<String>,
     },
-    /// A complete request frame. It needs exactly one call of `reply`, `no_reply` or `close`.
+    /// A complete request frame. It must be completed exactly once: see
+    /// [`ServerTransport::complete_request`](crate::server::ServerTransport::complete_request).
     Frame {
         /// The channel that it arrived on.
         conn: ConnId,

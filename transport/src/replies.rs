@@ -23,6 +23,9 @@ impl RequestOutcome {
     pub const NO_RESPONSE: RequestOutcome = RequestOutcome::Silence;
 }
 
+/// [`RequestOutcome::NO_RESPONSE`] for patterns, in which that constant cannot be used.
+pub(crate) use RequestOutcome::Silence as NoResponse;
+
 #[derive(Debug)]
 enum Slot {
     Pending,
@@ -114,8 +117,8 @@ impl Replies {
         Some(frames)
     }
 
-    /// Whether the outcome of request `seq` has been removed.
-    pub fn has_passed(&self, seq: u64) -> bool {
+    /// Whether the outcome of request `seq` has been removed, and so released for sending.
+    pub fn is_released(&self, seq: u64) -> bool {
         seq < self.first
     }
 

@@ -10,6 +10,7 @@ use broker::{Broker, Client, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
+use transport::Event::Placed as ZeroCopyFrame;
 use transport::server::ServerTransport;
 use transport::{CloseReason, Event, ForwardedDatagrams, Migration};
 
@@ -51,9 +52,9 @@ where
                     broker.handle_frame(conn, seq, EngineChunk::Slice(frame), now)
                 });
             }
-            // A large Produce request, whose records a zero-copy receive placed in a buffer that their log has leased.
+            // A large Produce request, whose records were received directly into a buffer leased from their log.
             // The broker gets the frame and the records separately.
-            Event::Placed { conn, seq, head, rest } => {
+            ZeroCopyFrame { conn, seq, head, rest } => {
                 if seq == 0 {
                     self.identify(conn, &[]);
                 }

@@ -72,12 +72,17 @@ impl TcpTransport {
         let (true, Some(own_shard)) = (conn.is_drained(), self.own_shard) else { return };
         let Some(conn) = self.conns[slot].take() else { return };
         self.admission.record_migration(own_shard, to);
-        self.counters.moved_away += 1;
+        self.counters.record_migration();
         self.budget.account(conn.channel.cost_bytes(), 0);
         self.budget.revoke_overcommit_permit(conn.id);
         self.free_slots.push(slot);
         self.prune_timers();
         let (id, socket) = (conn.id, conn.socket);
-        self.leaving.push_back(Migration { to, conn: Some(id), socket, moving: Detached::of(conn).into_moving() });
+        self.leaving.push_back(Migration {
+            to,
+            conn: Some(id),
+            socket,
+            moving: Detached::of(conn).into_migration_state(),
+        });
     }
 }

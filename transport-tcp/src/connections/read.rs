@@ -91,7 +91,7 @@ impl TcpTransport {
         }
 
         if conn.channel.inbound.has_partial_frame() && !std::mem::replace(&mut conn.has_frame_timer, true) {
-            self.frame_timers.push(Reverse((conn.channel.pace.deadline(), conn.id)));
+            self.frame_timers.push(Reverse((conn.channel.frame_timeout().deadline(), conn.id)));
         }
         if conn.channel.inbound.poll_large_frame() {
             self.large_frames.push_back(conn.id);
@@ -133,13 +133,13 @@ impl TcpTransport {
         let is_budget_exhausted = self.budget.is_exhausted();
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
-        // Either way the timeout of its partial frame (`pace`) is paused, because the delay is not the peer's.
+        // Either way the timeout of its partial frame is paused, because the delay is not the peer's.
         if !conn.channel.is_within(&self.limits) {
-            return conn.channel.pace.pause();
+            return conn.channel.frame_timeout_mut().pause();
         }
         let is_reserved = conn.reserved_bytes > 0 && conn.channel.cost_bytes() < conn.reserved_bytes;
         if !is_reserved && !self.budget.may_receive(conn.id, &conn.channel.inbound) {
-            conn.channel.pace.pause();
+            conn.channel.frame_timeout_mut().pause();
             if !std::mem::replace(&mut conn.is_paused, true) {
                 self.paused.push_back(slot);
             }
@@ -147,7 +147,7 @@ impl TcpTransport {
         }
 
         let before = conn.channel.inbound.held_bytes();
-        let moved_bytes = conn.channel.inbound.moved_bytes();
+        let copied_before = conn.channel.inbound.copied_bytes();
         conn.is_receiving_head =
             conn.tls.is_none() && conn.channel.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
         self.head_receives += usize::from(conn.is_receiving_head);
@@ -160,9 +160,9 @@ impl TcpTransport {
             None => conn.channel.inbound.target(is_budget_exhausted),
         };
 
-        self.counters.moved_bytes += conn.channel.inbound.moved_bytes() - moved_bytes;
+        self.counters.record_copied(conn.channel.inbound.copied_bytes() - copied_before);
         conn.channel
-            .pace
+            .frame_timeout_mut()
             .on_receive_started(if let RecvInto::Fill(buf) = &into { buf.spare_len() } else { 0 }, self.now);
         self.budget.account(before, conn.channel.inbound.held_bytes());
         conn.recv_pending = true;

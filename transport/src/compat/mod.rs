@@ -158,6 +158,12 @@ impl ReceivedFrame {
 
 impl Inbound {
     #[doc(hidden)]
+    #[deprecated(note = "use `copied_bytes`")]
+    pub fn moved_bytes(&self) -> u64 {
+        self.copied_bytes()
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `peek_large_frame`")]
     pub fn front(&self) -> Option<(&[u8], usize)> {
         self.peek_large_frame()
@@ -209,6 +215,12 @@ impl FrameTimeout {
 }
 
 impl Replies {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_released`")]
+    pub fn has_passed(&self, seq: u64) -> bool {
+        self.is_released(seq)
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `complete_request`")]
     pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> usize {

@@ -62,7 +62,7 @@ impl Inbound {
     }
 
     pub(super) fn copy_to_new_buffer(&mut self, old: &[u8], capacity: usize) -> Buf {
-        self.moved_bytes += old.len() as u64;
+        self.copied_bytes += old.len() as u64;
         let mut new = Buf::with_capacity(capacity);
         new.extend_from_slice(old);
         new

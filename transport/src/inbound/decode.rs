@@ -14,7 +14,7 @@ impl Inbound {
         match std::mem::replace(&mut self.state, IDLE) {
             State::Receiving { len, .. } if buf.len() == len => {
                 let complete = match self.head.take() {
-                    Some(head) => ReceivedFrame::Placed { head, rest: buf },
+                    Some(head) => ReceivedFrame::zero_copy(head, buf),
                     None => ReceivedFrame::Frame(buf.freeze()),
                 };
 
@@ -76,7 +76,7 @@ impl Inbound {
         let missing = len - data.len();
         if chunk.len() >= missing {
             data.extend_from_slice(&chunk[..missing]);
-            self.moved_bytes += missing as u64;
+            self.copied_bytes += missing as u64;
             self.finish_frame(len);
             frames.push(ReceivedFrame::Frame(Slice::from(data)));
             return self.split_frames(chunk, missing, [0; PREFIX_BYTES], 0, frames);
@@ -87,12 +87,12 @@ impl Inbound {
         self.state = if arrived < STAGED_BYTES_MAX {
             data.reserve_exact(chunk.len().max(data.len().min(STAGED_BYTES_MAX)));
             data.extend_from_slice(chunk);
-            self.moved_bytes += chunk.len() as u64;
+            self.copied_bytes += chunk.len() as u64;
             State::Staged { len, data }
         } else {
             let mut buf = self.copy_to_new_buffer(&data, self.capacity_for(len, arrived));
             buf.extend_from_slice(chunk);
-            self.moved_bytes += chunk.len() as u64;
+            self.copied_bytes += chunk.len() as u64;
             State::Buffered { len, buf }
         };
         Ok(())
@@ -145,7 +145,7 @@ impl Inbound {
                 State::Buffered { len, buf: self.copy_to_new_buffer(&data, capacity_for(len, data.len())) }
             }
             _ => {
-                self.moved_bytes += data.len() as u64;
+                self.copied_bytes += data.len() as u64;
                 State::Staged { len, data: data.to_vec() }
             }
         };

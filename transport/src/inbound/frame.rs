@@ -18,6 +18,12 @@ pub enum ReceivedFrame {
 }
 
 impl ReceivedFrame {
+    /// A frame whose `rest` was received directly into the caller's buffer.
+    #[inline]
+    pub(super) fn zero_copy(head: Slice, rest: Buf) -> ReceivedFrame {
+        ReceivedFrame::Placed { head, rest }
+    }
+
     /// Its length in bytes, without the prefix.
     #[expect(clippy::len_without_is_empty, reason = "a frame has at least one byte")]
     #[inline]

@@ -17,14 +17,14 @@
 //! stream of large frames therefore receives only each frame's head first, and copies nothing else.
 //!
 //! This file has the decoder's state. `buffers` chooses where bytes are received, `decode` turns them into frames, and
-//! `placement` handles large frames.
+//! `zero_copy` handles large frames.
 
 mod buffers;
 mod decode;
 mod frame;
-mod placement;
 #[cfg(test)]
 mod tests;
+mod zero_copy;
 
 #[doc(hidden)]
 pub use crate::compat::in_inbound::*;
@@ -54,7 +54,7 @@ pub struct Inbound {
     /// How many bytes of a large frame to receive first. It follows the head lengths of earlier frames.
     head_len: usize,
     /// The total of bytes copied out of receive buffers.
-    moved_bytes: u64,
+    copied_bytes: u64,
     frame_bytes_max: usize,
 }
 
@@ -78,7 +78,7 @@ impl Inbound {
     /// Creates a decoder that rejects frames longer than `frame_bytes_max`.
     pub fn new(frame_bytes_max: usize) -> Inbound {
         let (state, head, was_offered) = (IDLE, None, false);
-        Inbound { state, head, was_offered, trusted_len: 0, head_len: HEAD_MAX, moved_bytes: 0, frame_bytes_max }
+        Inbound { state, head, was_offered, trusted_len: 0, head_len: HEAD_MAX, copied_bytes: 0, frame_bytes_max }
     }
 
     /// Changes the frame size limit. Fails if the current partial frame exceeds it.
@@ -93,8 +93,8 @@ impl Inbound {
     }
 
     /// The total of bytes copied out of receive buffers.
-    pub fn moved_bytes(&self) -> u64 {
-        self.moved_bytes
+    pub fn copied_bytes(&self) -> u64 {
+        self.copied_bytes
     }
 
     /// Whether a frame's length prefix is complete and its body is not.

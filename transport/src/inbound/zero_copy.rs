@@ -28,14 +28,14 @@ impl Inbound {
 
     /// The received start and the length of the current frame, if a zero-copy receive is possible.
     pub fn peek_large_frame(&self) -> Option<(&[u8], usize)> {
-        let (front, len): (&[u8], usize) = match &self.state {
+        let (received, len): (&[u8], usize) = match &self.state {
             State::Shared { len, data } => (data, *len),
             State::Buffered { len, buf } if self.head.is_none() => (buf.as_slice(), *len),
             _ => return None,
         };
 
-        let is_large = front.len() >= LARGE_FRAME_BYTES_MIN || self.is_trusted_len(len);
-        (is_large && len <= LARGE_BUFFER_BYTES).then_some((front, len))
+        let is_large = received.len() >= LARGE_FRAME_BYTES_MIN || self.is_trusted_len(len);
+        (is_large && len <= LARGE_BUFFER_BYTES).then_some((received, len))
     }
 
     /// Receives the frame from byte `at` on into `destination`, whose capacity must be exactly the remainder.
@@ -44,7 +44,7 @@ impl Inbound {
             State::Shared { len, data } => (data, len),
             State::Buffered { len, buf } => (buf.freeze(), len),
             State::Prefix { .. } | State::Staged { .. } | State::Receiving { .. } => {
-                unreachable!("only a large frame at rest is placed")
+                unreachable!("a zero-copy receive needs a large frame with no receive in flight")
             }
         };
 
@@ -56,7 +56,7 @@ impl Inbound {
             destination.capacity()
         );
         destination.extend_from_slice(&rest);
-        self.moved_bytes += rest.len() as u64;
+        self.copied_bytes += rest.len() as u64;
 
         // Shrink the head estimate only halfway, so that heads of slightly varying size still fit.
         self.head_len = at.max(usize::midpoint(self.head_len, at)).min(HEAD_MAX);

@@ -3,6 +3,8 @@
 //! Each `in_*` module is re-exported by the module that had its items.
 
 use crate::io::uring::{Kernel, Ring, UringDriver, UringRefused};
+use crate::log::Epochs;
+use crate::mem::{Lease, Tail};
 
 mod append_error;
 mod log_event;
@@ -19,6 +21,28 @@ impl UringDriver {
     #[deprecated(note = "use `from_ring`")]
     pub fn over(ring: Ring) -> Result<UringDriver, UringRefused> {
         UringDriver::from_ring(ring)
+    }
+}
+
+impl Epochs {
+    #[doc(hidden)]
+    #[deprecated(note = "use `assign`")]
+    pub fn note(&mut self, epoch: i32, offset: i64) {
+        self.assign(epoch, offset);
+    }
+}
+
+impl Tail {
+    #[doc(hidden)]
+    #[deprecated(note = "use `spare_len`")]
+    pub fn room(&self) -> usize {
+        self.spare_len()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `can_accept`")]
+    pub fn has_lent(&self, lease: &Lease) -> bool {
+        self.can_accept(lease)
     }
 }
 

@@ -2,7 +2,10 @@
 #![allow(deprecated, reason = "the released forms use each other")]
 
 use crate::internal::RetentionHold;
-use crate::log::{Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogId, LogSet, Shutdown, VerbatimError};
+use crate::log::{
+    Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogId, LogSet, ReadError, Shutdown, TimeHit,
+    VerbatimError,
+};
 use records::batch::BatchView;
 
 impl LogSet {
@@ -42,6 +45,34 @@ impl LogSet {
     #[deprecated(note = "use `truncate_fully_and_start_at`")]
     pub fn empty_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         Ok(self.truncate_fully_and_start_at(id, offset)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `write_snapshot`")]
+    pub fn put_snapshot(&mut self, id: LogId, upto: i64, bytes: Vec<u8>) {
+        self.write_snapshot(id, upto, bytes);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `lookup_timestamp`")]
+    pub fn lookup_time(
+        &mut self,
+        id: LogId,
+        timestamp: i64,
+    ) -> impl Future<Output = Result<Option<TimeHit>, ReadError>> + 'static {
+        self.lookup_timestamp(id, timestamp)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `advance_log_start`")]
+    pub fn advance_start(&mut self, id: LogId, new_start: i64) {
+        self.advance_log_start(id, new_start);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `first_dirty_offset`")]
+    pub fn first_dirty(&self, id: LogId) -> i64 {
+        self.first_dirty_offset(id)
     }
 
     #[doc(hidden)]

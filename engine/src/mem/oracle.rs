@@ -168,7 +168,7 @@ impl World {
         if self.lent.is_some() {
             return assert!(self.tail.is_leased());
         }
-        let new = self.bytes(self.tail.room());
+        let new = self.bytes(self.tail.spare_len());
         let start = self.written.len();
         assert_eq!(self.tail.append(&new), start..start + new.len());
         self.written.extend(new);
@@ -188,7 +188,7 @@ impl World {
         let start = self.below(end + 1);
         let bytes = self.written[start..end].to_vec();
         self.shared.push(Shared { slice: self.tail.slice(start..end), bytes, memory: None });
-        if self.tail.room() < 100 && self.lent.is_none() {
+        if self.tail.spare_len() < 100 && self.lent.is_none() {
             self.tail = Tail::new(TAIL_CAPACITY);
             (self.written, self.published) = (Vec::new(), 0);
         }
@@ -196,7 +196,7 @@ impl World {
 
     fn lend_or_fill(&mut self) {
         let Some((buf, _)) = &self.lent else {
-            let len = self.below(self.tail.room() + 1);
+            let len = self.below(self.tail.spare_len() + 1);
             return self.lent = Some((self.tail.lease(len).into_buf(), Vec::new()));
         };
         let new = self.bytes(buf.spare_len());
@@ -210,7 +210,7 @@ impl World {
     fn end_lease(&mut self) {
         let Some((buf, mut bytes)) = self.lent.take() else { return };
         let mut lease = Lease::from_buf(buf).expect("the tail lent it");
-        assert!(self.tail.has_lent(&lease));
+        assert!(self.tail.can_accept(&lease));
         if self.rng.coin() {
             let keep = self.below(bytes.len() + 1);
             lease.truncate(keep);
@@ -236,7 +236,7 @@ impl World {
         }
         assert_eq!(*self.tail.slice(0..self.published), self.written[..self.published]);
         assert_eq!(self.tail.unpublished_mut(), &self.written[self.published..]);
-        assert_eq!((self.tail.len(), self.tail.room()), (self.written.len(), TAIL_CAPACITY - self.written.len()));
+        assert_eq!((self.tail.len(), self.tail.spare_len()), (self.written.len(), TAIL_CAPACITY - self.written.len()));
         let counted = self
             .owned
             .iter()

@@ -12,16 +12,16 @@ use std::ops::Range;
 ///
 /// ```text
 ///  0              published           len                      capacity
-///  | frozen,      | still patched     | room: append or lease  |
-///  | in slices    | by its owner      |                        |
+///  | immutable,   | mutable, visible  | spare: append or lease |
+///  | shared       | only to the owner |                        |
 /// ```
 /// Calling order: `append` or `lease` + `accept`, then `unpublished_mut` to patch, then `publish`, then `slice`.
-/// While a lease is out, `append` and a second `lease` are refused: ask [`Tail::is_leased`] first.
+/// While a lease is out, `append` and a second `lease` panic: check [`Tail::is_leased`] first.
 pub struct Tail {
     memory: Arc<TailMemory>,
     /// The requested capacity in bytes. The allocation may be larger.
     capacity: usize,
-    /// Everything below is frozen and may be in slices.
+    /// Everything below is immutable, and may be shared with readers.
     published: usize,
     /// Everything below is written; `published <= len <= capacity`.
     len: usize,
@@ -50,13 +50,13 @@ impl Tail {
         self.len == 0
     }
 
-    /// Bytes that are frozen.
+    /// The bytes that are immutable, and that readers may share.
     pub fn published(&self) -> usize {
         self.published
     }
 
     /// Bytes that still fit.
-    pub fn room(&self) -> usize {
+    pub fn spare_len(&self) -> usize {
         self.capacity - self.len
     }
 
@@ -69,19 +69,20 @@ impl Tail {
     /// [`Tail::publish`].
     pub fn append(&mut self, bytes: &[u8]) -> Range<usize> {
         assert!(!self.is_leased(), "append while a lease is out would write under the receiver");
-        assert!(bytes.len() <= self.room(), "{} bytes do not fit {} of room", bytes.len(), self.room());
+        assert!(bytes.len() <= self.spare_len(), "{} bytes do not fit {} spare bytes", bytes.len(), self.spare_len());
         let start = self.len;
-        // SAFETY: the room is inside the memory; slices end at `published`, no lease is out, so nobody sees it.
+        // SAFETY: the spare capacity is within the allocation. Slices end at `published` and no lease is outstanding,
+        // so nothing else refers to it.
         unsafe {
-            let room = self.memory.ptr().as_ptr().add(start);
-            track::writing(room, bytes.len());
-            std::ptr::copy_nonoverlapping(bytes.as_ptr(), room, bytes.len());
+            let destination = self.memory.ptr().as_ptr().add(start);
+            track::writing(destination, bytes.len());
+            std::ptr::copy_nonoverlapping(bytes.as_ptr(), destination, bytes.len());
         }
         self.len += bytes.len();
         start..self.len
     }
 
-    /// What was appended and not yet shared, to patch header bytes.
+    /// The bytes that are appended and not yet published, so that a batch header can be patched.
     pub fn unpublished_mut(&mut self) -> &mut [u8] {
         // SAFETY: the range was written, slices end at `published`, a lease starts at `len`, and &mut self is unique.
         unsafe {
@@ -91,7 +92,7 @@ impl Tail {
         }
     }
 
-    /// Freezes everything appended so far.
+    /// Makes everything appended so far immutable, so that it can be shared.
     pub fn publish(&mut self) {
         self.published = self.len;
     }
@@ -107,15 +108,15 @@ impl Tail {
     /// else is appended.
     pub fn lease(&mut self, len: usize) -> Lease {
         assert!(!self.is_leased(), "one lease at a time: two could not both be next");
-        assert!(len <= self.room(), "a lease of {len} bytes does not fit {} of room", self.room());
+        assert!(len <= self.spare_len(), "a lease of {len} bytes does not fit {} spare bytes", self.spare_len());
         self.memory.begin_lease();
         let lent = LentRange { memory: Arc::clone(&self.memory), start: self.len };
-        // SAFETY: the range lies in the room, which only `append` and `lease` touch, and both refuse while it is out.
+        // SAFETY: the range is spare capacity, which only `append` and `lease` use, and both panic while it is leased.
         Lease(unsafe { Buf::lent(lent, len) })
     }
 
-    /// True while `lease` is the next bytes of this tail: it may be accepted.
-    pub fn has_lent(&self, lease: &Lease) -> bool {
+    /// Whether `lease` covers the next bytes of this tail, as [`Tail::accept`] requires.
+    pub fn can_accept(&self, lease: &Lease) -> bool {
         matches!(lease.0.origin(), Origin::Tail(lent) if Arc::ptr_eq(&lent.memory, &self.memory) && lent.start == self.len)
     }
 
@@ -182,7 +183,7 @@ mod tests {
         assert_eq!(tail.unpublished_mut(), b"ghi");
         tail.publish();
         let late = tail.slice(4..9);
-        assert_eq!((tail.published(), tail.room(), tail.capacity()), (9, 91, 100));
+        assert_eq!((tail.published(), tail.spare_len(), tail.capacity()), (9, 91, 100));
         drop(tail);
         assert_eq!((&*early, &*late), (&b"Abcdef"[..], &b"efghi"[..]));
     }
@@ -203,7 +204,7 @@ mod tests {
         assert_eq!((buf.capacity(), buf.len(), tail.is_leased()), (5, 0, true));
         buf.extend_from_slice(b"cde");
         let lease = Lease::from_buf(buf).expect("the tail lent it");
-        assert!(tail.has_lent(&lease) && !Tail::new(10).has_lent(&lease));
+        assert!(tail.can_accept(&lease) && !Tail::new(10).can_accept(&lease));
         assert_eq!(tail.accept(lease), 2..5);
         assert!(!tail.is_leased());
         assert_eq!(tail.append(b"f"), 5..6);

@@ -60,7 +60,7 @@ fn markers_are_removed_once_their_transactions_have_no_records() {
     rig.aborted =
         [(8, 2, 3), (9, 4, 5)].map(|(producer_id, first, last)| AbortedTransaction { producer_id, first, last }).into();
     (0..30).for_each(|_| churn(&mut rig));
-    assert!(rig.set().first_dirty(id) > 5);
+    assert!(rig.set().first_dirty_offset(id) > 5);
     assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "readers are still told of them");
     rig.aborted.clear();
     rig.set().set_peers_first_dirty(id, 6);
@@ -88,7 +88,7 @@ fn a_snapshot_from_before_the_full_scan_is_discarded() {
         let (mut rig, id) =
             boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() }).with_log("t-0");
         append_key(&mut rig, id, "x", Some(b"v"));
-        rig.set().put_snapshot(id, 6, b"state".to_vec());
+        rig.set().write_snapshot(id, 6, b"state".to_vec());
         rig.pass(100);
         drop(rig);
         world.kill();
@@ -112,7 +112,7 @@ fn kafkas_first_dirty_offset_does_not_rise_with_the_log() {
             boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() }).with_log("t-0");
         append_key(&mut rig, id, "x", Some(b"v"));
         rig.pass(100);
-        let first_dirty = rig.set().first_dirty(id);
+        let first_dirty = rig.set().first_dirty_offset(id);
         drop(rig);
         world.kill();
         first_dirty

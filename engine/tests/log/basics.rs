@@ -119,16 +119,16 @@ fn a_timestamp_finds_its_batch() {
             rig.until_durable(id);
         }
         for (timestamp, base) in [(0, 0), (1_000_000, 0), (1_000_001, 2), (1_000_755, 152), (1_001_490, 298)] {
-            let task = rig.set().lookup_time(id, timestamp);
+            let task = rig.set().lookup_timestamp(id, timestamp);
             let hit = rig.run(task).unwrap().unwrap();
             assert_eq!(hit.base_offset, base, "timestamp {timestamp}");
             assert!(hit.max_timestamp >= timestamp);
         }
-        let task = rig.set().lookup_time(id, 1_001_491);
+        let task = rig.set().lookup_timestamp(id, 1_001_491);
         assert!(rig.run(task).unwrap().is_none());
         assert_eq!(rig.set().max_timestamp(id), Some((1_001_490, 299)));
-        rig.set().advance_start(id, 100);
-        let task = rig.set().lookup_time(id, 0);
+        rig.set().advance_log_start(id, 100);
+        let task = rig.set().lookup_timestamp(id, 0);
         assert_eq!(rig.run(task).unwrap().unwrap().base_offset, 100);
     });
 }
@@ -163,7 +163,7 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
         rig.until("seals", |rig| {
             rig.events.iter().filter(|e| matches!(e, StorageEvent::SegmentSealed { .. })).count() == before - 1
         });
-        rig.set().advance_start(id, 150);
+        rig.set().advance_log_start(id, 150);
         assert_eq!(rig.set().offsets(id).start, 150);
         assert!(matches!(rig.set().read(id, 149, 1, i64::MAX, true), Read::OutOfRange));
         assert!(rig.set().segments(id).len() < before);
@@ -181,10 +181,10 @@ fn a_start_survives_a_power_cut_once_there_is_no_previous_one() {
     for seed in 0..10 {
         let (world, mut rig, id) = new_log(seed, small(), limits());
         rig.write_many(id, 10, 1, 100);
-        rig.set().advance_start(id, 4);
+        rig.set().advance_log_start(id, 4);
         // The second move comes while the first one's checkpoint is being written.
         rig.turns(1 + seed);
-        rig.set().advance_start(id, 7);
+        rig.set().advance_log_start(id, 7);
         assert!(rig.set().checkpointed_log_start(id).is_some_and(|start| start <= 4));
 
         rig.until("the checkpoint", |rig| rig.set().checkpointed_log_start(id).is_none());
@@ -201,7 +201,7 @@ fn delete_records_frees_segments_that_were_not_sealed_yet() {
 
         // This batch rolls the segment, and no turn passes before the start moves.
         rig.append(id, 1, 40_000).unwrap();
-        rig.set().advance_start(id, 20);
+        rig.set().advance_log_start(id, 20);
         assert_eq!(rig.set().segments(id).len(), 2);
         rig.until("the first segment to go", |rig| rig.set().segments(id).len() == 1);
         rig.until_durable(id);
@@ -308,7 +308,7 @@ fn recovery_returns_a_snapshot_and_the_batches_after_it() {
             if n % 20 == 10 {
                 rig.until_durable(id);
                 let upto = rig.set().offsets(id).end;
-                rig.set().put_snapshot(id, upto, format!("state at {upto}").into_bytes());
+                rig.set().write_snapshot(id, upto, format!("state at {upto}").into_bytes());
                 rig.pass_and_finish(20);
             }
         }
@@ -332,19 +332,19 @@ fn a_snapshot_below_the_first_segment_is_not_returned() {
             rig.append(id, 1, 4000).unwrap();
             if n == 10 {
                 rig.until_durable(id);
-                rig.set().put_snapshot(id, 11, b"state at 11".to_vec());
+                rig.set().write_snapshot(id, 11, b"state at 11".to_vec());
                 rig.pass_and_finish(20);
             }
         }
         rig.until_durable(id);
-        rig.set().advance_start(id, 50);
+        rig.set().advance_log_start(id, 50);
         rig.pass_and_finish(200);
         drop(rig);
         let mut rig = reboot();
         let (snapshot, behind) = &rig.recovered["t-0"];
         assert!(snapshot.is_none() && behind[0] > 11 && behind[0] <= 50, "{snapshot:?} {behind:?}");
         let id = rig.logs["t-0"];
-        rig.set().put_snapshot(id, 60, b"state at 60".to_vec());
+        rig.set().write_snapshot(id, 60, b"state at 60".to_vec());
         rig.pass_and_finish(20);
         rig.shutdown();
         let rig = reboot();

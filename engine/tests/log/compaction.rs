@@ -186,7 +186,7 @@ fn work(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng, turns: u64, 
         if rng.below(150) == 0 {
             let offsets = rig.set().offsets(id);
             let to = offsets.start + rng.below((offsets.durable - offsets.start).max(1) as u64) as i64 / 2;
-            rig.set().advance_start(id, to);
+            rig.set().advance_log_start(id, to);
         }
         // Without a pause, a key is written again before its tombstone expires.
         if rng.below(100) == 0 {
@@ -308,7 +308,7 @@ fn each_key_remains_once_and_segments_are_merged() {
     // And a search by time finds the first record at or past it, never an emptied batch.
     let times: Vec<i64> = model.records.values().map(|(_, _, wall)| *wall).collect();
     for time in times.iter().step_by(37) {
-        let task = rig.set().lookup_time(id, time - 25);
+        let task = rig.set().lookup_timestamp(id, time - 25);
         let hit = rig.run(task).unwrap().expect("something is at or past it");
         let (view, _) = BatchView::parse(&hit.bytes).unwrap();
         assert!(view.record_count() > 0 && view.max_timestamp() >= time - 25);

@@ -137,7 +137,7 @@ fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
     }
     if rng.below(80) == 0 {
         let to = rig.set().offsets(id).durable - rng.below(40) as i64;
-        rig.set().advance_start(id, to);
+        rig.set().advance_log_start(id, to);
     }
 }
 

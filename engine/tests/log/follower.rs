@@ -235,7 +235,7 @@ fn an_epoch_ends_where_either_log_says() {
         (25, 3, 22, (22, 22, None)),
     ] {
         let (world, mut rig, id) = log_of(1, &BATCHES[..6]);
-        rig.set().advance_start(id, start);
+        rig.set().advance_log_start(id, start);
         rig.set().truncate_to_epoch_end(id, epoch, told_end).unwrap();
         rig.until_truncated();
         let (mut rig, id) = after_power_cut(&world, rig);
@@ -254,7 +254,7 @@ fn truncation_into_a_gap_survives_a_crash_at_every_step() {
 fn full_truncation_survives_a_crash_at_every_step() {
     let starting_in_a_gap = |seed| {
         let (world, mut rig, id) = log_of(seed, &BATCHES[..6]);
-        rig.set().advance_start(id, 15);
+        rig.set().advance_log_start(id, 15);
         rig.pass(100);
         (world, rig, id)
     };

@@ -25,7 +25,7 @@ fn the_log_start_does_not_advance_past_a_pending_truncation() {
     rig.write_many(id, 20, 1, 4000);
     rig.append_many(id, 1, 1, 4000);
     rig.set().truncate_suffix(id, 9);
-    rig.set().advance_start(id, 12);
+    rig.set().advance_log_start(id, 12);
     rig.until_truncated();
     assert_eq!(rig.set().offsets(id), at(9, 9));
     rig.write_many(id, 2, 1, 100);
@@ -40,7 +40,7 @@ fn a_log_start_inside_a_truncated_batch_is_lowered_durably() {
     for seed in 0..8 {
         let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
-        rig.set().advance_start(id, 58);
+        rig.set().advance_log_start(id, 58);
         // The new log start offset is checkpointed.
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
@@ -58,7 +58,7 @@ fn an_interrupted_truncation_leaves_the_log_start_at_or_below_the_end() {
     for turns in 0..40 {
         let (world, mut rig, id) = new_log(turns, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
-        rig.set().advance_start(id, 58);
+        rig.set().advance_log_start(id, 58);
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
         rig.turns(turns);
@@ -137,7 +137,7 @@ fn older_segments_are_still_sealed_after_a_truncation() {
         rig.set().truncate_suffix(id, 18);
         rig.until_truncated();
         rig.until_durable(id);
-        rig.set().advance_start(id, 18);
+        rig.set().advance_log_start(id, 18);
         rig.pass(50);
         assert_eq!(rig.set().segments(id).len(), 1, "seed {seed}: the older segment is removed");
     }
@@ -149,7 +149,7 @@ fn a_log_start_above_the_durable_offset_is_not_checkpointed() {
     for seed in 0..12 {
         let (world, mut rig, id) = new_log(seed, config.clone(), recycling());
         rig.write_many(id, 10, 1, 1000);
-        rig.set().advance_start(id, 9);
+        rig.set().advance_log_start(id, 9);
         rig.pass(50);
         let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         rig.write(id, 1, 100);

@@ -27,7 +27,7 @@ fn written(config: &LogConfig) -> (SimWorld, Rig, LogId) {
     let mut rig = boot(&world, config);
     let id = rig.create("t-0", config.clone());
     rig.write_many(id, END as usize, 1, 1000);
-    rig.set().put_snapshot(id, 195, b"state".to_vec());
+    rig.set().write_snapshot(id, 195, b"state".to_vec());
     rig.pass(300);
     (world, rig, id)
 }
@@ -329,7 +329,7 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
 
         // With this snapshot, startup does not read the segment for its producers.
         let end = rig.set().offsets(id).durable;
-        rig.set().put_snapshot(id, end, b"state".to_vec());
+        rig.set().write_snapshot(id, end, b"state".to_vec());
         rig.pass(300);
 
         let (mut rig, id) = after_power_cut(&world, rig, &small()).with_log("t-0");

@@ -14,7 +14,7 @@ fn written(limits: LogLimits) -> (SimWorld, Rig, LogId) {
     let (world, mut rig, id) = new_log(11, small(), limits);
     rig.tolerates_damage = true;
     rig.write_many(id, 100, 1, 1000);
-    rig.set().put_snapshot(id, 50, b"state".to_vec());
+    rig.set().write_snapshot(id, 50, b"state".to_vec());
     rig.pass(200);
     (world, rig, id)
 }

@@ -241,7 +241,7 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     assert_eq!(rig.append(id, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)));
 
     let end = rig.set().offsets(id).durable;
-    rig.set().advance_start(id, end - 1);
+    rig.set().advance_log_start(id, end - 1);
     world.faults(SimFaults::end_all);
     rig.shutdown();
     world.crash();

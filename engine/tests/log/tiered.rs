@@ -60,7 +60,7 @@ fn the_snapshot_that_replaces_deleted_segments_survives_a_power_failure_without_
 
         // The snapshot covers records of the active segment.
         let (uploaded_end, end) = (rig.set().describe_segments(id)[0].end, rig.set().offsets(id).end);
-        rig.set().put_snapshot(id, end, b"state".to_vec());
+        rig.set().write_snapshot(id, end, b"state".to_vec());
         rig.set().set_retention_hold(id, RetentionHold::Upload, uploaded_end);
         rig.until("local retention", |rig| rig.set().offsets(id).start == uploaded_end);
         rig.pass(CHECK_MS);

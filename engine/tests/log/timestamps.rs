@@ -31,7 +31,7 @@ fn a_timestamp_is_found_whatever_the_batch_header_claims() {
         // Some of the last batches are in the tail cache, whose headers are correct because appends are validated.
         for batch in 0..100 {
             for ms in [0, 7] {
-                let task = rig.set().lookup_time(id, first_ms(batch) + ms);
+                let task = rig.set().lookup_timestamp(id, first_ms(batch) + ms);
                 let hit = rig.run(task).unwrap().unwrap();
                 assert_eq!(hit.base_offset, 3 * batch, "batch {batch}, {ms} ms behind its first record");
             }

@@ -92,7 +92,7 @@ where
 
     /// Reads the first batch that reaches `timestamp`, for ListOffsets.
     pub(super) fn look_up_timestamp(&mut self, ticket: u64, log: LogId, timestamp: i64) {
-        let search = self.broker.store_mut().logs.lookup_time(log, timestamp);
+        let search = self.broker.store_mut().logs.lookup_timestamp(log, timestamp);
         let (inbox, timestamp_retries) = (Rc::clone(&self.inbox), Rc::clone(&self.timestamp_retries));
         self.io.spawn(async move {
             let result = search.await;

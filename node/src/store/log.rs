@@ -68,7 +68,7 @@ impl<R> LogStorage<R> for EngineStore<R> {
         #[expect(deprecated, reason = "a public field of version 0.3")]
         match &self.metadata {
             Some((metadata, writer)) if *metadata == log => writer.put(upto, state),
-            _ => self.logs.put_snapshot(log, upto, state),
+            _ => self.logs.write_snapshot(log, upto, state),
         }
     }
 
@@ -120,7 +120,7 @@ impl<R> LogStorage<R> for EngineStore<R> {
     }
 
     fn advance_log_start(&mut self, log: LogId, offset: i64) {
-        self.logs.advance_start(log, offset);
+        self.logs.advance_log_start(log, offset);
     }
 
     fn checkpointed_log_start(&self, log: LogId) -> Option<i64> {
@@ -156,7 +156,7 @@ impl<R> LogStorage<R> for EngineStore<R> {
     }
 
     fn first_dirty_offset(&self, log: LogId) -> i64 {
-        self.logs.first_dirty(log)
+        self.logs.first_dirty_offset(log)
     }
 
     fn set_peers_first_dirty_offset(&mut self, log: LogId, offset: i64) {

@@ -55,7 +55,7 @@ impl Partitions {
             Ok(available) => available,
             Err(error) => return reply.send(Err(error)),
         };
-        let lookup = self.logs.lookup_time(log, timestamp_ms);
+        let lookup = self.logs.lookup_timestamp(log, timestamp_ms);
         self.io.spawn(async move {
             reply.send(match lookup.await {
                 // The records of a batch share their timestamp. The batch may be truncated in part, or not durable yet.

@@ -27,7 +27,7 @@ impl Partitions {
         }
 
         let start = offset as i64;
-        self.logs.advance_start(log, start);
+        self.logs.advance_log_start(log, start);
         self.logs.roll_below_start(log, *SEGMENT_BYTES.start());
         let retry_until = self.io.now().plus_millis(TRUNCATION_RETRY_MS);
         self.truncations.push(PendingTruncation { log, start, retry_until, reply });

@@ -13,7 +13,7 @@ impl Epochs {
 
     /// Records that a batch of `epoch` starts at `offset`. It is ignored if it has no epoch (-1), or none above the
     /// latest.
-    pub fn note(&mut self, epoch: i32, offset: i64) {
+    pub fn assign(&mut self, epoch: i32, offset: i64) {
         if epoch >= 0 && self.0.last().is_none_or(|&(last, start)| epoch > last && offset >= start) {
             self.0.push((epoch, offset));
         }
@@ -60,7 +60,7 @@ mod tests {
 
     fn epochs(entries: &[(i32, i64)]) -> Epochs {
         let mut epochs = Epochs::default();
-        entries.iter().for_each(|&(epoch, offset)| epochs.note(epoch, offset));
+        entries.iter().for_each(|&(epoch, offset)| epochs.assign(epoch, offset));
         epochs
     }
 

@@ -221,7 +221,7 @@ impl SegmentIndex {
 
     /// Adds this segment's epochs to those of the log before it.
     pub(crate) fn add_epochs(&self, epochs: &mut Epochs) {
-        self.epochs.iter().for_each(|&(epoch, offset)| epochs.note(epoch, offset));
+        self.epochs.iter().for_each(|&(epoch, offset)| epochs.assign(epoch, offset));
     }
 
     /// Encodes the index file.
@@ -279,8 +279,8 @@ pub(crate) struct ScanStart {
 
 impl ScanStart {
     /// The start of a segment of which only the base offset is known.
-    pub(crate) fn loose(base: i64) -> ScanStart {
-        ScanStart { position: 0, rule: HeaderRule::loose(base), epochs: None }
+    pub(crate) fn from_base_offset(base: i64) -> ScanStart {
+        ScanStart { position: 0, rule: HeaderRule::from_base_offset(base), epochs: None }
     }
 }
 
@@ -297,7 +297,7 @@ pub(crate) struct HeaderRule {
 
 impl HeaderRule {
     /// The rule for a segment of which only the base offset is known.
-    pub(crate) fn loose(base: i64) -> HeaderRule {
+    pub(crate) fn from_base_offset(base: i64) -> HeaderRule {
         HeaderRule { next: base, epochs: None }
     }
 
@@ -419,7 +419,7 @@ mod tests {
         assert_eq!(rule.check(104, 3), Err("leader epoch 3, expected 1".to_owned()));
         rule.advance_to(108);
         assert_eq!(rule.check(108, 2), Ok(()));
-        let loose = HeaderRule::loose(100);
+        let loose = HeaderRule::from_base_offset(100);
         assert!(loose.check(120, 9).is_ok() && loose.check(99, 0).is_err());
     }
 

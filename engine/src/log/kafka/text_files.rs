@@ -33,7 +33,7 @@ pub(crate) fn leader_epochs(text: &str) -> Option<Epochs> {
     let mut epochs = Epochs::default();
     for fields in checkpoint_lines(text)? {
         let (epoch, offset) = fields.split_once(' ')?;
-        epochs.note(epoch.parse().ok()?, offset.parse().ok()?);
+        epochs.assign(epoch.parse().ok()?, offset.parse().ok()?);
     }
     Some(epochs)
 }

@@ -403,9 +403,10 @@ impl DiskReader {
     ) -> ScanStart {
         match &segment.scan_start {
             Some(start) => start.clone(),
-            None => {
-                self.index(id, segment).await.map_or_else(|| ScanStart::loose(segment.base), |index| lookup(&index))
-            }
+            None => self
+                .index(id, segment)
+                .await
+                .map_or_else(|| ScanStart::from_base_offset(segment.base), |index| lookup(&index)),
         }
     }
 

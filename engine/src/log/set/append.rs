@@ -75,7 +75,7 @@ impl LogSet {
         self.run_queue.push(log);
 
         self.memory.record_append(batch.len, appended.copied);
-        self.account_new_chunk(id, appended.grown, info.position);
+        self.account_new_chunk(id, appended.allocated, info.position);
         info
     }
 }

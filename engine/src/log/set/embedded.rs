@@ -35,7 +35,7 @@ impl LogSet {
 
         let expired = choose(&candidates, self.wall, &log.config).remove;
         if let Some(start) = log.segments.iter().take(expired).next_back().map(|segment| segment.end) {
-            self.advance_start(id, start);
+            self.advance_log_start(id, start);
         }
     }
 

@@ -22,7 +22,7 @@ impl LogSet {
     }
 
     /// The log's first dirty offset. It rises when a pass has durably compacted everything below it.
-    pub fn first_dirty(&self, id: LogId) -> i64 {
+    pub fn first_dirty_offset(&self, id: LogId) -> i64 {
         self.logs.get(id).map_or(0, |log| log.cleaner_checkpoint.first_dirty)
     }
 
@@ -34,7 +34,7 @@ impl LogSet {
         }
     }
 
-    /// Sets the lowest [`LogSet::first_dirty`] of the other replicas. New passes keep the tombstones and markers whose
+    /// Sets the lowest [`LogSet::first_dirty_offset`] of the other replicas. New passes keep the tombstones and markers whose
     /// records one of those may still have, so that a repair can combine the batches of any two replicas.
     pub fn set_peers_first_dirty(&mut self, id: LogId, offset: i64) {
         if let Some(log) = self.logs.get_mut(id) {

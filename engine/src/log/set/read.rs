@@ -83,7 +83,7 @@ impl LogSet {
     /// task.
     ///
     /// The caller finds the record within the batch, and checks it against the high watermark.
-    pub fn lookup_time(
+    pub fn lookup_timestamp(
         &mut self,
         id: LogId,
         timestamp: i64,

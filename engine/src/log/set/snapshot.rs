@@ -16,7 +16,7 @@ impl LogSet {
     ///
     /// It is written in the background, and replaces one that is still waiting. A log that was never written to stores
     /// none.
-    pub fn put_snapshot(&mut self, id: LogId, upto: i64, bytes: Vec<u8>) {
+    pub fn write_snapshot(&mut self, id: LogId, upto: i64, bytes: Vec<u8>) {
         let Some(log) = self.logs.get_mut(id) else { return };
         log.snapshots.queue(Snapshot { offset: upto, bytes });
         self.run_queue.push(log);

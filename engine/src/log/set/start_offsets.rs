@@ -59,7 +59,7 @@ impl LogSet {
     /// and never passes a record that is not durable or is being truncated.
     ///
     /// The change is durable once there is no [`LogSet::checkpointed_log_start`].
-    pub fn advance_start(&mut self, id: LogId, new_start: i64) {
+    pub fn advance_log_start(&mut self, id: LogId, new_start: i64) {
         let Some(log) = self.logs.get(id) else { return };
         let start = new_start.min(log.max_start());
         if start > log.offsets.local_start() {

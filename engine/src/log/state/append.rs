@@ -38,7 +38,7 @@ impl Log {
         }
 
         self.offsets.advance_end(active.end);
-        self.epochs.note(batch.leader_epoch, batch.base_offset);
+        self.epochs.assign(batch.leader_epoch, batch.base_offset);
         self.activity.rate.add(batch.len as u64);
         (info, appended)
     }

@@ -51,7 +51,7 @@ pub(crate) struct TailCache {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
     /// The bytes of newly allocated memory.
-    pub(crate) grown: usize,
+    pub(crate) allocated: usize,
     /// Bytes of the batch that were copied.
     pub(crate) copied: usize,
 }
@@ -136,15 +136,15 @@ impl TailCache {
     ) -> Appended {
         let last = self.chunks.back().filter(|chunk| chunk.segment == segment && chunk.end() == position);
         let is_in_place =
-            matches!((&body, last), (BatchBytes::Leased(lease), Some(chunk)) if chunk.tail.has_lent(lease));
-        let fits = last.is_some_and(|chunk| chunk.tail.room() >= batch.len);
+            matches!((&body, last), (BatchBytes::Leased(lease), Some(chunk)) if chunk.tail.can_accept(lease));
+        let fits = last.is_some_and(|chunk| chunk.tail.spare_len() >= batch.len);
         let revokes_lease = !is_in_place && last.is_some_and(|chunk| chunk.tail.is_leased());
         self.lease_pause = if revokes_lease { LEASE_PAUSE_APPENDS } else { self.lease_pause.saturating_sub(1) };
 
         // Leased memory may still be written by its connection, so a batch that revokes a lease needs a new chunk.
-        let mut grown = 0;
+        let mut allocated = 0;
         if !is_in_place && (!fits || revokes_lease) {
-            grown = self.begin_chunk(segment, position, batch.base_offset, batch.len, chunk_len);
+            allocated = self.begin_chunk(segment, position, batch.base_offset, batch.len, chunk_len);
         }
         let Some(chunk) = self.chunks.back_mut() else { unreachable!("there is a chunk that fits now") };
         let (range, copied) = match body {
@@ -161,7 +161,7 @@ impl TailCache {
         }
         chunk.len = range.end;
         chunk.end_offset = batch.last_offset + 1;
-        Appended { grown, copied }
+        Appended { allocated, copied }
     }
 
     /// Records that the last batch follows a `gap` in the offsets. A fetch from inside the gap must find that batch
@@ -188,12 +188,12 @@ impl TailCache {
         if self.lease_pause > 0 || last.is_some_and(|chunk| chunk.tail.is_leased()) {
             return None;
         }
-        let mut grown = 0;
-        if last.is_none_or(|chunk| chunk.tail.room() < len) {
-            grown = self.begin_chunk(segment, position, end_offset, len, chunk_len);
+        let mut allocated = 0;
+        if last.is_none_or(|chunk| chunk.tail.spare_len() < len) {
+            allocated = self.begin_chunk(segment, position, end_offset, len, chunk_len);
         }
         let chunk = self.chunks.back_mut()?;
-        Some((chunk.tail.lease(len), grown))
+        Some((chunk.tail.lease(len), allocated))
     }
 
     /// Starts a chunk that has space for `batch_len` bytes at `position`. Returns its size.

@@ -127,7 +127,7 @@ impl Model {
             (false, copied) if copied == summary.len => {}
             other => panic!("a batch is copied whole or not at all: {other:?}"),
         }
-        self.held += appended.grown;
+        self.held += appended.allocated;
         records::batch::patch(&mut batch.bytes, batch.base, 3);
         if let Some((bytes, _)) = self.segments.get_mut(&self.active) {
             bytes.extend(&batch.bytes);
@@ -149,8 +149,8 @@ impl Model {
     fn take_lease(&mut self) {
         let len = layout::HEADER_LEN + self.below(3_000) as usize;
         let (position, chunk_len) = (self.position(), self.chunk_len());
-        if let Some((lease, grown)) = self.cache.lease(self.active, position, self.end_offset, len, chunk_len) {
-            self.held += grown;
+        if let Some((lease, allocated)) = self.cache.lease(self.active, position, self.end_offset, len, chunk_len) {
+            self.held += allocated;
             self.lease = Some(lease.into_buf());
         }
     }

@@ -223,7 +223,7 @@ impl Run {
             self.append(&mut shard, id, life as i32 + 4)?;
             if self.rng.below(30) == 0 {
                 let end = shard.set().offsets(id).end;
-                shard.set().put_snapshot(id, end, snapshot::encode(&self.producers));
+                shard.set().write_snapshot(id, end, snapshot::encode(&self.producers));
             }
             for _ in 0..self.rng.below(60) {
                 turn(&mut shard, &mut self.producers.transactions, false)?;
@@ -358,7 +358,7 @@ fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) ->
         match event {
             StorageEvent::CompactionDue { id } => {
                 if !is_reading {
-                    transactions.trim(0, shard.set().first_dirty(id));
+                    transactions.trim(0, shard.set().first_dirty_offset(id));
                 }
                 let aborted = transactions.aborted().collect();
                 shard.set().compact(id, CompactionTerms { upto: i64::MAX, last_batches: Vec::new(), aborted });

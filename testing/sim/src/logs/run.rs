@@ -371,7 +371,7 @@ impl Run {
         let Some((name, id)) = self.pick(true) else { return Ok(()) };
         let timestamp = self.shard().io.wall().0 - self.rng.below(5_000) as i64;
         let start = self.shard().set().offsets(id).start;
-        let task = self.shard().set().lookup_time(id, timestamp);
+        let task = self.shard().set().lookup_timestamp(id, timestamp);
         let slot = self.shard().io.spawn_for_result(task);
         let hit = match self.until("a search", &slot)? {
             Err(ReadError::STALE_PLAN) => return Ok(()),
@@ -396,14 +396,14 @@ impl Run {
     fn advance_start(&mut self) {
         let Some((_, id)) = self.pick(false) else { return };
         let to = self.shard().set().offsets(id).durable - self.rng.below(40) as i64;
-        self.shard().set().advance_start(id, to);
+        self.shard().set().advance_log_start(id, to);
     }
 
     fn snapshot(&mut self) {
         let Some((name, id)) = self.pick(true) else { return };
         let upto = self.shard().set().offsets(id).durable;
         if let Some(state) = self.model(&name).snapshot(upto) {
-            self.shard().set().put_snapshot(id, upto, state);
+            self.shard().set().write_snapshot(id, upto, state);
         }
     }
 

@@ -253,7 +253,8 @@ impl Relocation {
     fn copy(&mut self, cx: &Context<'_>, log: &mut Log, base: i64, bytes: u64, end: i64) {
         let copy =
             self.copies.entry(base).or_insert(SegmentCopy { check: None, bytes: 0, end: base, is_complete: false });
-        let from_start = || SegmentCheck::new(ExpectedSegment::part(bytes, end), base, ScanStart::loose(base));
+        let from_start =
+            || SegmentCheck::new(ExpectedSegment::part(bytes, end), base, ScanStart::from_base_offset(base));
         let mut check = copy.check.take().unwrap_or_else(from_start);
         check.grow(bytes, end);
 

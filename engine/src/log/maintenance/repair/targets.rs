@@ -138,7 +138,7 @@ pub(super) fn restore_start(log: &mut Log, rebuilt: &Rebuilt) {
     let Some(start) = log.offsets.missing_start() else { return };
     let mut epochs = Epochs::default();
     rebuilt.indexes.iter().for_each(|index| index.add_epochs(&mut epochs));
-    log.epochs.entries().iter().for_each(|&(epoch, offset)| epochs.note(epoch, offset));
+    log.epochs.entries().iter().for_each(|&(epoch, offset)| epochs.assign(epoch, offset));
     epochs.truncate_prefix(start);
     log.epochs = epochs;
     log.offsets.restore_local_start();

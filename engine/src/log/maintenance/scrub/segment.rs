@@ -181,7 +181,7 @@ async fn read_with_retry(io: &Io, path: &Path, bytes_max: u64) -> io::Result<Vec
 
 /// A check from `start`, or else from the first batch.
 fn check_without_index(segment: &PlannedSegment, start: Option<ScanStart>) -> SegmentCheck {
-    let start = start.unwrap_or_else(|| ScanStart::loose(segment.base));
+    let start = start.unwrap_or_else(|| ScanStart::from_base_offset(segment.base));
     SegmentCheck::new(ExpectedSegment::part(segment.written_bytes, segment.end), segment.base, start)
 }
 

@@ -36,7 +36,7 @@ impl Run {
                 self.model(&name).cutting = Some(offset);
             }
             FollowerStep::Read | FollowerStep::Cut => {}
-            FollowerStep::AdvanceStart => self.shard().set().advance_start(id, offset),
+            FollowerStep::AdvanceStart => self.shard().set().advance_log_start(id, offset),
             FollowerStep::CutByEpoch => {
                 let told_end = [offset, offset, end, end + 5, start / 2][self.rng.below(5) as usize];
                 self.cut_by_epoch(&name, id, told_end)?;

@@ -36,7 +36,7 @@ impl Run {
                 self.wait(SETTLE_MS)?;
                 let (start, end) = (self.logs[name].start, self.logs[name].end);
                 if start + 1 < end - 5 {
-                    self.shard().set().advance_start(id, start + 1);
+                    self.shard().set().advance_log_start(id, start + 1);
                     self.shard().set().truncate_suffix(id, end - 5);
                     self.model(name).cutting = Some(end - 5);
                 }
@@ -63,7 +63,7 @@ impl Run {
     fn leave_files_to_recycle(&mut self, name: &str, id: LogId) -> Result<(), Violation> {
         (0..2).try_for_each(|_| self.fill_segment(name, id, 0))?;
         self.wait(SETTLE_MS)?;
-        self.shard().set().advance_start(id, i64::MAX);
+        self.shard().set().advance_log_start(id, i64::MAX);
         self.wait(SETTLE_MS)
     }
 

@@ -58,7 +58,7 @@ pub(crate) fn kill_when_a_snapshot_is_ahead_of_its_log() -> Checked {
 
     let (id, end) = (run.ids[NAME], run.logs[NAME].end);
     let state = run.model(NAME).snapshot(end).ok_or("the log is empty")?;
-    run.shard().set().put_snapshot(id, end, state);
+    run.shard().set().write_snapshot(id, end, state);
     while run.logs[NAME].durable < end
         && !run.world.fs_list().iter().any(|(path, _)| path.file_stem().is_some_and(|it| *it == *format!("{end:020}")))
     {

@@ -80,6 +80,18 @@ pub enum Disconnect {
     Unanswerable(String),
 }
 
+impl Disconnect {
+    /// The response could not be encoded.
+    pub(crate) fn encoding_failed(error: EncodeError) -> Disconnect {
+        Disconnect::Answer(error)
+    }
+
+    /// The request cannot get a response, for the given reason.
+    pub(crate) fn cannot_respond(reason: String) -> Disconnect {
+        Disconnect::Unanswerable(reason)
+    }
+}
+
 impl Header {
     /// The header of `frame`, without a throttle time, and its size in bytes.
     pub(crate) fn decode(frame: &[u8]) -> Result<(Header, usize), Disconnect> {
@@ -128,7 +140,7 @@ impl<C: Chunk> Request<C> {
         let what = self.header.key.name();
         if reader.has_too_many_items() {
             let reason = format!("{what} lists more than {REQUEST_ITEMS_MAX} items; split the request");
-            return Disconnect::Unanswerable(reason);
+            return Disconnect::cannot_respond(reason);
         }
         Disconnect::Decode { what, error }
     }

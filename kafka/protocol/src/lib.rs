@@ -31,6 +31,7 @@ pub mod metadata_record;
 pub mod re2;
 pub mod reader;
 pub mod region;
+mod replica_fetch;
 pub mod shape;
 pub mod sickness;
 pub mod strays;

@@ -56,7 +56,7 @@ impl<'a> Access<'a> {
     }
 
     /// Does not write to the audit log.
-    pub(crate) fn quietly(self) -> Self {
+    pub(crate) fn unaudited(self) -> Self {
         Access { audit: None, ..self }
     }
 
@@ -113,7 +113,7 @@ impl<'a> Access<'a> {
 
     fn authorize_cluster(&self) -> Result<(), ErrorCode> {
         let Some((last, others)) = self.rights().cluster.split_last() else { return Ok(()) };
-        let may = others.iter().any(|it| self.quietly().may_on_cluster(*it)) || self.may_on_cluster(*last);
+        let may = others.iter().any(|it| self.unaudited().may_on_cluster(*it)) || self.may_on_cluster(*last);
         if may { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
     }
 
@@ -126,7 +126,7 @@ impl<'a> Access<'a> {
 
     fn authorize_topic(&self, name: &str) -> Result<(), ErrorCode> {
         let decide = || {
-            self.rights().instead.iter().any(|it| self.quietly().may_on_cluster(*it))
+            self.rights().instead.iter().any(|it| self.unaudited().may_on_cluster(*it))
                 || self.rights().topic.is_some_and(|it| self.may(it, Resource::Topic, name))
         };
         let may = match self.granted {
@@ -187,7 +187,7 @@ impl<'a> Access<'a> {
             Some(ResourceType::BrokerLogger)
                 if self.client.is_at_controller
                     && self.key == ApiKey::IncrementalAlterConfigs
-                    && self.quietly().may_on_cluster(Operation::ClusterAction) =>
+                    && self.unaudited().may_on_cluster(Operation::ClusterAction) =>
             {
                 self.as_node().cluster()
             }
@@ -214,7 +214,7 @@ impl<'a> Access<'a> {
 
     /// The `authorized_operations` of a resource (KIP-430): one bit for each allowed operation.
     pub(crate) fn operations(&self, is_requested: bool, resource: Resource, name: &str) -> i32 {
-        let allowed = resource.operations().iter().filter(|it| self.quietly().may(**it, resource, name));
+        let allowed = resource.operations().iter().filter(|it| self.unaudited().may(**it, resource, name));
         if is_requested { allowed.fold(0, |bits, it| bits | 1 << *it as i32) } else { OPERATIONS_OMITTED }
     }
 

@@ -5,11 +5,11 @@
 
 use crate::partition::producers::{BatchSequence, Producers};
 use crate::partition::request::{
-    FetchClient, FetchHint, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplyTo,
-    TxnVerification,
+    FetchClient, FetchHint, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplicaFetch,
+    ReplyTo, TxnVerification,
 };
 use crate::partition::transactions::Transactions;
-use in_partition::ask::{Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
+use in_partition::ask::{self, Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
 use protocol::batch::{AbortedTransaction, ProducerBatch};
 
 #[doc(hidden)]
@@ -69,14 +69,30 @@ pub(crate) mod in_partition {
 
     #[deprecated(note = "batch validation is internal to the broker")]
     pub mod accept {
-        pub use crate::partition::produce::validate::{
-            AppendRules, ValidatedBatch as Accepted, batch_sequence as sequenced,
-        };
+        pub use crate::partition::produce::validate::{AppendRules, batch_sequence as sequenced};
 
         use super::ask::Failure;
-        use crate::partition::produce::validate::{Validation, validate};
-        use crate::partition::producers::{Producers, RetainedBatch};
+        use crate::partition::produce::validate::{ValidatedBatch, Validation, validate};
+        use crate::partition::producers::{BatchSequence, Producers, RetainedBatch};
         use protocol::batch::Depth;
+        use std::borrow::Cow;
+
+        /// A record set that may be appended.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct Accepted<'a> {
+            /// Exactly one batch, whose base offset is not assigned yet.
+            pub bytes: Cow<'a, [u8]>,
+            /// The last record's offset, relative to the base offset.
+            pub last_offset_delta: i32,
+            /// The largest timestamp, in milliseconds.
+            pub max_timestamp: i64,
+            /// The log append time if the topic uses it, otherwise -1.
+            pub append_time_ms: i64,
+            /// The producer id, epoch and sequence numbers, if the producer is idempotent.
+            pub sequenced: Option<BatchSequence>,
+            /// The batch belongs to a transaction.
+            pub is_transactional: bool,
+        }
 
         /// The result of validating a record set.
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +112,24 @@ pub(crate) mod in_partition {
             now_ms: i64,
         ) -> Result<Verdict<'a>, Failure> {
             Ok(match validate(records, Depth::Deep, zstd_allowed, rules, producers, now_ms)? {
-                Validation::Append(batch) => Verdict::Append(batch),
+                Validation::Append(batch) => {
+                    let ValidatedBatch {
+                        bytes,
+                        last_offset_delta,
+                        max_timestamp,
+                        append_time_ms,
+                        sequence: sequenced,
+                        is_transactional,
+                    } = batch;
+                    Verdict::Append(Accepted {
+                        bytes,
+                        last_offset_delta,
+                        max_timestamp,
+                        append_time_ms,
+                        sequenced,
+                        is_transactional,
+                    })
+                }
                 Validation::Duplicate(original) => Verdict::Repeated(original),
             })
         }
@@ -106,7 +139,7 @@ pub(crate) mod in_partition {
     #[deprecated(note = "the messages between shards are internal")]
     pub mod ask {
         pub use crate::partition::request::{
-            Acks, ListOffsetsParams as ListAsk, ProduceError as Failure, ProduceResult as Produced, ReplicaFetch,
+            Acks, ListOffsetsParams as ListAsk, ProduceError as Failure, ProduceResult as Produced,
             TimestampAndOffset as Listed, TxnMarkerParams as MarkAsk,
         };
 
@@ -117,6 +150,27 @@ pub(crate) mod in_partition {
         use protocol::ErrorCode;
         use protocol::batch::AbortedTransaction;
         use std::sync::Arc;
+
+        /// The state of a follower, as one of its fetches reports it.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub struct ReplicaFetch {
+            /// The follower's broker id.
+            pub id: i32,
+            /// The follower's broker epoch, or -1.
+            pub broker_epoch: i64,
+            /// The partition epoch that the follower knew, or -1. In a later epoch its log may have been replaced by an empty one.
+            pub partition_epoch: i32,
+            /// The follower's durable offset, which is its acknowledgement.
+            pub flushed: i64,
+            /// The follower's log start offset.
+            pub log_start: i64,
+            /// The high watermark that the follower knows. The fetch completes at once if the leader's is higher.
+            pub high_watermark: i64,
+            /// The metadata allows the follower to join the ISR.
+            pub may_join: bool,
+            /// The records sent to the follower count against `leader.replication.throttled.rate`.
+            pub is_throttled: bool,
+        }
 
         /// The address of one partition's response.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -380,7 +434,28 @@ impl From<Fetcher> for FetchClient {
         match old {
             Fetcher::OfLeader => Self::LeaderOnlyConsumer,
             Fetcher::OfAnyReplica { nearest } => Self::Consumer { preferred_replica: nearest },
-            Fetcher::Replica(fetch) => Self::Follower(fetch),
+            Fetcher::Replica(fetch) => {
+                let ask::ReplicaFetch {
+                    id,
+                    broker_epoch,
+                    partition_epoch,
+                    flushed: durable_offset,
+                    log_start,
+                    high_watermark,
+                    may_join,
+                    is_throttled,
+                } = fetch;
+                Self::Follower(ReplicaFetch {
+                    id,
+                    broker_epoch,
+                    partition_epoch,
+                    durable_offset,
+                    log_start,
+                    high_watermark,
+                    may_join,
+                    is_throttled,
+                })
+            }
         }
     }
 }
@@ -391,7 +466,28 @@ impl From<FetchClient> for Fetcher {
         match new {
             FetchClient::LeaderOnlyConsumer => Self::OfLeader,
             FetchClient::Consumer { preferred_replica } => Self::OfAnyReplica { nearest: preferred_replica },
-            FetchClient::Follower(fetch) => Self::Replica(fetch),
+            FetchClient::Follower(fetch) => {
+                let ReplicaFetch {
+                    id,
+                    broker_epoch,
+                    partition_epoch,
+                    durable_offset: flushed,
+                    log_start,
+                    high_watermark,
+                    may_join,
+                    is_throttled,
+                } = fetch;
+                Self::Replica(ask::ReplicaFetch {
+                    id,
+                    broker_epoch,
+                    partition_epoch,
+                    flushed,
+                    log_start,
+                    high_watermark,
+                    may_join,
+                    is_throttled,
+                })
+            }
         }
     }
 }

@@ -96,7 +96,7 @@ impl FetchSender {
                 id,
                 broker_epoch,
                 partition_epoch: position.partition_epoch.0,
-                flushed: position.durable_offset.0,
+                durable_offset: position.durable_offset.0,
                 log_start: position.log_start_offset.0,
                 high_watermark: position.high_watermark.0,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),

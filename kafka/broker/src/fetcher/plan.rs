@@ -121,12 +121,13 @@ impl FetchPlan {
 
     /// Adjusts a replica's position for the source. Returns false if no fetch may be sent until the replica's whole log is durable.
     pub(super) fn adapt(&self, position: &mut FetchPartition) -> bool {
-        let is_durable = position.flushed_offset >= position.fetch_offset;
+        let is_durable = position.durable_offset() >= position.fetch_offset;
         position.partition_max_bytes = self.partition_bytes_max;
 
         // Only a Ringlog leader of this cluster uses these tagged fields.
         if self.source != Source::Ringlog {
-            (position.flushed_offset, position.partition_epoch) = (-1, -1);
+            position.set_durable_offset(-1);
+            position.partition_epoch = -1;
         }
         if !self.tracks_high_watermark {
             position.high_watermark = i64::MAX;

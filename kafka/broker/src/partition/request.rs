@@ -14,7 +14,7 @@ use protocol::batch::{AbortedTransaction, Marker};
 use protocol::messages::fetch::PartitionData;
 use std::sync::Arc;
 
-pub use crate::replication::leader::ReplicaFetch;
+pub(crate) use crate::replication::leader::ReplicaFetch;
 
 /// The address of one partition's response within a pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -89,7 +89,7 @@ impl Catalog {
 
 /// The primary's response. The caller has checked CLUSTER_ACTION, which permits replicating any topic.
 pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<'_>]) -> Vec<String> {
-    let access = access.quietly();
+    let access = access.unaudited();
     let mut lines =
         vec![format!("cluster {}", image.cluster_id().unwrap_or_default()), format!("version {}", image.version())];
     if !access.may_on_cluster(Operation::Describe) && !access.may(Operation::Describe, Resource::Group, "*") {

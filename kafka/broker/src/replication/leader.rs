@@ -13,23 +13,23 @@ use protocol::messages::alter_partition::BrokerState;
 
 /// The state of a follower as one of its fetches reports it, and what the metadata says about that follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaFetch {
+pub(crate) struct ReplicaFetch {
     /// The follower's broker id.
-    pub id: i32,
+    pub(crate) id: i32,
     /// The follower's broker epoch, or -1.
-    pub broker_epoch: i64,
+    pub(crate) broker_epoch: i64,
     /// The partition epoch that the follower knew, or -1. In a later epoch its log may have been replaced by an empty one.
-    pub partition_epoch: i32,
+    pub(crate) partition_epoch: i32,
     /// The follower's durable offset, which is its acknowledgement. Whether that implies an fsync depends on the topic's `durability`.
-    pub flushed: i64,
+    pub(crate) durable_offset: i64,
     /// The follower's log start offset.
-    pub log_start: i64,
+    pub(crate) log_start: i64,
     /// The high watermark that the follower knows. The fetch completes at once if the leader's is higher.
-    pub high_watermark: i64,
+    pub(crate) high_watermark: i64,
     /// The metadata allows the follower to join the ISR.
-    pub may_join: bool,
+    pub(crate) may_join: bool,
     /// The records sent to the follower count against `leader.replication.throttled.rate`.
-    pub is_throttled: bool,
+    pub(crate) is_throttled: bool,
 }
 
 /// The replication progress of one follower. Times are monotonic milliseconds.
@@ -86,7 +86,7 @@ pub(crate) struct Leader {
 impl FollowerProgress {
     /// The offset that the follower has acknowledged; -1 before its first fetch.
     fn durable_offset(&self) -> Offset {
-        Offset(self.last_fetch.map_or(-1, |fetch| fetch.flushed))
+        Offset(self.last_fetch.map_or(-1, |fetch| fetch.durable_offset))
     }
 
     /// Whether the follower may be proposed for the ISR. Its log must be durable up to `required`.
@@ -101,9 +101,9 @@ impl FollowerProgress {
     /// Raises the offsets in `fetch` to those in `last`, so that an overtaken fetch does not set the follower's progress back.
     /// Outside the ISR, though, the follower may really have restarted its log.
     fn keep_progress(&self, fetch: &mut ReplicaFetch, last: &ReplicaFetch, fetch_offset: Offset) {
-        let is_same_log = fetch_offset.0 >= last.flushed && fetch.partition_epoch == last.partition_epoch;
+        let is_same_log = fetch_offset.0 >= last.durable_offset && fetch.partition_epoch == last.partition_epoch;
         if self.is_in_isr || is_same_log {
-            fetch.flushed = fetch.flushed.max(last.flushed);
+            fetch.durable_offset = fetch.durable_offset.max(last.durable_offset);
             fetch.log_start = fetch.log_start.max(last.log_start);
         }
     }
@@ -223,7 +223,7 @@ impl Leader {
 
     /// Whether follower `id` is in the ISR and has `offset`, so that it can be a consumer's preferred read replica.
     pub(crate) fn follower_has_offset(&self, id: i32, offset: Offset) -> bool {
-        self.last_in_sync_fetch(id).is_some_and(|fetch| (fetch.log_start..=fetch.flushed).contains(&offset.0))
+        self.last_in_sync_fetch(id).is_some_and(|fetch| (fetch.log_start..=fetch.durable_offset).contains(&offset.0))
     }
 
     /// Updates a follower's progress from its fetch. The caller has checked that the follower's log matches the leader's up to
@@ -239,10 +239,10 @@ impl Leader {
         follower.last_fetch_ms = now_ms;
 
         // Only durable records count as acknowledged, and only as far as the logs are known to match.
-        fetch.flushed = if marks::planted!("leader: treat fetched records as durable") {
+        fetch.durable_offset = if marks::planted!("leader: treat fetched records as durable") {
             fetch_offset.0
         } else {
-            fetch.flushed.min(fetch_offset.0)
+            fetch.durable_offset.min(fetch_offset.0)
         };
 
         match follower.last_fetch {
@@ -271,7 +271,7 @@ impl Leader {
     pub(crate) fn is_idle_fetch(&self, fetch: &ReplicaFetch, log_end: Offset) -> bool {
         self.last_in_sync_fetch(fetch.id).is_some_and(|last| {
             (last.broker_epoch, last.partition_epoch) == (fetch.broker_epoch, fetch.partition_epoch)
-                && last.flushed.min(fetch.flushed) >= log_end.0
+                && last.durable_offset.min(fetch.durable_offset) >= log_end.0
                 && last.log_start >= fetch.log_start
         })
     }
@@ -422,7 +422,7 @@ mod tests {
             id: 2,
             broker_epoch: 9,
             partition_epoch,
-            flushed: durable,
+            durable_offset: durable,
             log_start: 0,
             high_watermark: 0,
             may_join: true,

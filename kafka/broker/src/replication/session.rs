@@ -146,8 +146,8 @@ impl FetchSessionHandler {
 
     /// Builds the request for the desired positions. The caller adds the replica id and the limits.
     pub(crate) fn build_request(&mut self) -> FetchRequest<'static> {
-        let (continues, session_epoch) = (self.in_flight > 0, self.epoch);
-        assert!(!(continues && self.has_failed), "a request is pipelined behind one that has failed");
+        let (is_pipelined, session_epoch) = (self.in_flight > 0, self.epoch);
+        assert!(!(is_pipelined && self.has_failed), "a request is pipelined behind one that has failed");
         self.in_flight += 1;
         self.is_full_fetch = session_epoch == 0;
         self.has_failed = false;
@@ -166,7 +166,7 @@ impl FetchSessionHandler {
             entry.sent.clone_from(&entry.desired);
 
             // A pipelined request is read from where the previous response ends, except for a partition that it adds.
-            if !continues || entry.joined_at == UNSENT {
+            if !is_pipelined || entry.joined_at == UNSENT {
                 entry.expected.clone_from(&entry.desired);
             }
             entry.joined_at = entry.joined_at.min(sequence);
@@ -188,7 +188,7 @@ impl FetchSessionHandler {
         FetchRequest {
             session_id: self.id,
             session_epoch,
-            continues,
+            continues: is_pipelined,
             topics: fetch_topics(listed),
             forgotten_topics_data: by_topic(forgotten, forgotten_topic),
             ..FetchRequest::default()

@@ -300,7 +300,7 @@ impl<S: Storage> Broker<S> {
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
         } else if effect.is_none() {
-            self.response_memory.note_taken();
+            self.response_memory.record_polled();
         }
         effect
     }

@@ -297,7 +297,7 @@ impl<S: Storage> Broker<S> {
         planner: Planner<S::Chunk>,
         rejection: Option<&Rejection>,
     ) -> Result<(), Disconnect> {
-        let (access, mut loggers) = (self.access(request).quietly(), self.controller_host.loggers.clone());
+        let (access, mut loggers) = (self.access(request).unaudited(), self.controller_host.loggers.clone());
         // An unauthorized client must learn nothing about the cluster, so its request is planned against an empty
         // image.
         let denial = access.cluster().err().map(Rejection::from);

@@ -26,7 +26,7 @@ pub(super) fn to_validate(
     let steps = local.flat_map(|change| change.steps).filter(|step| is_of_stores(&step.key));
     let named: BTreeMap<String, Option<String>> =
         steps.map(|step| (step.key, (step.operation != Operation::Delete).then_some(step.value))).collect_map();
-    if named.is_empty() || access.quietly().configs(BROKER, &settings.node_id.to_string()).is_err() {
+    if named.is_empty() || access.unaudited().configs(BROKER, &settings.node_id.to_string()).is_err() {
         return None;
     }
 

@@ -118,7 +118,7 @@ pub(super) fn check(
 ) -> Result<(), Rejection> {
     for change in BrokerChange::all_in(request) {
         // The handler rejects an unauthorized client, which must not learn the paths.
-        if access.quietly().configs(BROKER, &change.name).is_err() {
+        if access.unaudited().configs(BROKER, &change.name).is_err() {
             continue;
         }
         if change.is_local(settings) {

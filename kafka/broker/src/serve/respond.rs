@@ -51,7 +51,7 @@ impl<S: Storage> Broker<S> {
             }
             Err(error) => {
                 tracing::error!(api = header.key.name(), version = header.version, %error, "cannot encode the response");
-                self.close_connection(origin, &Disconnect::Answer(error));
+                self.close_connection(origin, &Disconnect::encoding_failed(error));
             }
         }
     }
@@ -68,7 +68,7 @@ impl<S: Storage> Broker<S> {
     pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";
-            self.close_connection(origin, &Disconnect::Unanswerable(reason.to_owned()));
+            self.close_connection(origin, &Disconnect::cannot_respond(reason.to_owned()));
         } else if origin.shard != self.shard {
             self.effects
                 .push_back(Effect::Send { to: origin.shard, msg: ShardMessage::ForwardedResponse { origin, parts } });

@@ -13,7 +13,7 @@ pub(crate) struct ResponseMemory {
     /// The bytes of the large responses that the event loop has not polled yet.
     queued_bytes: usize,
     /// The bytes of those that it has polled since [`Broker::record_network_overcommit`].
-    taken_bytes: usize,
+    polled_bytes: usize,
     /// The bytes of those that it polled earlier, capped at the amount by which the transports exceed their budgets.
     overcommitted_bytes: usize,
     /// The memory of large delayed fetches. Responses have a separate limit of the same size.
@@ -22,13 +22,13 @@ pub(crate) struct ResponseMemory {
 
 impl ResponseMemory {
     pub(super) fn new(bytes_max: usize) -> Self {
-        ResponseMemory { queued_bytes: 0, taken_bytes: 0, overcommitted_bytes: 0, waiting: Pool::new(bytes_max) }
+        ResponseMemory { queued_bytes: 0, polled_bytes: 0, overcommitted_bytes: 0, waiting: Pool::new(bytes_max) }
     }
 
     /// The event loop has polled all responses.
     #[inline]
-    pub(super) fn note_taken(&mut self) {
-        self.taken_bytes = self.taken_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
+    pub(super) fn record_polled(&mut self) {
+        self.polled_bytes = self.polled_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
     }
 
     /// The larger of the responses' and the delayed fetches' usage, since each has the whole limit.
@@ -68,7 +68,7 @@ impl<S: Storage> Broker<S> {
     #[doc(hidden)]
     pub fn record_network_overcommit(&mut self, overcommit_bytes: impl FnOnce() -> usize) {
         let memory = &mut self.response_memory;
-        let bytes = memory.overcommitted_bytes.saturating_add(std::mem::take(&mut memory.taken_bytes));
+        let bytes = memory.overcommitted_bytes.saturating_add(std::mem::take(&mut memory.polled_bytes));
         if bytes > 0 {
             memory.overcommitted_bytes = bytes.min(overcommit_bytes());
         }

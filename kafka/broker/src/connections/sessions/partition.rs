@@ -57,8 +57,8 @@ pub(crate) struct FetchPosition {
 
 impl FetchPosition {
     pub(crate) fn of(request: &FetchPartition) -> FetchPosition {
-        // A Kafka follower does not send Ringlog's tagged field `FlushedOffset`. Its fetch offset is its acknowledgement.
-        let durable_offset = match request.flushed_offset {
+        // A Kafka follower sends no durable offset. Its fetch offset is its acknowledgement.
+        let durable_offset = match request.durable_offset() {
             ..0 => request.fetch_offset,
             durable => durable.min(request.fetch_offset),
         };

@@ -39,7 +39,7 @@ impl From<ValidatedBatch<'_>> for AppendInfo {
             last_offset_delta: batch.last_offset_delta,
             max_timestamp: batch.max_timestamp,
             append_time_ms: batch.append_time_ms,
-            sequence: batch.sequenced,
+            sequence: batch.sequence,
             is_transactional: batch.is_transactional,
         }
     }

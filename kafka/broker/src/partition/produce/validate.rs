@@ -91,19 +91,19 @@ impl Default for AppendRules {
 
 /// A record set that may be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidatedBatch<'a> {
+pub(crate) struct ValidatedBatch<'a> {
     /// Exactly one batch, whose base offset is not assigned yet.
-    pub bytes: Cow<'a, [u8]>,
+    pub(crate) bytes: Cow<'a, [u8]>,
     /// The last record's offset, relative to the base offset.
-    pub last_offset_delta: i32,
+    pub(crate) last_offset_delta: i32,
     /// The largest timestamp, in milliseconds.
-    pub max_timestamp: i64,
+    pub(crate) max_timestamp: i64,
     /// The log append time if the topic uses it, otherwise -1.
-    pub append_time_ms: i64,
+    pub(crate) append_time_ms: i64,
     /// The producer id, epoch and sequence numbers, if the producer is idempotent.
-    pub sequenced: Option<BatchSequence>,
+    pub(crate) sequence: Option<BatchSequence>,
     /// The batch belongs to a transaction.
-    pub is_transactional: bool,
+    pub(crate) is_transactional: bool,
 }
 
 /// The result for a valid record set.
@@ -166,7 +166,7 @@ pub(super) fn validate_with<'a>(
         last_offset_delta: batch.last_offset_delta(),
         max_timestamp: if rules.log_append_time { now_ms } else { valid.max_timestamp },
         append_time_ms,
-        sequenced: sequence,
+        sequence,
         is_transactional: batch.is_transactional(),
     }))
 }

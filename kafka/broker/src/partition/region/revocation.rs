@@ -32,7 +32,7 @@ impl<C> Partition<C> {
     }
 
     /// Whether `batch` revokes records that this replica has treated as committed, and may have compacted as such.
-    pub(in crate::partition) fn is_committed_here_but_revoked(
+    pub(in crate::partition) fn is_failover_abort_of_committed(
         &self,
         store: &impl Storage,
         batch: &ProducerBatch,

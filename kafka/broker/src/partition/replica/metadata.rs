@@ -21,7 +21,7 @@ pub(crate) struct PartitionMetadata {
     /// setting its log aside.
     can_set_aside: bool,
     /// Fewer than two other replicas are in sync, so this log is set aside where it would otherwise be deleted.
-    is_last_spare_copy: bool,
+    may_be_last_intact_copy: bool,
     /// Every replica is on a Ringlog broker that sends [replica reports](crate::replication::report) and serves repairs.
     supports_replica_reports: bool,
     /// The leader epoch of the last unclean election, if one is known.
@@ -39,7 +39,7 @@ impl PartitionMetadata {
             is_being_added: false,
             allows_unclean_election: false,
             can_set_aside: false,
-            is_last_spare_copy: false,
+            may_be_last_intact_copy: false,
             supports_replica_reports: false,
             unclean_epoch: LeaderEpoch::NONE,
             history_epoch: LeaderEpoch(i32::MAX),
@@ -62,7 +62,7 @@ impl PartitionMetadata {
         self.can_set_aside = !state.directories.is_empty();
 
         let others_in_sync = state.isr.iter().filter(|id| **id != me).count();
-        self.is_last_spare_copy = others_in_sync < 2 && self.can_set_aside && !is_recopying;
+        self.may_be_last_intact_copy = others_in_sync < 2 && self.can_set_aside && !is_recopying;
     }
 
     /// A broker that is upgraded registers again, which need not change the partition. So this is updated separately.
@@ -101,8 +101,8 @@ impl PartitionMetadata {
         self.can_set_aside
     }
 
-    pub(crate) fn is_last_spare_copy(&self) -> bool {
-        self.is_last_spare_copy
+    pub(crate) fn may_be_last_intact_copy(&self) -> bool {
+        self.may_be_last_intact_copy
     }
 
     /// Whether every replica is on a Ringlog broker that sends replica reports. A Kafka broker sends none.

@@ -95,7 +95,7 @@ pub(crate) fn log_for_in_place_receive<S: Storage>(
     bytes: usize,
 ) -> Option<LogId> {
     // The request is authorized again once it has arrived, and only that goes to the audit log.
-    let access = broker.access_of(client, ApiKey::Produce).quietly();
+    let access = broker.access_of(client, ApiKey::Produce).unaudited();
     let topic = match topic {
         TopicRef::Name(name) => access.topic_ref(name),
         TopicRef::Id(id) => access.topic_ref_by_id(*id),
@@ -138,7 +138,7 @@ fn produce<S: Storage>(
         // Permission for the transactional id is required only if a batch is transactional. As a second guard, a partition rejects such a
         // batch when it comes without a `txn_verification`.
         let access = broker.access(request);
-        if access.quietly().transactional_id(id).is_ok() {
+        if access.unaudited().transactional_id(id).is_ok() {
             txn_verification =
                 Some(TxnVerification::configured(&broker.image, id, header.version >= ADDS_PARTITIONS_SINCE));
         } else if has_transactional_batch(&pending.body, body, split_records.as_deref()) {

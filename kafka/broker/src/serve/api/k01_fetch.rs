@@ -86,8 +86,8 @@ fn start<S: Storage>(
         bytes_max = bytes_max.min(broker.connections.fetch_bytes_max(&broker.image, broker.now, origin.conn));
     }
 
-    // `continues` is Ringlog's tagged field for a pipelined fetch, which reads on from where the previous response ends.
-    let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.continues);
+    // A pipelined fetch, Ringlog's extension, reads on from where the previous response ends.
+    let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.is_pipelined());
     let wants_delay = body.max_wait_ms > 0 && !is_interrupted;
 
     // A delayed fetch holds memory for each partition. That of consumers is limited.

@@ -61,7 +61,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
         // A follower with CLUSTER_ACTION needs no permission for the topic.
         let access = broker.access(request);
-        let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
+        let is_node = body.replica_id >= 0 && access.as_node().unaudited().cluster().is_ok();
         let topic = if is_node { access.as_node() } else { access }.topic_ref(&requested.name);
 
         for partition in &requested.partitions {

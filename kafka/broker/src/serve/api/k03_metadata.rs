@@ -47,7 +47,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     }
 
     let body = request.body(MetadataRequest::decode)?;
-    let missing = topics_to_create(&broker.image, broker.access(request).quietly(), &body);
+    let missing = topics_to_create(&broker.image, broker.access(request).unaudited(), &body);
     if missing.is_empty() {
         return respond(broker, request);
     }
@@ -88,7 +88,7 @@ fn auto_creates(image: &MetadataImage, body: &MetadataRequest<'_>) -> bool {
 }
 
 pub(super) fn may_create(access: Access<'_>, name: &str) -> bool {
-    access.quietly().may_on_cluster(Operation::Create) || access.may(Operation::Create, Resource::Topic, name)
+    access.unaudited().may_on_cluster(Operation::Create) || access.may(Operation::Create, Resource::Topic, name)
 }
 
 fn response<'a>(
@@ -106,7 +106,7 @@ fn response<'a>(
     let mut topics: Vec<MetadataResponseTopic<'a>> = if all {
         image
             .topics()
-            .filter(|topic| access.quietly().topic_name(&topic.name).is_ok())
+            .filter(|topic| access.unaudited().topic_name(&topic.name).is_ok())
             .map(|topic| describe_topic(image, topic))
             .collect()
     } else {

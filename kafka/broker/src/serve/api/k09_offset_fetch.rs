@@ -213,7 +213,7 @@ fn visible<'a>(
     access: Access<'_>,
     result: &'a OffsetsResult,
 ) -> impl Iterator<Item = (&'a OffsetsTopic, &'a [Option<Committed>], bool)> {
-    let access = if result.is_of_all { access.quietly() } else { access };
+    let access = if result.is_of_all { access.unaudited() } else { access };
     let is_denied =
         move |name: &str| result.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
     let all = result.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));

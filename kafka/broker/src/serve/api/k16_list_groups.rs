@@ -39,7 +39,7 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroup
     }
 
     // Without DESCRIBE on the cluster, a client sees only the groups that it may describe.
-    let access = broker.access_of(&pending.client, pending.header.key).quietly();
+    let access = broker.access_of(&pending.client, pending.header.key).unaudited();
     if !access.may_on_cluster(security::acl::Operation::Describe) {
         response.groups.retain(|group| access.group(&group.group_id).is_ok());
     }

@@ -42,7 +42,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .and_then(|new| plan.create_topic(&new, controller.random()));
         planned.iter().for_each(|created| mutations.count(created.partitions.len()));
         topics.push(match planned {
-            Ok(created) if !access.quietly().may(Operation::DescribeConfigs, Resource::Topic, &created.name) => {
+            Ok(created) if !access.unaudited().may(Operation::DescribeConfigs, Resource::Topic, &created.name) => {
                 CreatableTopicResult {
                     topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
                     num_partitions: -1,

@@ -61,7 +61,7 @@ fn plan(
 ) -> (Plan, Vec<DeletableTopicResult<'static>>) {
     let Planning { controller, access, .. } = planning;
     let may_describe = |name: &str| {
-        access.quietly().may_on_cluster(Operation::Delete) || access.may(Operation::Describe, Resource::Topic, name)
+        access.unaudited().may_on_cluster(Operation::Delete) || access.may(Operation::Describe, Resource::Topic, name)
     };
 
     let mut plan = controller.plan();

@@ -30,7 +30,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let access = broker.access(request);
     let authorized = match &body.transactional_id {
         Some(id) => access.transactional_id(id),
-        None if access.quietly().may_on_cluster(Operation::IdempotentWrite) || access.may_write_any_topic() => Ok(()),
+        None if access.unaudited().may_on_cluster(Operation::IdempotentWrite) || access.may_write_any_topic() => Ok(()),
         None => {
             access.may_on_cluster(Operation::IdempotentWrite).then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
         }

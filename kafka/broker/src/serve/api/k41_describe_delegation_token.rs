@@ -18,7 +18,7 @@ use security::acl::{Operation, Resource};
 
 /// Describes tokens.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let (body, access) = (request.body(DescribeDelegationTokenRequest::decode)?, broker.access(request).quietly());
+    let (body, access) = (request.body(DescribeDelegationTokenRequest::decode)?, broker.access(request).unaudited());
     let owners: Option<Vec<String>> =
         body.owners.map(|all| all.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect());
     let is_shown = |token: &&Token| {

@@ -30,7 +30,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     // changes.
     let opened_in = broker.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.quorum_epoch);
     if opened_in.zip(broker.controller_epoch()).is_some_and(|(then, now)| then < now) {
-        return Err(Disconnect::Unanswerable(
+        return Err(Disconnect::cannot_respond(
             "this forwarding connection is older than the controller's election".to_owned(),
         ));
     }

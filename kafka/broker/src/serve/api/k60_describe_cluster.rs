@@ -31,7 +31,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     // A joining node sends this request too, and may have only CLUSTER_ACTION.
     let access = broker.access(request);
     let is_denied = is_at_controller
-        && !access.quietly().may_on_cluster(Operation::ClusterAction)
+        && !access.unaudited().may_on_cluster(Operation::ClusterAction)
         && !access.may_on_cluster(Operation::Alter);
     let refused = match body.endpoint_type {
         _ if is_denied => Some((

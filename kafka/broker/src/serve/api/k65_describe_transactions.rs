@@ -36,7 +36,7 @@ pub(crate) fn respond<S: Storage>(
     request: &Request<S::Chunk>,
     results: &[TxnResult],
 ) -> Result<(), Disconnect> {
-    let access = broker.access(request).quietly();
+    let access = broker.access(request).unaudited();
     let topic = |(topic, partitions): (Arc<str>, _)| TopicData { topic: topic.to_string().into(), partitions };
     let states = ids(request)?.into_iter().zip(results).map(|(transactional_id, result)| match result {
         Ok(TxnOutcome::Transactions(found)) => {

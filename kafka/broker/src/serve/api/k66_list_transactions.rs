@@ -66,7 +66,7 @@ pub(crate) fn respond<S: Storage>(
 
     response
         .transaction_states
-        .retain(|it| broker.access(request).quietly().transactional_id(&it.transactional_id).is_ok());
+        .retain(|it| broker.access(request).unaudited().transactional_id(&it.transactional_id).is_ok());
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

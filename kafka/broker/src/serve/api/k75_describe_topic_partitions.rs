@@ -46,7 +46,7 @@ fn response<'a>(
     let start = first.map_or("", |cursor| &*cursor.topic_name);
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in names_from(image, body, start) {
-        if body.topics.is_empty() && access.quietly().topic_name(&name).is_err() {
+        if body.topics.is_empty() && access.unaudited().topic_name(&name).is_err() {
             continue;
         } else if let Err(code) = access.topic_name(&name) {
             response.topics.push(failed(code, name));

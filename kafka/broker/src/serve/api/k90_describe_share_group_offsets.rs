@@ -166,7 +166,7 @@ fn response_skeleton<S: Storage>(
 
     let access = broker.access_of(&pending.client, pending.header.key);
     for OffsetsTopic { name, partitions, .. } in topics.unwrap_or_default() {
-        let topic = if is_of_all { access.quietly() } else { access }.topic_ref(&name);
+        let topic = if is_of_all { access.unaudited() } else { access }.topic_ref(&name);
         let summary = match topic {
             Err(_) if is_of_all => continue,
             Err(error @ ErrorCode::TopicAuthorizationFailed) => Err(error),

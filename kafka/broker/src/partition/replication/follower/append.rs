@@ -81,7 +81,7 @@ fn compare_with_log<S: Storage>(
     // The log may be deleted only for a batch that was committed without this replica.
     let failover_aborts_committed = !batch.is_log_fresh
         && batch.is_committed
-        && batch.producer_batch.as_ref().is_some_and(|it| partition.is_committed_here_but_revoked(store, it));
+        && batch.producer_batch.as_ref().is_some_and(|it| partition.is_failover_abort_of_committed(store, it));
 
     // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike. Nothing is compacted during a restore.
     let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
@@ -94,7 +94,7 @@ fn compare_with_log<S: Storage>(
         offsets: Offset(batch.view.base_offset())..Offset(batch.view.next_offset()),
         log_end: partition.offsets.log_end(),
         is_log_empty: partition.offsets.is_empty(),
-        is_last_spare_copy: partition.metadata.is_last_spare_copy(),
+        may_be_last_intact_copy: partition.metadata.may_be_last_intact_copy(),
         failover_aborts_committed,
         gap,
     }

@@ -141,7 +141,7 @@ pub(super) struct IncomingBatch {
     pub(super) log_end: Offset,
     pub(super) is_log_empty: bool,
     /// Fewer than two other replicas are in sync.
-    pub(super) is_last_spare_copy: bool,
+    pub(super) may_be_last_intact_copy: bool,
     /// The batch is a committed failover abort of a transaction that this log has treated as committed.
     pub(super) failover_aborts_committed: bool,
     /// Present if the leader has compacted records away that this log has never seen.
@@ -213,7 +213,7 @@ pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
         BatchAction::RecopyAfterFailover
     } else if !batch.gap.as_ref().is_some_and(CompactionGap::may_hide_deletion) {
         BatchAction::Append
-    } else if batch.is_last_spare_copy && matches!(batch.source, Source::Leader(_)) {
+    } else if batch.may_be_last_intact_copy && matches!(batch.source, Source::Leader(_)) {
         BatchAction::SetAsideOutdated
     } else {
         BatchAction::RecopyOutdated
@@ -322,7 +322,7 @@ mod tests {
             offsets: Offset(50)..Offset(60),
             log_end: Offset(50),
             is_log_empty: false,
-            is_last_spare_copy: false,
+            may_be_last_intact_copy: false,
             failover_aborts_committed: false,
             gap: None,
         };
@@ -347,8 +347,8 @@ mod tests {
             (gap(Some(100), false), RecopyOutdated),
             (gap(Some(-11), false), RecopyOutdated),
             (gap(None, false), RecopyOutdated),
-            (IncomingBatch { is_last_spare_copy: true, ..gap(None, false) }, SetAsideOutdated),
-            (IncomingBatch { is_last_spare_copy: true, source: region(6), ..gap(None, false) }, RecopyOutdated),
+            (IncomingBatch { may_be_last_intact_copy: true, ..gap(None, false) }, SetAsideOutdated),
+            (IncomingBatch { may_be_last_intact_copy: true, source: region(6), ..gap(None, false) }, RecopyOutdated),
         ] {
             assert_eq!(decide_batch(&batch), expected, "{batch:?}");
         }

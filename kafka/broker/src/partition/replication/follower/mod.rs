@@ -81,19 +81,21 @@ impl<S: Storage> Partitions<S> {
 
         // DeleteRecords completes by the followers' log start offsets, so this is the one that would survive a crash.
         let checkpointed_start = partition.checkpointed_log_start(&self.store);
-        Some(FetchPartition {
+        let mut position = FetchPartition {
             partition: key.index,
             current_leader_epoch: current_leader_epoch.0,
             // A fetch with an outdated partition epoch does not get the follower into the ISR.
             partition_epoch: if partition.disk.stays_out_of_isr() { 0 } else { partition.metadata.partition_epoch().0 },
             fetch_offset: offsets.log_end().max(follower.min_fetch_offset()).0,
-            // Ringlog's tagged field for the durable offset. It acknowledges records in place of the fetch offset.
-            flushed_offset: offsets.durable().max(follower.min_fetch_offset()).0,
             last_fetched_epoch: last_fetched_epoch.0,
             log_start_offset: offsets.log_start().min(checkpointed_start).0,
             high_watermark: follower.leader_high_watermark().0,
             ..FetchPartition::default()
-        })
+        };
+
+        // Ringlog's extension: the durable offset acknowledges records, in place of the fetch offset.
+        position.set_durable_offset(offsets.durable().max(follower.min_fetch_offset()).0);
+        Some(position)
     }
 
     /// Makes [`Partitions::poll_fetch_position_change`] return the partition once its next fetch may have changed.

@@ -78,7 +78,7 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
         (false, Some(code)) => {
             broker.close_connection(
                 origin,
-                &Disconnect::Unanswerable(format!("a produce request with acks=0 failed: {code}")),
+                &Disconnect::cannot_respond(format!("a produce request with acks=0 failed: {code}")),
             );
         }
     }

@@ -72,7 +72,7 @@ pub(super) fn resolve<S: Storage>(
     let Some(session) = session else { return Ok((SessionUse::None, Vec::new())) };
 
     let has_idle_partitions = !session.idle.is_empty();
-    Ok((SessionUse::Incremental { id, epoch, has_idle_partitions }, session.partitions_to_read(body.continues)))
+    Ok((SessionUse::Incremental { id, epoch, has_idle_partitions }, session.partitions_to_read(body.is_pipelined())))
 }
 
 /// The partitions that the request lists.

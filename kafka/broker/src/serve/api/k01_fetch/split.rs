@@ -19,7 +19,7 @@ pub(super) fn by_partition<S: Storage>(
     let access = broker.access_of(client, ApiKey::Fetch);
     let access = if fetch.is_replica { access.as_node() } else { access };
     let is_unauthorized_replica =
-        fetch.is_replica && (!broker.settings.has_inter_broker_listener() || access.quietly().cluster().is_err());
+        fetch.is_replica && (!broker.settings.has_inter_broker_listener() || access.unaudited().cluster().is_err());
 
     let mut split = SplitRequest::new();
     let mut previous: Option<&TopicRef> = None;

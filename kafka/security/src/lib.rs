@@ -11,6 +11,7 @@ pub mod sasl;
 pub mod settings;
 pub mod tls;
 
+mod compat;
 mod http;
 
 use aws_lc_rs::{constant_time, digest, hmac};

@@ -6,7 +6,7 @@ use broker::metadata::MetadataImage;
 use protocol::batch::SchemaRef;
 use registry::{Caller, Credentials, Host, Permission, ReadOnly, Table};
 use schemas::wire::SchemaId;
-use security::acl::{Asker, CLUSTER, Operation, Resource, Verdict};
+use security::acl::{CLUSTER, Operation, Requester, Resource, Verdict};
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -58,8 +58,8 @@ impl Host for NodeHost {
             Permission::AlterTopicConfigs(name) => (Operation::AlterConfigs, Resource::Topic, name),
             Permission::AlterClusterConfigs => (Operation::AlterConfigs, Resource::Cluster, CLUSTER),
         };
-        let asker = Asker { principal: &caller.principal, host: caller.peer };
-        match authorizer.decide(&image.clients().acls, asker, operation, resource, name) {
+        let requester = Requester { principal: &caller.principal, host: caller.peer };
+        match authorizer.decide(&image.clients().acls, requester, operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
             Verdict::DefaultAllow => image.version() > 0,
             verdict => verdict.allows(),

@@ -4,7 +4,7 @@
 
 use super::java_address;
 use protocol::ApiKey;
-use security::acl::{Asker, Operation, Resource, Verdict};
+use security::acl::{Operation, Requester, Resource, Verdict};
 use security::printable;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ struct Window {
 /// The operation that is authorized, with its principal and resource.
 #[derive(Clone, Copy)]
 pub(super) struct Action<'a> {
-    pub(super) asker: Asker<'a>,
+    pub(super) requester: Requester<'a>,
     pub(super) key: ApiKey,
     pub(super) operation: Operation,
     pub(super) resource: Resource,
@@ -87,7 +87,7 @@ impl Audit {
     }
 }
 
-fn line(Action { asker, key, operation, resource, name }: Action<'_>, verdict: Verdict<'_>) -> String {
+fn line(Action { requester, key, operation, resource, name }: Action<'_>, verdict: Verdict<'_>) -> String {
     let rule = match verdict {
         Verdict::Rule(acl) => format!(
             "MatchingAcl(acl=StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}])",
@@ -103,9 +103,9 @@ fn line(Action { asker, key, operation, resource, name }: Action<'_>, verdict: V
     };
     format!(
         "Principal = {} is {} operation = {operation} from host = {} on resource = {}:LITERAL:{} for request = {} with resourceRefCount = 1 based on rule {rule}",
-        printable(asker.principal),
+        printable(requester.principal),
         if verdict.allows() { "Allowed" } else { "Denied" },
-        java_address(asker.host),
+        java_address(requester.host),
         resource.title(),
         printable(name),
         key.name(),

@@ -5,11 +5,11 @@
 //! their coordinators, cluster operations before a handler runs, and metadata changes where they are planned.
 
 mod audit;
-mod granted;
+mod cache;
 mod rights;
 
 pub(crate) use audit::Audit;
-pub(crate) use granted::Granted;
+pub(crate) use cache::AclCache;
 pub(crate) use rights::INTER_BROKER;
 pub use rights::Rights;
 
@@ -18,7 +18,7 @@ use crate::client::loopback;
 use crate::metadata::{MetadataImage, TopicImage};
 use audit::Action;
 use protocol::{ApiKey, ErrorCode, Uuid};
-use security::acl::{Asker, Authorizer, CLUSTER, Operation, Resource, Verdict};
+use security::acl::{Authorizer, CLUSTER, Operation, Requester, Resource, Verdict};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -36,13 +36,13 @@ pub(crate) struct Access<'a> {
     /// The audit log and the current time. `None` while a list is filtered, because the client did not request what is
     /// left out.
     audit: Option<(&'a Audit, u64)>,
-    granted: Option<&'a Granted>,
+    cache: Option<&'a AclCache>,
 }
 
 impl<'a> Access<'a> {
     /// Authorizes against the ACLs in `image`.
     pub(crate) fn new(image: &'a MetadataImage, client: &'a Client, key: ApiKey) -> Self {
-        Access { image, client, key, rights: None, audit: None, granted: None }
+        Access { image, client, key, rights: None, audit: None, cache: None }
     }
 
     pub(crate) fn audited(self, audit: &'a Audit, now_ms: u64) -> Self {
@@ -51,8 +51,8 @@ impl<'a> Access<'a> {
 
     /// Reuses earlier decisions about topics.
     #[inline]
-    pub(crate) fn cached(self, granted: &'a Granted) -> Self {
-        Access { granted: Some(granted), ..self }
+    pub(crate) fn cached(self, cache: &'a AclCache) -> Self {
+        Access { cache: Some(cache), ..self }
     }
 
     /// Does not write to the audit log.
@@ -62,7 +62,7 @@ impl<'a> Access<'a> {
 
     /// Requires the permissions of a broker, for a request that only brokers send.
     pub(crate) fn as_node(self) -> Self {
-        Access { rights: Some(&INTER_BROKER), granted: None, ..self }
+        Access { rights: Some(&INTER_BROKER), cache: None, ..self }
     }
 
     #[inline]
@@ -70,8 +70,8 @@ impl<'a> Access<'a> {
         self.image.settings().security.authorizer.as_ref()
     }
 
-    fn asker(&self) -> Asker<'a> {
-        Asker { principal: self.client.principal(), host: self.client.peer.ip() }
+    fn requester(&self) -> Requester<'a> {
+        Requester { principal: self.client.principal(), host: self.client.peer.ip() }
     }
 
     fn rights(&self) -> Rights {
@@ -83,13 +83,17 @@ impl<'a> Access<'a> {
         let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {
             return true;
         };
-        let verdict = match authorizer.decide(&self.image.clients().acls, self.asker(), operation, resource, name) {
+        let verdict = match authorizer.decide(&self.image.clients().acls, self.requester(), operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
             Verdict::DefaultAllow if self.image.version() == 0 => Verdict::DefaultDeny,
             verdict => verdict,
         };
         if let Some((audit, now_ms)) = self.audit {
-            audit.record(Action { asker: self.asker(), key: self.key, operation, resource, name }, verdict, now_ms);
+            audit.record(
+                Action { requester: self.requester(), key: self.key, operation, resource, name },
+                verdict,
+                now_ms,
+            );
         }
         verdict.allows()
     }
@@ -101,7 +105,7 @@ impl<'a> Access<'a> {
     /// Whether there is a topic that the client may write to.
     pub(crate) fn may_write_any_topic(&self) -> bool {
         self.authorizer().is_none_or(|it| {
-            it.allows_on_any(&self.image.clients().acls, self.asker(), Operation::Write, Resource::Topic)
+            it.allows_on_any(&self.image.clients().acls, self.requester(), Operation::Write, Resource::Topic)
         })
     }
 
@@ -129,9 +133,9 @@ impl<'a> Access<'a> {
             self.rights().instead.iter().any(|it| self.unaudited().may_on_cluster(*it))
                 || self.rights().topic.is_some_and(|it| self.may(it, Resource::Topic, name))
         };
-        let may = match self.granted {
-            Some(granted) if !Audit::logs_allowed() => {
-                granted.allows(&self.image.clients().acls, self.client, self.key, name, decide)
+        let may = match self.cache {
+            Some(cache) if !Audit::logs_allowed() => {
+                cache.allows(&self.image.clients().acls, self.client, self.key, name, decide)
             }
             _ => decide(),
         };

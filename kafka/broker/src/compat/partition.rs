@@ -8,7 +8,7 @@ use crate::partition::request::{
     FetchClient, FetchHint, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplicaFetch,
     ReplyTo, TxnVerification,
 };
-use crate::partition::transactions::Transactions;
+use crate::partition::transactions::{OpenTransaction, Transactions};
 use in_partition::ask::{self, Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
 use protocol::batch::{AbortedTransaction, ProducerBatch};
 
@@ -35,6 +35,12 @@ impl Producers {
 
 #[doc(hidden)]
 impl Transactions {
+    /// The producer's open transaction.
+    #[deprecated(note = "use `Transactions::open_transaction`")]
+    pub fn open_of(&self, producer_id: i64) -> Option<OpenTransaction> {
+        self.open_transaction(producer_id)
+    }
+
     /// Makes the transactions whose markers are below the high watermark stable.
     #[deprecated(note = "producer state is internal to the broker")]
     pub fn settle(&mut self, high_watermark: i64) {

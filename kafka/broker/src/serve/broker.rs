@@ -1,7 +1,7 @@
 //! The [`Broker`] of one shard: its state, and the entry points that its host calls. The path of a request continues in
 //! `dispatch`.
 
-use crate::access::{Audit, Granted};
+use crate::access::{AclCache, Audit};
 use crate::api;
 use crate::connections::heartbeat_wait::Ending;
 use crate::connections::sessions::Sessions;
@@ -72,7 +72,7 @@ pub struct Broker<S: Storage> {
     pub(crate) connections: Connections,
     pub(super) scram: scram_users::ScramState,
     pub(crate) audit: Audit,
-    pub(crate) acl_cache: Granted,
+    pub(crate) acl_cache: AclCache,
 
     /// The replicas that this shard owns, like Kafka's `ReplicaManager`.
     pub(crate) partitions: Partitions<S>,
@@ -130,7 +130,7 @@ impl<S: Storage> Broker<S> {
             connections: Connections::default(),
             scram: scram_users::ScramState::new(shard.0),
             audit: Audit::default(),
-            acl_cache: Granted::default(),
+            acl_cache: AclCache::default(),
             counters: Counters::default(),
             replication_counters: ReplicationCounters::default(),
             request_clock_us: 0,

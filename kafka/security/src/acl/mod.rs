@@ -1,10 +1,12 @@
-//! Access control lists: the rules, and what Kafka's StandardAuthorizer decides by them.
+//! ACLs, and an authorizer that decides as Kafka's `StandardAuthorizer` does.
 
 #[cfg(test)]
 mod oracle;
 mod subnet;
 mod words;
 
+#[doc(hidden)]
+pub use crate::compat::in_acl::*;
 pub use subnet::Subnet;
 pub use words::{Operation, Pattern, Permission, Resource};
 
@@ -13,16 +15,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The name of the one resource of its type.
+/// The name of the cluster resource.
 pub const CLUSTER: &str = "kafka-cluster";
-/// As a literal name or a host: every one.
+/// Matches any resource name or host.
 pub const WILDCARD: &str = "*";
-/// As a principal: every one.
+/// Matches any principal.
 pub const EVERYBODY: &str = "User:*";
-/// Who has not said who it is.
+/// The principal of an unauthenticated client.
 pub const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// One rule.
+/// One ACL binding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the fields are Kafka's")]
 pub struct Acl {
@@ -35,7 +37,7 @@ pub struct Acl {
     pub permission: Permission,
 }
 
-/// Which rules are meant. `None` and `Any` stand for all.
+/// Selects ACLs. `None` and `Any` match everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of a rule")]
 pub struct Filter<'a> {
@@ -48,25 +50,25 @@ pub struct Filter<'a> {
     pub permission: Permission,
 }
 
-/// Who asks.
+/// The client whose request is authorized.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
-    /// As `User:name`.
+pub struct Requester<'a> {
+    /// Its principal, as `User:name`.
     pub principal: &'a str,
-    /// Where from.
+    /// Its IP address.
     pub host: IpAddr,
 }
 
-/// What has decided.
+/// The result of an authorization, by what decided it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict<'a> {
     /// `super.users`.
     SuperUser,
-    /// This rule.
+    /// This ACL, which allows or denies.
     Rule(&'a Acl),
-    /// No rule is about the resource, and `allow.everyone.if.no.acl.found` is on.
+    /// No ACL matches the resource, and `allow.everyone.if.no.acl.found` is on.
     DefaultAllow,
-    /// Nothing allows it.
+    /// No ACL allows the operation.
     DefaultDeny,
 }
 
@@ -79,7 +81,7 @@ pub struct Authorizer {
     pub allows_without_rule: bool,
 }
 
-/// All rules. A decision looks only at those of its resource and its principal, however many others there are.
+/// All ACLs, indexed so that an authorization visits only those of its resource and principal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, Arc<Acl>>,
@@ -109,21 +111,22 @@ impl Acl {
         format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
     }
 
-    /// Kafka compares text, so that `::1` never matches there.
-    fn is_from(&self, host: IpAddr) -> bool {
+    /// Compares addresses. Kafka compares their text, so `::1` never matches there.
+    fn matches_host(&self, host: IpAddr) -> bool {
         self.host == WILDCARD
             || self.host.parse::<IpAddr>().is_ok_and(|own| own.to_canonical() == host.to_canonical())
             || self.host.parse::<Subnet>().is_ok_and(|subnet| subnet.contains(host))
     }
 
-    /// Who may change a thing may look at it; who may not change it may still.
-    fn speaks_of(&self, asked: Operation) -> bool {
+    /// As in Kafka, allowing READ, WRITE, DELETE or ALTER implies DESCRIBE, and ALTER_CONFIGS implies DESCRIBE_CONFIGS.
+    /// A denial implies nothing.
+    fn matches_operation(&self, requested: Operation) -> bool {
         use Operation::*;
         let is_implied = matches!(
-            (asked, self.operation),
+            (requested, self.operation),
             (Describe, Read | Write | Delete | Alter) | (DescribeConfigs, AlterConfigs)
         );
-        [All, asked].contains(&self.operation) || (is_implied && self.permission == Permission::Allow)
+        [All, requested].contains(&self.operation) || (is_implied && self.permission == Permission::Allow)
     }
 
     fn covers(&self, name: &str) -> bool {
@@ -135,7 +138,7 @@ impl Acl {
 }
 
 impl Filter<'_> {
-    /// Whether it means `acl`.
+    /// Whether the filter selects `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         let is_named = match self.pattern {
             Pattern::Match => self.name.is_none_or(|name| acl.covers(name)),
@@ -151,7 +154,7 @@ impl Filter<'_> {
 }
 
 impl Verdict<'_> {
-    /// Whether it may be done.
+    /// Whether the operation is allowed.
     pub fn allows(self) -> bool {
         match self {
             Verdict::SuperUser | Verdict::DefaultAllow => true,
@@ -169,7 +172,7 @@ impl Acls {
 
     /// Whether this very rule is there.
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.about(acl.resource, &acl.name)
+        self.for_resource(acl.resource, &acl.name)
             .filter_map(|all| all.get(&acl.principal))
             .flatten()
             .any(|known| **known == *acl)
@@ -208,8 +211,8 @@ impl Acls {
         of_type.prefixed.retain(|_, names| !names.is_empty());
     }
 
-    /// The rules that touch a resource, whoever they are for.
-    fn about<'a>(&'a self, resource: Resource, name: &str) -> impl Iterator<Item = &'a ByPrincipal> {
+    /// The ACLs that match a resource, for all principals.
+    fn for_resource<'a>(&'a self, resource: Resource, name: &str) -> impl Iterator<Item = &'a ByPrincipal> {
         let names = &self.by_resource[resource as usize];
         let prefixed = names.prefixed.range(..=name.len()).filter_map(move |(len, names)| names.get(name.get(..*len)?));
         names.literal.get(name).into_iter().chain(prefixed).chain(names.literal.get(WILDCARD))
@@ -227,25 +230,27 @@ impl Names {
 }
 
 impl Authorizer {
-    /// Whether `asker` may do this to that resource. A rule that denies wins over all that allow.
+    /// Whether `requester` may perform `operation` on the resource. DENY takes precedence over ALLOW.
     pub fn decide<'a>(
         &self,
         acls: &'a Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         resource: Resource,
         name: &str,
     ) -> Verdict<'a> {
-        if self.super_users.contains(asker.principal) {
+        if self.super_users.contains(requester.principal) {
             return Verdict::SuperUser;
         }
         let mut verdict = if self.allows_without_rule { Verdict::DefaultAllow } else { Verdict::DefaultDeny };
-        for rules in acls.about(resource, name) {
+        for rules in acls.for_resource(resource, name) {
             if verdict == Verdict::DefaultAllow {
                 verdict = Verdict::DefaultDeny;
             }
-            for acl in [asker.principal, EVERYBODY].into_iter().filter_map(|principal| rules.get(principal)).flatten() {
-                if acl.speaks_of(operation) && acl.is_from(asker.host) {
+            for acl in
+                [requester.principal, EVERYBODY].into_iter().filter_map(|principal| rules.get(principal)).flatten()
+            {
+                if acl.matches_operation(operation) && acl.matches_host(requester.host) {
                     verdict = Verdict::Rule(acl);
                     if !verdict.allows() {
                         return verdict;
@@ -256,17 +261,23 @@ impl Authorizer {
         verdict
     }
 
-    /// Whether there is any name at all for which `asker` may do this.
-    pub fn allows_on_any(&self, acls: &Acls, asker: Asker<'_>, operation: Operation, resource: Resource) -> bool {
-        // Kafka asks about this very name, to learn of super users and of the default.
-        if self.decide(acls, asker, operation, resource, "hardcode").allows() {
+    /// Whether `requester` may perform `operation` on any resource of this type (Kafka's `authorizeByResourceType`).
+    pub fn allows_on_any(
+        &self,
+        acls: &Acls,
+        requester: Requester<'_>,
+        operation: Operation,
+        resource: Resource,
+    ) -> bool {
+        // Kafka authorizes this literal name first, which covers super users and the default.
+        if self.decide(acls, requester, operation, resource, "hardcode").allows() {
             return true;
         }
         let applies = |acl: &&Acl| {
             acl.resource == resource
-                && [asker.principal, EVERYBODY].contains(&&*acl.principal)
+                && [requester.principal, EVERYBODY].contains(&&*acl.principal)
                 && [Operation::All, operation].contains(&acl.operation)
-                && acl.is_from(asker.host)
+                && acl.matches_host(requester.host)
         };
         let (allowing, denying): (Vec<&Acl>, Vec<&Acl>) =
             acls.iter().map(|(_, acl)| acl).filter(applies).partition(|acl| acl.permission == Permission::Allow);
@@ -292,9 +303,10 @@ mod tests {
     #[test]
     fn a_denial_wins_and_one_rule_ends_the_default_until_it_goes() {
         let authorizer = Authorizer { allows_without_rule: true, ..Authorizer::default() };
-        let asker = Asker { principal: "User:a", host: [127, 0, 0, 1].into() };
-        let may =
-            |acls: &Acls, operation, name| authorizer.decide(acls, asker, operation, Resource::Topic, name).allows();
+        let requester = Requester { principal: "User:a", host: [127, 0, 0, 1].into() };
+        let may = |acls: &Acls, operation, name| {
+            authorizer.decide(acls, requester, operation, Resource::Topic, name).allows()
+        };
         let mut acls = Acls::default();
         acls.insert(Uuid([1; 16]), rule(Permission::Allow, Pattern::Literal, "abc", "User:a"));
         acls.insert(Uuid([2; 16]), rule(Permission::Deny, Pattern::Prefixed, "a", EVERYBODY));

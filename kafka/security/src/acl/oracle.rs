@@ -31,10 +31,10 @@ fn decisions_are_kafkas() {
                 acls.insert(Uuid([id; 16]), acl);
                 continue;
             }
-            let asker = Asker { principal, host: host.parse().unwrap() };
+            let requester = Requester { principal, host: host.parse().unwrap() };
             let ours = (
-                authorizer.decide(&acls, asker, operation, resource, name).allows(),
-                authorizer.allows_on_any(&acls, asker, operation, resource),
+                authorizer.decide(&acls, requester, operation, resource, name).allows(),
+                authorizer.allows_on_any(&acls, requester, operation, resource),
             );
             assert_eq!(ours, (one == 1, other == 1), "{part} in {line}");
             counts[usize::from(ours.0)] += 1;

@@ -290,7 +290,7 @@ impl<C> Partition<C> {
         let Some(BatchSequence { producer_id, epoch, first, .. }) = info.sequence else { return Ok(()) };
         let reject = |code, reason: &str| Err(ProduceError::new(code, format!("producer {producer_id}: {reason}")));
         match verification {
-            _ if !info.is_transactional => match self.producers.transactions.open_of(producer_id) {
+            _ if !info.is_transactional => match self.producers.transactions.open_transaction(producer_id) {
                 Some(_) => {
                     reject(ErrorCode::InvalidTxnState, "its open transaction has to end before it writes outside one")
                 }

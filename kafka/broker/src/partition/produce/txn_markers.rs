@@ -28,7 +28,7 @@ impl<S: Storage> Partitions<S> {
 
         // A region that has become a follower ends only the transactions that it began itself, while its log still ends with its
         // own records. Any other marker is acknowledged without being appended.
-        let open = partition.producers.transactions.open_of(producer_id);
+        let open = partition.producers.transactions.open_transaction(producer_id);
         if partition.region.is_read_only()
             && partition.leader().is_ok()
             && !is_revocation
@@ -79,7 +79,7 @@ impl<C> Partition<C> {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 
-        let is_late = match self.producers.transactions.open_of(producer_id) {
+        let is_late = match self.producers.transactions.open_transaction(producer_id) {
             Some(open) if bumps_epoch && epoch != i16::MAX => epoch <= open.epoch,
             Some(open) => epoch < open.epoch,
             None => self.producers.is_fenced(producer_id, epoch),

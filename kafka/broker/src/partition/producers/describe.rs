@@ -17,6 +17,6 @@ impl<S: Storage> Partitions<S> {
     }
 
     pub(crate) fn open_transaction(&self, key: &PartitionKey, producer_id: i64) -> Option<OpenTransaction> {
-        self.table.get(key)?.producers.transactions.open_of(producer_id)
+        self.table.get(key)?.producers.transactions.open_transaction(producer_id)
     }
 }

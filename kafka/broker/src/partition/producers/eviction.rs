@@ -18,7 +18,7 @@ impl Producers {
     /// Forgets producers whose last append was `expiration_ms` ago or earlier, unless they have a transaction open.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.by_id.retain(|id, it| {
-            now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_of(*id).is_some()
+            now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_transaction(*id).is_some()
         });
         self.by_age = None;
         self.expire_notes(now_ms, expiration_ms);
@@ -55,7 +55,7 @@ impl Producers {
             }
             Some(_) => producer.seen_ms <= cutoffs.expired_ms,
         };
-        is_old && self.transactions.open_of(id).is_none()
+        is_old && self.transactions.open_transaction(id).is_none()
     }
 
     /// [`Transactions::trim`](crate::partition::transactions::Transactions::trim), which releases memory.
@@ -65,7 +65,7 @@ impl Producers {
         if aborted.len() < aborted.capacity() / 4 {
             aborted.shrink_to_fit();
         }
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// Keeps only what a replica needs to continue a log from here, where all markers are committed: the open
@@ -73,20 +73,20 @@ impl Producers {
     pub(in crate::partition) fn reduce_to_upload_state(&mut self, live: &Producers) {
         self.transactions.advance_high_watermark(i64::MAX);
         self.transactions.aborted = Default::default();
-        self.by_id.retain(|id, _| live.by_id.contains_key(id) || self.transactions.open_of(*id).is_some());
+        self.by_id.retain(|id, _| live.by_id.contains_key(id) || self.transactions.open_transaction(*id).is_some());
         self.by_age = None;
-        self.recharge();
+        self.update_memory_charge();
     }
 
     pub(in crate::partition) fn evict(&mut self, producer_id: i64) {
         self.take(producer_id);
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// From now on these producers count against `memory`.
     pub(in crate::partition) fn charge_to(&mut self, memory: &Pool) {
         self.charge = memory.charge(0);
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// Replaces the state with `other`, and stays charged to the same pool.
@@ -96,11 +96,11 @@ impl Producers {
         let Producers { charge, mut first_batches, retrying, .. } = std::mem::take(self);
         first_batches.retain(|id, _| !other.has_batches(*id));
         *self = Producers { charge, first_batches, retrying, ..other };
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// Updates the charge after the size of a map has changed.
-    pub(super) fn recharge(&mut self) {
+    pub(super) fn update_memory_charge(&mut self) {
         let bytes = self.by_id.len() * PRODUCER_BYTES + self.note_count() * PRODUCER_NOTE_BYTES;
         self.charge.resize(bytes + self.transactions.aborted.len() * ABORTED_BYTES);
     }
@@ -119,7 +119,7 @@ impl Producers {
             by_age.insert((producer.seen_ms, id));
         }
         self.by_id.insert(id, producer);
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// The producer that has been idle longest, if possible one without an open transaction.
@@ -127,7 +127,11 @@ impl Producers {
         let by_age =
             self.by_age.get_or_insert_with(|| self.by_id.iter().map(|(id, it)| (it.seen_ms, *id)).collect_set());
         assert_eq!(by_age.len(), self.by_id.len(), "the index follows every change");
-        by_age.iter().find(|(_, id)| self.transactions.open_of(*id).is_none()).or(by_age.first()).map(|(_, id)| *id)
+        by_age
+            .iter()
+            .find(|(_, id)| self.transactions.open_transaction(*id).is_none())
+            .or(by_age.first())
+            .map(|(_, id)| *id)
     }
 
     fn take(&mut self, id: i64) -> Option<Producer> {

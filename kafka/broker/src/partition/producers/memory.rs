@@ -69,7 +69,7 @@ impl<S: Storage> Partitions<S> {
         let is_new = !producers.knows(batch.producer_id);
         let may_abort_more = producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.has_reserve(1);
         let begins_transaction = params.txn_verification.is_some()
-            && producers.transactions.open_of(batch.producer_id).is_none()
+            && producers.transactions.open_transaction(batch.producer_id).is_none()
             && producers.check(batch) == Ok(None);
         let message = if is_new {
             memory.pool.warn(now.mono_ms, MemoryLimit::Producers, "a new producer was refused");

@@ -263,7 +263,7 @@ impl Producers {
 
     /// Whether the producer has a transaction open in that epoch.
     pub(in crate::partition) fn is_in_transaction(&self, producer_id: i64, epoch: i16) -> bool {
-        self.transactions.open_of(producer_id).is_some_and(|open| open.epoch == epoch)
+        self.transactions.open_transaction(producer_id).is_some_and(|open| open.epoch == epoch)
     }
 
     /// The coordinator epoch of a producer's last marker, or -1.
@@ -313,7 +313,7 @@ impl Producers {
                 Some(first) => self.transactions.revoke(producer_id, first, offset),
                 None => self.transactions.end(producer_id, offset, marker.is_commit),
             }
-            return self.recharge();
+            return self.update_memory_charge();
         }
         BatchSequence::of(&batch.header).into_iter().for_each(|batch| self.record(&batch, offset, timestamp, now_ms));
         if batch.has_transactional_records() {
@@ -349,7 +349,7 @@ impl Producers {
         (known.epoch, known.seen_ms) = (epoch, seen_ms);
         change(known);
         if had_no_batches {
-            self.recharge();
+            self.update_memory_charge();
         }
     }
 
@@ -367,7 +367,7 @@ impl Producers {
         }
         self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
         self.by_age = None;
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// Whether a batch of the producer has arrived here before.
@@ -388,7 +388,7 @@ impl Producers {
             last_sequence: producer.batches.back().map_or(-1, |batch| batch.last),
             last_timestamp: producer.last().map_or(-1, |(_, timestamp)| timestamp),
             coordinator_epoch: self.coordinator_epoch(producer_id),
-            transaction_start: self.transactions.open_of(producer_id).map_or(-1, |open| open.first),
+            transaction_start: self.transactions.open_transaction(producer_id).map_or(-1, |open| open.first),
         });
         let forgotten = self.transactions.open().filter(|(producer_id, _)| !self.by_id.contains_key(producer_id));
         known.chain(forgotten.map(|(producer_id, open)| ActiveProducer {

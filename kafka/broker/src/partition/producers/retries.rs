@@ -61,7 +61,7 @@ impl Producers {
         } else {
             *first = arrived;
         }
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// `batch` is invalid and will not be retried, so later ones must not wait for it.
@@ -69,7 +69,7 @@ impl Producers {
         let first = self.first_batches.get(&batch.producer_id);
         if first.is_some_and(|first| (first.epoch, first.sequence) == (batch.epoch, batch.first)) {
             self.first_batches.remove(&batch.producer_id);
-            self.recharge();
+            self.update_memory_charge();
         }
     }
 
@@ -79,7 +79,7 @@ impl Producers {
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
             self.dropped.insert(batch.producer_id, DroppedBatch { seen_ms: now_ms, epoch: batch.epoch, sequence: 0 });
-            self.recharge();
+            self.update_memory_charge();
         }
     }
 
@@ -89,7 +89,7 @@ impl Producers {
             self.retrying.clear();
         }
         self.retrying.insert(producer_id, PRODUCER_BATCHES_MAX);
-        self.recharge();
+        self.update_memory_charge();
     }
 
     /// Whether an expected retry explains the sequence gap before `batch`. Each call counts, so a real gap is reported after a few retries.
@@ -132,7 +132,7 @@ impl Producers {
             .retain(|_, first| now_ms.saturating_sub(*first.checked_ms.get_or_insert(now_ms)) < FIRST_BATCH_WAIT_MS);
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
         self.dropped.retain(|_, dropped| now_ms.saturating_sub(dropped.seen_ms) < expiration_ms);
-        self.recharge();
+        self.update_memory_charge();
     }
 
     pub(super) fn note_count(&self) -> usize {

@@ -49,7 +49,7 @@ pub struct Transactions {
 
 impl Transactions {
     /// The transaction that a producer has open.
-    pub fn open_of(&self, producer_id: i64) -> Option<OpenTransaction> {
+    pub fn open_transaction(&self, producer_id: i64) -> Option<OpenTransaction> {
         self.open.get(&producer_id).copied()
     }
 

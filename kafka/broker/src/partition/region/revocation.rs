@@ -41,7 +41,7 @@ impl<C> Partition<C> {
         let may_be_compacted = |first: &i64| self.rules.is_compacted() || *first < store.first_dirty_offset(self.log);
         let Some(first) = first.filter(may_be_compacted) else { return false };
 
-        let open = self.producers.transactions.open_of(batch.header.producer_id);
+        let open = self.producers.transactions.open_transaction(batch.header.producer_id);
         Offset(first) >= self.offsets.local_start() && open.is_none_or(|open| open.first > first)
     }
 }

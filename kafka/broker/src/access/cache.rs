@@ -14,7 +14,7 @@ const SLOTS: usize = 4096;
 
 /// One shard's cache: the ACLs that it is valid for, its slots, and the slot that was used last.
 #[derive(Debug, Default)]
-pub(crate) struct Granted(RefCell<(Arc<Acls>, Vec<Option<Grant>>, usize)>);
+pub(crate) struct AclCache(RefCell<(Arc<Acls>, Vec<Option<Grant>>, usize)>);
 
 #[derive(Debug)]
 struct Grant {
@@ -25,7 +25,7 @@ struct Grant {
     topic: Box<str>,
 }
 
-impl Granted {
+impl AclCache {
     /// Whether `acls` let a client use a topic in the API `key`. On a cache miss, `decide` is called.
     pub(super) fn allows(
         &self,
@@ -76,12 +76,11 @@ mod tests {
     #[test]
     fn an_entry_covers_one_client_api_and_topic_until_the_acls_change() {
         let at = |host: &str| Client::new(format!("{host}:7").parse().unwrap(), "10.0.0.9:9".parse().unwrap());
-        let (granted, acls, alice) =
-            (Granted::default(), Arc::default(), at("10.0.0.1").with_subject(Some("a".into())));
+        let (cache, acls, alice) = (AclCache::default(), Arc::default(), at("10.0.0.1").with_subject(Some("a".into())));
         let is_cached =
-            |acls: &Arc<Acls>, client: &Client, key, topic| granted.allows(acls, client, key, topic, || false);
+            |acls: &Arc<Acls>, client: &Client, key, topic| cache.allows(acls, client, key, topic, || false);
         // "Aa" and "BB" have the same hash.
-        assert!(granted.allows(&acls, &alice, ApiKey::Produce, "Aa", || true));
+        assert!(cache.allows(&acls, &alice, ApiKey::Produce, "Aa", || true));
         assert!(is_cached(&acls, &alice, ApiKey::Produce, "Aa"));
         assert!(!is_cached(&acls, &alice, ApiKey::Produce, "BB") && !is_cached(&acls, &alice, ApiKey::Fetch, "Aa"));
         for other in [at("10.0.0.1"), Client { identity: alice.identity.clone(), ..at("10.0.0.2") }] {

@@ -4,7 +4,7 @@
 //! A range that is read again goes through the page cache, so that the machine's free memory serves further replays.
 //! Checksums are verified either way, and a bad one from the page cache is confirmed by a direct read.
 
-use super::read_cache::{Extent, Location, ReadCache, Use};
+use super::read_cache::{Extent, ExtentUse, Location, ReadCache};
 use super::reader::{DiskReader, PlannedSegment};
 use crate::log::config::LogId;
 use crate::log::disk::open_file::{OpenFile, Route};
@@ -22,7 +22,7 @@ use std::rc::Rc;
 
 /// One read from a segment file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Load {
+pub(crate) struct ExtentLoad {
     /// The first batch to read.
     pub(crate) batch: Location,
     /// The size of that batch, or a header's if it is not known.
@@ -79,7 +79,7 @@ impl DiskReader {
     }
 
     /// Spawns a task that reads `bytes` from `position` on, as far as the cache lacks them and has space. `batch_bytes`
-    /// is as in [`Load`].
+    /// is as in [`ExtentLoad`].
     pub(crate) fn read_ahead(
         &self,
         log: LogId,
@@ -95,11 +95,11 @@ impl DiskReader {
             while batch.position < end && reader.is_healthy(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
                 let wanted_bytes = step_bytes(bytes, reader.cache.borrow().read_ahead_bytes_left());
-                let load = Load { batch, batch_bytes, wanted_bytes, end: segment.written_bytes };
+                let load = ExtentLoad { batch, batch_bytes, wanted_bytes, end: segment.written_bytes };
                 let extent = match cached {
                     Some(extent) => Some(extent),
                     // An error is ignored here. The fetch that reaches this position reports it.
-                    None if reader.may_read_ahead(load) => reader.load(&segment, load, Use::Ahead).await.ok(),
+                    None if reader.may_read_ahead(load) => reader.load(&segment, load, ExtentUse::ReadAhead).await.ok(),
                     None => None,
                 };
                 let advances =
@@ -110,7 +110,7 @@ impl DiskReader {
         });
     }
 
-    fn may_read_ahead(&self, load: Load) -> bool {
+    fn may_read_ahead(&self, load: ExtentLoad) -> bool {
         let cache = self.cache.borrow();
         cache.loading(load.batch).is_none()
             && load.len(load.wanted_bytes).next_power_of_two() <= cache.read_ahead_bytes_left()
@@ -122,7 +122,12 @@ impl DiskReader {
     }
 
     /// Reads and verifies one extent, and caches it if it is intact.
-    pub(crate) async fn load(&self, segment: &PlannedSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
+    pub(crate) async fn load(
+        &self,
+        segment: &PlannedSegment,
+        mut load: ExtentLoad,
+        usage: ExtentUse,
+    ) -> Result<Extent, ReadError> {
         let batch = load.batch;
         let _loading = self.begin_load(load, usage).await;
 
@@ -132,11 +137,11 @@ impl DiskReader {
         }
 
         let _file_permit = self.file_permits.acquire().await;
-        let is_replay = segment.read_history.was_read(batch.position) && self.is_healthy(batch.log, segment);
+        let is_reread = segment.read_history.was_read(batch.position) && self.is_healthy(batch.log, segment);
         // The shard's own thread copies from the page cache, so those reads are kept short.
-        let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
-        let replayed = if is_replay { self.read_page_cache(segment, batch, len).await } else { None };
-        let (extent, is_intact) = match replayed {
+        let len = load.len(if is_reread { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
+        let reread = if is_reread { self.read_page_cache(segment, batch, len).await } else { None };
+        let (extent, is_intact) = match reread {
             Some(extent) => (extent, true),
             None => {
                 let direct = self.file(batch.log, segment, Route::Direct).await?;
@@ -152,7 +157,7 @@ impl DiskReader {
         segment.read_history.record_read(batch.position..extent.verified_end, segment.sealed_bytes());
         // A read that reaches the segment's end leaves little to share, so it is not cached, and the next fetch reads
         // the file again.
-        let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.written_bytes;
+        let is_worth_caching = usage == ExtentUse::ReadAhead || extent.verified_end < segment.written_bytes;
         if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_healthy(batch.log, segment)
         {
             self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
@@ -162,12 +167,16 @@ impl DiskReader {
 
     /// Registers a read as in flight. `None` if another task is already reading there, which happens when an earlier
     /// read cached nothing.
-    async fn begin_load(&self, load: Load, usage: Use) -> Option<Loading<'_>> {
+    async fn begin_load(&self, load: ExtentLoad, usage: ExtentUse) -> Option<Loading<'_>> {
         let gate = Semaphore::new(&self.io, 1);
         let permit = gate.acquire().await;
         let mut cache = self.cache.borrow_mut();
         cache.loading(load.batch).is_none().then(|| {
-            cache.begin_load(load.batch, gate, if usage == Use::Ahead { load.len(load.wanted_bytes) } else { 0 });
+            cache.begin_load(
+                load.batch,
+                gate,
+                if usage == ExtentUse::ReadAhead { load.len(load.wanted_bytes) } else { 0 },
+            );
             Loading { cache: &self.cache, batch: load.batch, _permit: permit }
         })
     }
@@ -213,7 +222,7 @@ fn step_bytes(window_bytes: usize, free_bytes: usize) -> usize {
     window_bytes.min(1 << large.ilog2())
 }
 
-impl Load {
+impl ExtentLoad {
     /// The length of a read of about `bytes`. It aims to end at a batch boundary, assuming equally large batches,
     /// because a partial batch at the end is read twice.
     fn len(self, bytes: usize) -> usize {

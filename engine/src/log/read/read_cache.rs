@@ -40,15 +40,15 @@ pub(crate) struct Extent {
 
 /// Why an extent is in the cache, in the order of eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Use {
+pub(crate) enum ExtentUse {
     /// A fetch has used it, and another consumer may.
     Served,
     /// It was read ahead and most of it is still to be fetched.
-    Ahead,
+    ReadAhead,
 }
 
 /// The eviction order: the use, the expiry time, and a tie-breaker.
-type Rank = (Use, Mono, u64);
+type Rank = (ExtentUse, Mono, u64);
 
 pub(crate) struct ReadCache {
     capacity_bytes: usize,
@@ -57,7 +57,7 @@ pub(crate) struct ReadCache {
     extents: BTreeMap<Location, (Rank, Extent)>,
     /// The keys of `extents`, next victim first.
     ranked: BTreeMap<Rank, Location>,
-    /// The memory of the extents, indexed by [`Use`].
+    /// The memory of the extents, indexed by [`ExtentUse`].
     bytes: [usize; 2],
     /// The reads in flight: a semaphore whose only permit the read holds, and the bytes that it reads ahead.
     loading: BTreeMap<Location, (Semaphore, usize)>,
@@ -99,7 +99,7 @@ impl ReadCache {
             self.peek(batch).filter(|(key, it)| position > key.position.midpoint(it.verified_end))
         {
             let ((_, expires, _), _) = self.extents[&key];
-            self.insert_until(key, extent.clone(), Use::Served, expires);
+            self.insert_until(key, extent.clone(), ExtentUse::Served, expires);
         }
     }
 
@@ -111,7 +111,7 @@ impl ReadCache {
 
     /// Read-ahead gets half of the cache, so that it never evicts itself however many partitions are read.
     pub(crate) fn read_ahead_bytes_left(&self) -> usize {
-        (self.capacity_bytes / 2).saturating_sub(self.bytes[Use::Ahead as usize] + self.loading_ahead_bytes)
+        (self.capacity_bytes / 2).saturating_sub(self.bytes[ExtentUse::ReadAhead as usize] + self.loading_ahead_bytes)
     }
 
     /// The semaphore to wait on, if `batch` is being read.
@@ -129,11 +129,11 @@ impl ReadCache {
         self.loading_ahead_bytes -= ahead_bytes;
     }
 
-    pub(crate) fn insert(&mut self, first_batch: Location, extent: Extent, usage: Use, now: Mono) {
+    pub(crate) fn insert(&mut self, first_batch: Location, extent: Extent, usage: ExtentUse, now: Mono) {
         self.insert_until(first_batch, extent, usage, now.plus_millis(self.lifetime_ms));
     }
 
-    fn insert_until(&mut self, first_batch: Location, extent: Extent, usage: Use, expires: Mono) {
+    fn insert_until(&mut self, first_batch: Location, extent: Extent, usage: ExtentUse, expires: Mono) {
         assert!(first_batch.position < extent.verified_end, "an extent has a verified batch");
         if extent.memory_bytes > self.capacity_bytes / 2 {
             return;
@@ -174,7 +174,7 @@ impl ReadCache {
 
     fn oldest(&self) -> Option<(Mono, Location)> {
         let first = self.ranked.first_key_value()?;
-        let ahead = self.ranked.range((Use::Ahead, Mono(0), 0)..).next().unwrap_or(first);
+        let ahead = self.ranked.range((ExtentUse::ReadAhead, Mono(0), 0)..).next().unwrap_or(first);
         [first, ahead].into_iter().map(|((_, expires, _), key)| (*expires, *key)).min()
     }
 

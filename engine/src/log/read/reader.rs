@@ -7,8 +7,8 @@
 
 use super::cursor::Cursor;
 use super::index_cache::IndexCache;
-use super::read_ahead::{Load, ReadHistory};
-use super::read_cache::{Location, ReadCache, Use};
+use super::read_ahead::{ExtentLoad, ReadHistory};
+use super::read_cache::{ExtentUse, Location, ReadCache};
 use super::suspects::SuspectSegments;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
@@ -314,7 +314,7 @@ impl DiskReader {
         let batch = Location { log: id, segment: cursor.segment.base, position: cursor.position };
         let cached = self.cached(batch).await;
         cursor.has_hit_cache |= cached.is_some();
-        let load = Load {
+        let load = ExtentLoad {
             batch,
             batch_bytes: cursor.bytes_needed,
             wanted_bytes: wanted.min(READ_BYTES),
@@ -322,7 +322,7 @@ impl DiskReader {
         };
         let extent = match cached {
             Some(extent) => extent,
-            None => self.load(cursor.segment, load, Use::Served).await?,
+            None => self.load(cursor.segment, load, ExtentUse::Served).await?,
         };
 
         // A cached extent of an active segment may reach beyond this plan's limit.

@@ -74,7 +74,7 @@ impl LogSet {
             is_flushing: writer.non_durable_bytes(log.needs_fsync()) > unsubmitted_bytes,
             bytes_per_s: log.activity.rate.momentary_bytes_per_s(self.now),
             journal,
-            is_cache_full: log.uses_page_cache() && dir.is_cache_full(),
+            is_page_cache_full: log.uses_page_cache() && dir.is_page_cache_full(),
             lingers_until: log.activity.linger.waits_until(self.now, || writer.unsubmitted_batches()),
         }
     }

@@ -71,7 +71,7 @@ impl ShardJournal {
     pub(super) fn add_batches(&mut self, log: &mut Log) {
         let Some(writer) = log.writers.back_mut() else { unreachable!("a log with waiting batches has a writer") };
         let (base, range) = (writer.base, writer.appended - writer.unrouted_bytes()..writer.appended);
-        writer.submitted_to_journal(range.clone());
+        writer.record_journal_submitted(range.clone());
         self.status.submittable_bytes = self.status.submittable_bytes.saturating_sub(range.end - range.start);
 
         // The segment's file is not durable yet, so the record also says how to create it.
@@ -192,10 +192,10 @@ impl LogSet {
 
         // Any shard may write the records of all. One that is shutting down must not be kept busy by the others.
         let can_write = journal.file.is_open() && (!self.is_closing.get() || journal.in_flight > 0);
-        let pins = PinSummary { is_stuck: !journal.unwritable.is_empty(), ..journal.pins.needs() };
+        let pins = PinSummary { is_stuck: !journal.unwritable.is_empty(), ..journal.pins.summary() };
         let mut steps = Vec::new();
         let status = dir.device.with(|state, me| {
-            state.journal.report(me, pins);
+            state.journal.update_pins(me, pins);
             state.journal.submit(me, &mut journal.outbox);
             state.journal.advance(me, can_write, now, &mut steps);
             state.journal.status_for(me)

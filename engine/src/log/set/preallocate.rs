@@ -206,7 +206,7 @@ impl LogSet {
             let (base, is_recycled) = (writer.base, writer.is_recycled);
             let len = writer.appended.next_multiple_of(BLOCK_BYTES);
             (writer.resizing, writer.reserved) = (Resizing::Shrinking, writer.reserved.min(len));
-            (writer.is_shrunk, writer.is_check_outdated) = (true, true);
+            (writer.is_shrunk, writer.is_lost_file_check_outdated) = (true, true);
 
             let file = if let WriterFile::Open(file) = &writer.file { Some(Rc::clone(file)) } else { None };
             let (io, semaphore) = (self.io.clone(), self.dirs[log.dir.log_dir].file_checks.clone());

@@ -144,7 +144,7 @@ impl LogSet {
         }
         (journal.is_changed, write_backs.is_changed) = (true, true);
         let (status, must_release, is_releasing) = device.with(|state, me| {
-            state.journal.collect(me, &mut journal.completions);
+            state.journal.collect_completions(me, &mut journal.completions);
             (state.journal.status_for(me), state.release.begin(me), state.release.is_in_progress())
         });
 

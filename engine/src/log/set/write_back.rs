@@ -36,7 +36,7 @@ pub(super) struct ShardWriteBacks {
     /// The logs that wait for the page cache to be written back.
     blocked: Vec<LogId>,
     /// The sums of the logs' [`LogWriteBack`] counters.
-    deferred_bytes: u64,
+    journal_only_bytes: u64,
     overdue_bytes: u64,
 }
 
@@ -59,22 +59,22 @@ impl ShardWriteBacks {
 impl DirState {
     /// Whether writes to the page cache have to wait. Only a shard with flushes of its own waits, so that their
     /// completions wake it.
-    pub(super) fn is_cache_full(&self) -> bool {
+    pub(super) fn is_page_cache_full(&self) -> bool {
         self.write_backs.overdue_bytes > 0 && self.device.overdue_bytes() > OVERDUE_BYTES_MAX
     }
 
     /// Updates the directory's backlog for a log that was just processed.
     pub(super) fn account_write_back(&mut self, log: &mut Log) {
-        let (mut deferred, mut overdue) = (0, 0);
+        let (mut journal_only_bytes, mut overdue) = (0, 0);
         if !log.status.is_unwritable_or_deleting() {
             for writer in &log.writers {
                 let journal_only = writer.journal_only_range();
-                deferred += journal_only.end - journal_only.start;
+                journal_only_bytes += journal_only.end - journal_only.start;
                 let is_overdue = log.uses_page_cache() && (log.write_back.wants_flush || writer.is_flush_requested());
                 overdue += if is_overdue { writer.written() - writer.synced() } else { 0 };
             }
         }
-        self.set_backlog(&mut log.write_back, deferred, overdue);
+        self.set_backlog(&mut log.write_back, journal_only_bytes, overdue);
     }
 
     /// The log is leaving this directory.
@@ -83,9 +83,10 @@ impl DirState {
         log.write_back = LogWriteBack::default();
     }
 
-    fn set_backlog(&mut self, log: &mut LogWriteBack, deferred: u64, overdue: u64) {
+    fn set_backlog(&mut self, log: &mut LogWriteBack, journal_only_bytes: u64, overdue: u64) {
         let sums = &mut self.write_backs;
-        sums.deferred_bytes = sums.deferred_bytes + deferred - std::mem::replace(&mut log.deferred_bytes, deferred);
+        sums.journal_only_bytes = sums.journal_only_bytes + journal_only_bytes
+            - std::mem::replace(&mut log.journal_only_bytes, journal_only_bytes);
         let before = std::mem::replace(&mut log.overdue_bytes, overdue);
         if overdue != before {
             sums.overdue_bytes = sums.overdue_bytes + overdue - before;
@@ -108,7 +109,7 @@ impl LogSet {
     pub(super) fn flush_page_cache_if_due(&mut self, id: LogId, base: i64, written: Range<u64>) {
         let Some(log) = self.logs.get(id).filter(|log| log.uses_page_cache()) else { return };
         let period = 2 * self.policy.write_back_period();
-        let ends_period = log.stagger().next_turn(written.start, period) <= written.end;
+        let ends_period = log.stagger().next_due_position(written.start, period) <= written.end;
         // Too few bytes since the last flush are not worth another.
         if ends_period && log.writer(base).is_some_and(|writer| written.end >= writer.synced() + period / 8) {
             self.request_flush(id);
@@ -128,7 +129,7 @@ impl LogSet {
         }
         while self.start_write_backs(index, memory_urgency) {}
 
-        if !self.dirs[index].is_cache_full() {
+        if !self.dirs[index].is_page_cache_full() {
             for id in std::mem::take(&mut self.dirs[index].write_backs.blocked) {
                 let Some(log) = self.logs.get_any_mut(id) else { continue };
                 log.write_back.is_blocked = false;
@@ -139,9 +140,9 @@ impl LogSet {
 
     /// `None` while journaled batches take less than half of the limit on unwritten bytes, and 1,000 at three quarters.
     fn memory_urgency(&self) -> Option<u64> {
-        let deferred: u64 = self.dirs.iter().map(|dir| dir.write_backs.deferred_bytes).sum();
+        let journal_only_bytes: u64 = self.dirs.iter().map(|dir| dir.write_backs.journal_only_bytes).sum();
         let quarter = (self.limits.unwritten_bytes_max as u64 / 4).max(1);
-        deferred.checked_sub(2 * quarter).map(|excess| excess * 1000 / quarter)
+        journal_only_bytes.checked_sub(2 * quarter).map(|excess| excess * 1000 / quarter)
     }
 
     /// Returns whether some of the slots that the device granted were not needed, and have to be returned.
@@ -157,7 +158,7 @@ impl LogSet {
 
         // The closer any resource is to running out, the more write-backs may compete with group flushes.
         let urgencies = [
-            journal.pins.needs().oldest.map(|oldest| journal.status.urgency(oldest)),
+            journal.pins.summary().oldest.map(|oldest| journal.status.urgency(oldest)),
             memory_urgency,
             Some(device.overdue_bytes() * 1000 / OVERDUE_BYTES_MAX),
             Some((waiting.saturating_sub(QUEUE_URGENT.start) * 1000 / QUEUE_URGENT.len()) as u64),

@@ -124,7 +124,7 @@ pub(crate) struct LogWriteBack {
     /// The log's writes wait for the page cache to be written back.
     pub(crate) is_blocked: bool,
     /// Bytes that are only in the journal and in memory.
-    pub(crate) deferred_bytes: u64,
+    pub(crate) journal_only_bytes: u64,
     /// Bytes in the page cache whose flush is due.
     pub(crate) overdue_bytes: u64,
 }

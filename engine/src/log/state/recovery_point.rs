@@ -21,7 +21,7 @@ impl Log {
             false => recovery_point,
         };
         let active_bytes = if is_clean { self.segments.back().map_or(0, |active| active.bytes) } else { 0 };
-        let header_proof = self.header_proof(durable);
+        let header_proof = self.header_checksum(durable);
         CheckpointEntry { uid: self.topic_id, partition: self.partition, start, durable, active_bytes, header_proof }
     }
 
@@ -31,7 +31,7 @@ impl Log {
         {
             return recovery_point;
         }
-        if let Some((recovery_point, _)) = self.inherited_proof() {
+        if let Some((recovery_point, _)) = self.recovered_header_checksum() {
             return recovery_point;
         }
         // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
@@ -47,8 +47,8 @@ impl Log {
 
     /// The base offset of the segment whose durable part ends at `recovery_point`, and the chained checksum of its
     /// batch headers up to there. `None` if that segment is sealed, because its index then has the checksum.
-    fn header_proof(&self, recovery_point: i64) -> Option<(i64, u32)> {
-        if let Some((inherited_point, proof)) = self.inherited_proof() {
+    fn header_checksum(&self, recovery_point: i64) -> Option<(i64, u32)> {
+        if let Some((inherited_point, proof)) = self.recovered_header_checksum() {
             return (inherited_point == recovery_point).then_some(proof);
         }
         let ends_there =
@@ -58,7 +58,7 @@ impl Log {
 
     /// The recovery point and header checksum that a damaged log was recovered with. Checkpoints repeat them, because a
     /// checksum of the damaged headers would make the next recovery accept those.
-    fn inherited_proof(&self) -> Option<(i64, (i64, u32))> {
+    fn recovered_header_checksum(&self) -> Option<(i64, (i64, u32))> {
         let hints = self.integrity.recovery_hints()?;
         let durable = self.offsets.local_start()..=self.offsets.durable();
         hints.recovery_point.filter(|offset| durable.contains(offset)).zip(hints.header_proof)

@@ -61,7 +61,7 @@ pub(crate) struct Load {
     pub(crate) bytes_per_s: u64,
     pub(crate) journal: JournalAccess,
     /// The page cache has more dirty data for this log directory than the disk keeps up with.
-    pub(crate) is_cache_full: bool,
+    pub(crate) is_page_cache_full: bool,
     /// The time until which the log [lingers](Linger) for more batches.
     pub(crate) lingers_until: Option<Mono>,
 }
@@ -115,7 +115,7 @@ impl FlushPolicy {
 
         // With `durability=none`, batches go to the page cache. Only back pressure or an earlier write delays them.
         if load.durability == Durability::None {
-            return match (load.is_cache_full, load.is_flushing && !is_large) {
+            return match (load.is_page_cache_full, load.is_flushing && !is_large) {
                 (true, _) => Plan::Wait(Wait::WriteBack),
                 (false, true) => Plan::Wait(Wait::Flush),
                 (false, false) => Plan::PageCache,
@@ -216,7 +216,7 @@ impl Stagger {
 
     /// The first position after `position` at which the log's work is due, if it is due every `period` bytes. The
     /// result is a block boundary if `period` is a multiple of the block size.
-    pub(crate) fn next_turn(self, position: u64, period: u64) -> u64 {
+    pub(crate) fn next_due_position(self, position: u64, period: u64) -> u64 {
         let phase = ((u128::from(self.0) * u128::from(period)) >> u32::BITS) as u64;
         let phase = phase - phase % BLOCK_BYTES;
         position + period - (position + phase) % period
@@ -235,7 +235,7 @@ mod tests {
         is_flushing: false,
         bytes_per_s: 0,
         journal: JournalAccess::Open,
-        is_cache_full: false,
+        is_page_cache_full: false,
         lingers_until: None,
     };
 
@@ -247,7 +247,7 @@ mod tests {
             (SMALL, Plan::Journal),
             (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
             (Load { is_flushing: true, ..SMALL }, Plan::Journal),
-            (Load { is_cache_full: true, ..SMALL }, Plan::Journal),
+            (Load { is_page_cache_full: true, ..SMALL }, Plan::Journal),
             (Load { unsubmitted_bytes: 64 * KIB, ..SMALL }, Plan::Segment),
             (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Segment),
             (Load { journal: closed, ..SMALL }, Plan::Segment),
@@ -262,7 +262,7 @@ mod tests {
             (Load { lingers_until: Some(soon), unsubmitted_bytes: 128 * KIB, ..SMALL }, Plan::Segment),
             (unflushed, Plan::PageCache),
             (Load { is_flushing: true, ..unflushed }, Plan::Wait(Wait::Flush)),
-            (Load { is_cache_full: true, unsubmitted_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
+            (Load { is_page_cache_full: true, unsubmitted_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
         ] {
             assert_eq!(FlushPolicy::default().plan(&load), plan, "{load:?}");
         }
@@ -296,9 +296,9 @@ mod tests {
         let mut per_tenth = [0; 10];
         for partition in 0..100 {
             let stagger = Stagger::of(b"topic-id-16bytes", partition);
-            let turn = stagger.next_turn(0, PERIOD);
+            let turn = stagger.next_due_position(0, PERIOD);
             assert!(turn.is_multiple_of(BLOCK_BYTES));
-            assert_eq!([turn - 1, turn].map(|at| stagger.next_turn(at, PERIOD)), [turn, turn + PERIOD]);
+            assert_eq!([turn - 1, turn].map(|at| stagger.next_due_position(at, PERIOD)), [turn, turn + PERIOD]);
             per_tenth[((turn - 1) * 10 / PERIOD) as usize] += 1;
         }
         assert!(per_tenth.iter().all(|count| (8..=12).contains(count)), "{per_tenth:?}");

@@ -39,7 +39,7 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 /// Tracks a segment from its first append until it is sealed.
 ///
 /// For each group flush, the caller routes the appended bytes with [`Self::route_to_segment`] or
-/// [`Self::submitted_to_journal`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require, reports
+/// [`Self::record_journal_submitted`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require, reports
 /// the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
     /// Base offset of the segment.
@@ -57,7 +57,7 @@ pub(crate) struct SegmentWriter {
     /// The file is known to have no unused preallocated space.
     pub(crate) is_shrunk: bool,
     /// The file was shrunk while a check for a lost file was running, so that check may wrongly find it too short.
-    pub(crate) is_check_outdated: bool,
+    pub(crate) is_lost_file_check_outdated: bool,
     /// The file is open for buffered writes instead of direct I/O.
     pub(crate) is_buffered: bool,
     /// The file belonged to a deleted segment, so old batches follow its end instead of zeros.
@@ -83,7 +83,7 @@ pub(crate) struct SegmentWriter {
     /// The start of that batch, if this writer wrote it.
     last_complete_start: Option<BatchEnd>,
     /// Batches were written since the last check that the file at the segment's path has them.
-    pub(crate) is_unchecked: bool,
+    pub(crate) needs_lost_file_check: bool,
     /// A check has found that the [file was deleted or replaced](super::lost_file).
     pub(crate) has_lost_file: bool,
     /// The end of the last durable batch.
@@ -164,7 +164,7 @@ impl SegmentWriter {
             skips_preallocation: false,
             has_awaited_release: false,
             is_shrunk: false,
-            is_check_outdated: false,
+            is_lost_file_check_outdated: false,
             is_buffered: false,
             is_recycled: false,
             has_unverified_tail: false,
@@ -178,7 +178,7 @@ impl SegmentWriter {
             batch_ends: VecDeque::new(),
             last_complete: end,
             last_complete_start: None,
-            is_unchecked: false,
+            needs_lost_file_check: false,
             has_lost_file: false,
             durable: end,
             segment_routed_upto: at,
@@ -225,7 +225,7 @@ impl SegmentWriter {
         let first = BatchEnd { position: 0, offset: self.base, header_crc: 0 };
         let batches = self
             .last_complete_start
-            .filter(|_| self.is_unchecked || self.is_rolled)
+            .filter(|_| self.needs_lost_file_check || self.is_rolled)
             .map_or_else(Vec::new, |last| vec![first, last]);
         // A move to another log directory closes the file, and does not copy its reserved space.
         let reserved = if matches!(self.file, WriterFile::Open(_)) { self.reserved } else { 0 };
@@ -487,7 +487,7 @@ impl SegmentWriter {
         // A batch end is needed until its batch is both durable and written, which happens in either order.
         let complete_end = self.durable.position.min(self.written);
         while let Some(batch_end) = self.batch_ends.pop_front_if(|end| end.position <= complete_end) {
-            (self.last_complete_start, self.last_complete, self.is_unchecked) =
+            (self.last_complete_start, self.last_complete, self.needs_lost_file_check) =
                 (Some(self.last_complete), batch_end, true);
         }
         self.durable.offset

@@ -94,7 +94,10 @@ impl Block {
     }
 
     /// Encodes the block with `records`, each a header and the slices of its contents.
-    pub(crate) fn seal<'a>(&self, records: impl Iterator<Item = (RecordHeader, &'a [Slice])> + Clone) -> Slice {
+    pub(crate) fn encode_with_records<'a>(
+        &self,
+        records: impl Iterator<Item = (RecordHeader, &'a [Slice])> + Clone,
+    ) -> Slice {
         let bytes = |slices: &[Slice]| slices.iter().map(|slice| slice.len()).sum::<usize>();
         let payload: usize = records.clone().map(|(_, slices)| RECORD_HEADER_LEN + bytes(slices)).sum();
         let block_len = Block::len_with(payload) as usize;
@@ -276,7 +279,7 @@ mod tests {
 
     fn sealed() -> Slice {
         let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
-        BLOCK.seal([(header(1), &two[..]), (header(2), &[])].into_iter())
+        BLOCK.encode_with_records([(header(1), &two[..]), (header(2), &[])].into_iter())
     }
 
     #[test]

@@ -247,7 +247,8 @@ mod tests {
         /// Writes block `sequence` as the n-th of a region. An empty text makes its record an invalidation.
         fn put(&mut self, region: usize, n: usize, sequence: u64, needed: u64, text: &'static [u8]) -> &mut File {
             let block = Block { sequence, nonce: 9, needed, durable: sequence.saturating_sub(3) };
-            let sealed = block.seal([(header(1, sequence), &[Slice::from_static(text)][..])].into_iter());
+            let sealed =
+                block.encode_with_records([(header(1, sequence), &[Slice::from_static(text)][..])].into_iter());
             let at = region * REGION + n * BLOCK_BYTES as usize;
             self.bytes[at..at + sealed.len()].copy_from_slice(&sealed);
             self

@@ -63,11 +63,11 @@ impl FileChecker {
         let Some(writer) = active_writer(log) else { return };
         let expected = match depth {
             Depth::Length => ExpectedFile { batches: Vec::new(), ..writer.expected_file() },
-            Depth::Batches if writer.is_unchecked => writer.expected_file(),
+            Depth::Batches if writer.needs_lost_file_check => writer.expected_file(),
             Depth::Batches => return,
         };
-        writer.is_unchecked &= expected.batches.is_empty();
-        writer.is_check_outdated = false;
+        writer.needs_lost_file_check &= expected.batches.is_empty();
+        writer.is_lost_file_check_outdated = false;
         let (base, is_known_lost) = (writer.base, writer.has_lost_file);
 
         // As one of the log's tasks, the check delays a truncation or a move, which would remove the file legitimately.
@@ -86,7 +86,9 @@ impl FileChecker {
         if !is_lost || log.status.is_deleting() {
             return Ok(());
         }
-        let Some(writer) = log.writer_mut(base).filter(|writer| !writer.is_check_outdated) else { return Ok(()) };
+        let Some(writer) = log.writer_mut(base).filter(|writer| !writer.is_lost_file_check_outdated) else {
+            return Ok(());
+        };
         writer.has_lost_file = true;
 
         let is_replicated = log.replication.is_replicated;

@@ -52,7 +52,7 @@ impl DirState {
     pub(in crate::log::set) fn handle_journal_write(&mut self, sequence: u64, result: io::Result<Duration>) {
         self.journal.is_changed = true;
         match result {
-            Ok(latency) => self.device.with(|state, _| state.journal.block_written(sequence, latency)),
+            Ok(latency) => self.device.with(|state, _| state.journal.handle_block_written(sequence, latency)),
             Err(error) => self.fail_journal(&error),
         }
     }
@@ -132,7 +132,7 @@ impl LogSet {
         let dir = &mut self.dirs[index];
         match (step, &dir.journal.file) {
             (Step::Write(at, block, records), JournalFile::Open(file)) => {
-                let op = Op::WriteSynced { file: file.id, at, bufs: vec![records.seal(block)] };
+                let op = Op::WriteSynced { file: file.id, at, bufs: vec![records.encode_block(block)] };
                 let purpose = LogOp::JournalWrite { dir: index, sequence: block.sequence, _file: Rc::clone(file) };
                 self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_group_flush(self.now)), op);
             }
@@ -160,7 +160,7 @@ impl LogSet {
             }
             (Step::RetryAt(at), _) => dir.journal.retry_at = Some(at),
             // Operators match on this message, in which "fenced" means unwritable.
-            (Step::GiveUp, _) => dir.fail_journal(&io::Error::other("it is full, and holds records of a fenced log")),
+            (Step::Fail, _) => dir.fail_journal(&io::Error::other("it is full, and holds records of a fenced log")),
         }
     }
 
@@ -173,10 +173,10 @@ impl LogSet {
         let data = dir.path.display();
         dir.journal.is_changed = true;
         match outcome {
-            FileOutcome::Created(Ok(created)) => dir.device.with(|state, _| state.journal.created(created)),
+            FileOutcome::Created(Ok(created)) => dir.device.with(|state, _| state.journal.handle_created(created)),
             FileOutcome::Created(Err(error)) => {
                 let is_transient = Shortage::of(&error).is_some();
-                dir.device.with(|state, _| state.journal.creation_failed(is_transient.then_some(now)));
+                dir.device.with(|state, _| state.journal.handle_creation_failure(is_transient.then_some(now)));
                 if self.is_closing.get() || std::mem::replace(&mut dir.journal.has_warned, true) {
                     return;
                 }
@@ -199,20 +199,20 @@ impl LogSet {
                 }
             }
 
-            FileOutcome::Grown(Ok(bytes)) => dir.device.with(|state, _| state.journal.grown(bytes)),
+            FileOutcome::Grown(Ok(bytes)) => dir.device.with(|state, _| state.journal.handle_grown(bytes)),
             FileOutcome::Grown(Err(_)) if self.is_closing.get() => {}
             FileOutcome::Grown(Err(error)) if Shortage::of(&error).is_some() => {
                 tracing::debug!(%data, %error, "the journal keeps its size for now");
-                dir.device.with(|state, _| state.journal.growth_failed(now));
+                dir.device.with(|state, _| state.journal.handle_growth_failure(now));
             }
             // The error of a failed flush may belong to a block, whose own write would then not report it.
             FileOutcome::Grown(Err(error)) => dir.fail_journal(&error),
 
-            FileOutcome::Removed(Ok(())) => dir.device.with(|state, _| state.journal.removed()),
+            FileOutcome::Removed(Ok(())) => dir.device.with(|state, _| state.journal.handle_removed()),
             // The next startup replays it into segments that already have all its batches.
             FileOutcome::Removed(Err(error)) => {
                 tracing::warn!(%data, %error, "the disabled journal was not removed");
-                dir.device.with(|state, _| state.journal.removal_failed());
+                dir.device.with(|state, _| state.journal.handle_removal_failure());
             }
         }
     }

@@ -71,7 +71,7 @@ impl Model {
                 assert!(len <= most);
                 at
             }
-            BlockSlot::Marker(at) => {
+            BlockSlot::EmptyBlockFirst(at) => {
                 self.undo(&log_ends, &records);
                 (records, log_ends) = (Vec::new(), Vec::new());
                 at
@@ -79,8 +79,13 @@ impl Model {
             BlockSlot::Full => return self.undo(&log_ends, &records),
         };
         let sequence = self.ring.next_sequence();
-        let block = Block { sequence, nonce: 77, needed: self.ring.needed(), durable: self.ring.durable() };
-        let bytes = block.seal(records.iter().map(|(header, slices)| (*header, &slices[..])));
+        let block = Block {
+            sequence,
+            nonce: 77,
+            needed: self.ring.oldest_needed_sequence(),
+            durable: self.ring.last_durable_sequence(),
+        };
+        let bytes = block.encode_with_records(records.iter().map(|(header, slices)| (*header, &slices[..])));
         self.ring.begin(at, bytes.len() as u64, log_ends);
         self.in_flight.push((sequence, at, bytes));
     }

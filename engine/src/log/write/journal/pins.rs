@@ -81,7 +81,7 @@ impl Pins {
 
     fn index(&mut self, id: LogId, log: &mut LogPins, stagger: Stagger, period: u64) {
         let Some(oldest) = log.pins.first() else { return };
-        log.due = stagger.next_turn(oldest.position, period);
+        log.due = stagger.next_due_position(oldest.position, period);
         self.by_age.insert((oldest.position, id));
         self.by_due.insert((log.due, id));
     }
@@ -100,7 +100,7 @@ impl Pins {
         self.by_age.range(..(position, LogId(0))).map(|(_, id)| *id)
     }
 
-    pub(crate) fn needs(&self) -> PinSummary {
+    pub(crate) fn summary(&self) -> PinSummary {
         let [oldest, next_due] = [&self.by_age, &self.by_due].map(|set| set.first().map(|(position, _)| *position));
         PinSummary { oldest, next_due, logs: self.by_age.len(), is_stuck: false }
     }
@@ -124,9 +124,9 @@ mod tests {
         pins.add((id, &mut log), pin(1 << 20, 300), 200, schedule);
         assert!(!pins.release((id, &mut log), |pin| pin.upto <= 100, schedule));
         assert!(pins.release((id, &mut log), |pin| pin.upto <= 200, schedule));
-        assert_eq!((pins.needs().oldest, pins.needs().next_due), (Some(1 << 20), Some(2 << 20)));
+        assert_eq!((pins.summary().oldest, pins.summary().next_due), (Some(1 << 20), Some(2 << 20)));
 
         pins.release((id, &mut log), |_| true, schedule);
-        assert_eq!((pins.needs(), log.is_empty()), (PinSummary::default(), true));
+        assert_eq!((pins.summary(), log.is_empty()), (PinSummary::default(), true));
     }
 }

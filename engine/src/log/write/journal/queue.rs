@@ -71,12 +71,12 @@ impl RecordGroup {
     }
 
     /// Encodes the records as `block`.
-    pub(crate) fn seal(&self, block: Block) -> Slice {
+    pub(crate) fn encode_block(&self, block: Block) -> Slice {
         let records = self.records.iter().scan(0, |next, record| {
             *next += record.slice_count;
             Some((record.header, &self.slices[*next - record.slice_count..*next]))
         });
-        block.seal(records)
+        block.encode_with_records(records)
     }
 }
 

@@ -62,8 +62,8 @@ pub(super) enum BlockSlot {
     /// At this offset in the file, with at most this length.
     At(u64, u64),
     /// Not yet: an empty block at this offset must first record that the next region is free.
-    Marker(u64),
-    /// Nowhere: the next region is still needed, or its marker is in flight.
+    EmptyBlockFirst(u64),
+    /// Nowhere: the next region is still needed, or the empty block that frees it is in flight.
     Full,
 }
 
@@ -114,7 +114,7 @@ impl<T: Default> Ring<T> {
     }
 
     /// The sequence number of the last block that is durable along with all earlier ones, or 0 if there is none.
-    pub(super) fn durable(&self) -> u64 {
+    pub(super) fn last_durable_sequence(&self) -> u64 {
         self.durable_below - 1
     }
 
@@ -127,7 +127,7 @@ impl<T: Default> Ring<T> {
     }
 
     /// The sequence number of the oldest block that may hold batches that are not flushed to their segments.
-    pub(super) fn needed(&self) -> u64 {
+    pub(super) fn oldest_needed_sequence(&self) -> u64 {
         let pinned = self.regions.iter().filter(|region| region.end > self.released).map(|region| region.first);
         pinned.chain([self.regions[self.current].first]).filter(|&first| first > 0).min().unwrap_or(self.next_sequence)
     }
@@ -157,7 +157,7 @@ impl<T: Default> Ring<T> {
         match (is_free, last < self.durable_needed) {
             (true, true) => BlockSlot::At(next as u64 * self.stride, self.block_max()),
             (true, false) if self.at < self.region_bytes && self.in_flight.iter().all(|it| it.needed <= last) => {
-                BlockSlot::Marker(offset)
+                BlockSlot::EmptyBlockFirst(offset)
             }
             _ => BlockSlot::Full,
         }
@@ -165,7 +165,7 @@ impl<T: Default> Ring<T> {
 
     /// Records that a block of `len` bytes is being written at `offset`, which [`Ring::next_slot`] has returned.
     pub(super) fn begin(&mut self, offset: u64, len: u64, payload: T) {
-        let (sequence, needed) = (self.next_sequence, self.needed());
+        let (sequence, needed) = (self.next_sequence, self.oldest_needed_sequence());
         if offset / self.stride != self.current as u64 {
             self.current = (self.current + 1) % JOURNAL_REGIONS;
             self.position += self.region_bytes - self.at;
@@ -222,12 +222,12 @@ mod tests {
     const REGION: u64 = LEN + BLOCK_BYTES;
     const BYTES: u64 = REGION * JOURNAL_REGIONS as u64;
 
-    /// Begins a block that carries `tag`, or the marker that has to come first.
+    /// Begins a block that carries `tag`, or the empty block that has to come first.
     fn begin(ring: &mut Ring<u32>, len: u64, tag: u32) -> BlockSlot {
         let next_slot = ring.next_slot(len);
         match next_slot {
             BlockSlot::At(at, _) => ring.begin(at, len, tag),
-            BlockSlot::Marker(at) => ring.begin(at, BLOCK_BYTES, 0),
+            BlockSlot::EmptyBlockFirst(at) => ring.begin(at, BLOCK_BYTES, 0),
             BlockSlot::Full => {}
         }
         next_slot
@@ -254,13 +254,13 @@ mod tests {
         assert_eq!(ring.next_slot(1), BlockSlot::Full, "flushed, but not far enough");
 
         ring.release_below(LEN);
-        assert_eq!(ring.needed(), 2, "the second region's block is the oldest now");
+        assert_eq!(ring.oldest_needed_sequence(), 2, "the second region's block is the oldest now");
         assert_eq!(
             begin(&mut ring, LEN, 9),
-            BlockSlot::Marker(BYTES - BLOCK_BYTES),
+            BlockSlot::EmptyBlockFirst(BYTES - BLOCK_BYTES),
             "no durable block has released the region yet"
         );
-        assert_eq!(ring.next_slot(LEN), BlockSlot::Full, "one marker is enough");
+        assert_eq!(ring.next_slot(LEN), BlockSlot::Full, "one empty block is enough");
         ring.completed(JOURNAL_REGIONS as u64 + 1);
         assert_eq!(begin(&mut ring, LEN, 9), BlockSlot::At(0, LEN));
     }
@@ -269,10 +269,10 @@ mod tests {
     fn a_block_is_durable_only_with_all_earlier_blocks() {
         let mut ring = Ring::new(BYTES, BYTES);
         (1..=3).for_each(|tag| _ = begin(&mut ring, BLOCK_BYTES, tag));
-        assert_eq!((ring.completed(2), ring.durable()), (Vec::new(), 0));
-        assert_eq!((ring.completed(1), ring.durable()), (vec![(0, 1), (BLOCK_BYTES, 2)], 2));
+        assert_eq!((ring.completed(2), ring.last_durable_sequence()), (Vec::new(), 0));
+        assert_eq!((ring.completed(1), ring.last_durable_sequence()), (vec![(0, 1), (BLOCK_BYTES, 2)], 2));
         assert_eq!(Vec::from_iter(ring.abandon()), [3]);
-        assert_eq!((ring.durable(), ring.in_flight_blocks().len()), (2, 0));
+        assert_eq!((ring.last_durable_sequence(), ring.in_flight_blocks().len()), (2, 0));
     }
 
     #[test]

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The journal of one log directory. A *member* is a shard that uses it, and `me` is the calling one.
 ///
-/// In a turn, a shard [collects](Journal::collect) its completions, [reports](Journal::report) its pins,
+/// In a turn, a shard [collects](Journal::collect_completions) its completions, [reports](Journal::update_pins) its pins,
 /// [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
 pub(crate) struct Journal {
     policy: FlushPolicy,
@@ -181,7 +181,7 @@ impl Journal {
         Some(file_bytes)
     }
 
-    pub(crate) fn created(&mut self, Created { location, nonce, takes_creations, file_bytes, bytes }: Created) {
+    pub(crate) fn handle_created(&mut self, Created { location, nonce, takes_creations, file_bytes, bytes }: Created) {
         assert!(matches!(self.state, State::Creating { .. }), "one shard creates the journal, once");
         let ring = Ring::new(file_bytes, bytes);
         let open = Open {
@@ -202,30 +202,30 @@ impl Journal {
     }
 
     /// The file could not be created. With `transient_at`, the time of a transient failure, creation is retried later.
-    pub(crate) fn creation_failed(&mut self, transient_at: Option<Mono>) {
+    pub(crate) fn handle_creation_failure(&mut self, transient_at: Option<Mono>) {
         let State::Creating { file_bytes } = self.state else { panic!("the journal was not being created") };
         let absent =
             |now: Mono| State::Absent { file_bytes, flushes_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
         self.change_state(transient_at.map_or(State::Off, absent));
     }
 
-    pub(crate) fn grown(&mut self, bytes: u64) {
+    pub(crate) fn handle_grown(&mut self, bytes: u64) {
         let State::Open(open) = &mut self.state else { return };
         open.ring.grow(bytes);
         (open.is_growing, open.is_write_back_late) = (false, false);
     }
 
     /// There was no space to grow into.
-    pub(crate) fn growth_failed(&mut self, now: Mono) {
+    pub(crate) fn handle_growth_failure(&mut self, now: Mono) {
         let State::Open(open) = &mut self.state else { return };
         (open.is_growing, open.grow_retry_at) = (false, now.plus_millis(JOURNAL_RETRY_MS));
     }
 
-    pub(crate) fn removed(&mut self) {
+    pub(crate) fn handle_removed(&mut self) {
         self.change_state(State::Off);
     }
 
-    pub(crate) fn removal_failed(&mut self) {
+    pub(crate) fn handle_removal_failure(&mut self) {
         let State::Failed { removal, .. } = &mut self.state else { return };
         *removal = Removal::Failed;
         self.notify_all();
@@ -243,7 +243,7 @@ impl Journal {
     }
 
     /// Replaces the member's pins. They must cover all completions that it has collected.
-    pub(crate) fn report(&mut self, me: Member, pins: PinSummary) {
+    pub(crate) fn update_pins(&mut self, me: Member, pins: PinSummary) {
         let before = std::mem::replace(&mut self.members[me.0].pins, pins);
         if before.is_stuck != pins.is_stuck {
             self.reject_queued();
@@ -252,8 +252,8 @@ impl Journal {
     }
 
     /// Swaps the member's completions with the empty `completions`. Their blocks stay pinned until its next
-    /// [report](Journal::report).
-    pub(crate) fn collect(&mut self, me: Member, completions: &mut Vec<Completion>) {
+    /// [report](Journal::update_pins).
+    pub(crate) fn collect_completions(&mut self, me: Member, completions: &mut Vec<Completion>) {
         assert!(completions.is_empty(), "completions are handled before more are collected");
         let shard = &mut self.members[me.0];
         shard.pins.oldest = shard.oldest();
@@ -287,7 +287,7 @@ impl Journal {
     }
 
     /// Completes the records of every block that is durable now that block `sequence` is written.
-    pub(crate) fn block_written(&mut self, sequence: u64, latency: Duration) {
+    pub(crate) fn handle_block_written(&mut self, sequence: u64, latency: Duration) {
         // If the journal has failed meanwhile, the block counts as lost already.
         let State::Open(open) = &mut self.state else { return };
         open.spacing.observe(latency);
@@ -326,7 +326,7 @@ impl Journal {
             self.fail();
         }
         let shard = &self.members[me.0];
-        self.report(me, PinSummary { is_stuck: shard.oldest().is_some(), ..shard.pins });
+        self.update_pins(me, PinSummary { is_stuck: shard.oldest().is_some(), ..shard.pins });
         self.hand_over(me);
     }
 
@@ -366,7 +366,7 @@ impl Journal {
         let (offset, len_max) = match open.ring.next_slot(first_len) {
             BlockSlot::At(offset, len_max) => (offset, len_max.min(JOURNAL_BLOCK_MAX)),
             // An empty block must first record that the next region is no longer needed.
-            BlockSlot::Marker(offset) => (offset, 0),
+            BlockSlot::EmptyBlockFirst(offset) => (offset, 0),
             BlockSlot::Full => return self.wait_for_space(now),
         };
         (open.full_since, open.last_block_at, open.timer_owner) = (None, now, None);
@@ -374,8 +374,12 @@ impl Journal {
 
         let (group, tags, len) = self.queue.take(len_max);
         let ring = &mut open.ring;
-        let block =
-            Block { sequence: ring.next_sequence(), nonce: open.nonce, needed: ring.needed(), durable: ring.durable() };
+        let block = Block {
+            sequence: ring.next_sequence(),
+            nonce: open.nonce,
+            needed: ring.oldest_needed_sequence(),
+            durable: ring.last_durable_sequence(),
+        };
         ring.begin(offset, len, InFlight { writer: Some(me), tags });
 
         // Wake the shards whose next flush is due now, and all of them if the journal accepts records again.
@@ -398,7 +402,7 @@ impl Journal {
             return None;
         }
         if is_stuck && !self.queue.is_empty() {
-            return Some(Step::GiveUp);
+            return Some(Step::Fail);
         }
 
         let before = (open.full_since, open.is_bypassed);

@@ -77,15 +77,15 @@ pub(crate) enum Phase {
 
 /// An action that a shard performs on behalf of the journal.
 pub(crate) enum Step {
-    /// Write this block at this offset, and call [`Journal::block_written`](super::Journal::block_written) or
+    /// Write this block at this offset, and call [`Journal::handle_block_written`](super::Journal::handle_block_written) or
     /// [`Journal::fail`](super::Journal::fail).
     Write(u64, Block, RecordGroup),
-    /// Extend the ring in a file of this size, and call [`Journal::grown`](super::Journal::grown).
+    /// Extend the ring in a file of this size, and call [`Journal::handle_grown`](super::Journal::handle_grown).
     Grow { location: Location, file_bytes: u64, from: u64, to: u64 },
-    /// Remove the file, and call [`Journal::removed`](super::Journal::removed).
+    /// Remove the file, and call [`Journal::handle_removed`](super::Journal::handle_removed).
     Remove(Location),
     /// Call [`Journal::advance`](super::Journal::advance) again at this time.
     RetryAt(Mono),
     /// Call [`Journal::fail`](super::Journal::fail): an invalidation or a cancellation would wait forever.
-    GiveUp,
+    Fail,
 }

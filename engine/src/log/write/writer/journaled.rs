@@ -15,7 +15,7 @@ pub(super) struct JournalRange {
 
 impl SegmentWriter {
     /// Records that `range` was sent to the journal.
-    pub(crate) fn submitted_to_journal(&mut self, range: Range<u64>) {
+    pub(crate) fn record_journal_submitted(&mut self, range: Range<u64>) {
         if self.journal.submitted != range.start {
             self.journal = JournalRange { from: range.start, durable: range.start, submitted: range.start };
         }

@@ -112,7 +112,7 @@ fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
     writer.record_write_completed(&range);
     assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
     writer.record_append(300_000, 2, 0);
-    writer.submitted_to_journal(5000..305_000);
+    writer.record_journal_submitted(5000..305_000);
     writer.handle_journal_flush(305_000);
     writer.write_back();
     let plan = writer.next_write(&synced).unwrap();
@@ -129,13 +129,13 @@ fn a_synced_write_needs_a_flush_only_after_unflushed_bytes() {
 #[test]
 fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
     let mut writer = writer(&[100, 100, 100]);
-    writer.submitted_to_journal(0..100);
+    writer.record_journal_submitted(0..100);
     assert_eq!(writer.unrouted_bytes(), 200);
     writer.handle_journal_flush(100);
     assert_eq!((writer.advance_durable(true), writer.wants_write()), (1, false));
     writer.segment_routed_upto = 200;
     assert_eq!(writer.unrouted_bytes(), 100);
-    writer.submitted_to_journal(200..300);
+    writer.record_journal_submitted(200..300);
     writer.handle_journal_flush(300);
     assert_eq!(writer.advance_durable(true), 1, "the second batch is neither flushed nor journaled");
     writer.flush_journaled();
@@ -152,7 +152,7 @@ fn journaled_bytes_are_durable_only_if_they_follow_flushed_bytes() {
 #[test]
 fn a_rejected_journal_record_is_written_to_the_segment_even_if_later_ones_succeed() {
     let mut writer = writer(&[100, 100, 100]);
-    [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.submitted_to_journal(range));
+    [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.record_journal_submitted(range));
     writer.handle_journal_flush(100);
     writer.handle_journal_failure();
     writer.handle_journal_flush(300);
@@ -165,7 +165,7 @@ fn the_journal_also_serves_a_log_that_needs_no_flush() {
     let mut writer = writer(&[100, 100]);
     let range = start(&mut writer).unwrap();
     writer.record_append(100, 3, 0);
-    writer.submitted_to_journal(200..300);
+    writer.record_journal_submitted(200..300);
     writer.handle_journal_flush(300);
     assert_eq!(writer.advance_durable(false), 0, "the earlier batches are not written yet");
     writer.record_write_completed(&range);

@@ -89,7 +89,8 @@ pub(crate) enum Channel {
 }
 
 impl Channel {
-    pub(crate) fn queue(self) -> Option<Queue> {
+    /// The WAN queue, if this channel fetches from another region.
+    pub(crate) fn cross_region_queue(self) -> Option<Queue> {
         if let Channel::CrossRegion(queue) = self { Some(queue) } else { None }
     }
 

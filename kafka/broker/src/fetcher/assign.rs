@@ -155,9 +155,9 @@ impl Fetchers {
         let old = self.by_partition.remove(&key).filter(|old| assignment.is_none_or(|(new, _)| new != *old));
 
         // A move between two WAN queues of one leader is frequent, and must not drain their pipelines.
-        let changes_queue = old
-            .zip(assignment)
-            .is_some_and(|(old, (new, _))| old.0 == new.0 && old.1.queue().is_some() && new.1.queue().is_some());
+        let changes_queue = old.zip(assignment).is_some_and(|(old, (new, _))| {
+            old.0 == new.0 && old.1.cross_region_queue().is_some() && new.1.cross_region_queue().is_some()
+        });
         if let Some(fetcher) = old.and_then(|old| self.by_key.get_mut(&old)) {
             fetcher.partitions.remove(&key);
             fetcher.positions_to_refresh.remove(&key);

@@ -174,7 +174,7 @@ impl Fetchers {
         let mut round = FetchRound::new(cx, partitions, timer, &self.throttle, &progressed, cluster);
         for (&key, fetcher) in &mut self.by_key {
             let (leader, channel) = key;
-            match channel.queue() {
+            match channel.cross_region_queue() {
                 Some(queue) => round.fetch_from_region(key, fetcher, queue, self.schedulers.get(&leader)),
                 None if round.is_ringlog(leader) => round.fetch_from_ringlog(key, fetcher, &mut self.durable_acks),
                 None => round.fetch_from_kafka(key, fetcher),

@@ -35,7 +35,7 @@ impl Fetchers {
         fetcher.session.handle_response(response.session_id);
         (fetcher.backoff_ms, fetcher.awaiting_response_since_ms) = (0, None);
 
-        let region_queue = channel.queue();
+        let region_queue = channel.cross_region_queue();
         if region_queue.is_some() {
             partitions.record_source_response(Some(cx.now.mono_ms));
             self.needs_region_refresh |=
@@ -96,7 +96,7 @@ impl Fetchers {
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
 
         // A queue that has become empty closes its own connection, which says nothing about the primary region.
-        if let Some(queue) = channel.queue().filter(|_| !fetcher.partitions.is_empty()) {
+        if let Some(queue) = channel.cross_region_queue().filter(|_| !fetcher.partitions.is_empty()) {
             self.needs_region_refresh = true;
             self.schedulers.entry(leader).and_modify(|scheduler| scheduler.handle_failure(queue));
         }
@@ -142,7 +142,7 @@ fn request_start_offsets(
     cluster: &ClusterSettings,
 ) {
     positions.sort_by_key(|(key, _)| *key);
-    let is_region = fetch_channel.queue().is_some();
+    let is_region = fetch_channel.cross_region_queue().is_some();
 
     let earliest = |position: &FetchPartition| ListOffsetsPartition {
         partition_index: position.partition,

@@ -43,8 +43,10 @@ impl Fetchers {
 
     /// Drops the schedulers and probe connections of leaders from which nothing is fetched any more.
     pub(super) fn prune_schedulers(&mut self, cx: &mut Context<'_>) {
-        let used =
-            self.by_key.iter().filter(|((_, channel), it)| channel.queue().is_some() && !it.partitions.is_empty());
+        let used = self
+            .by_key
+            .iter()
+            .filter(|((_, channel), it)| channel.cross_region_queue().is_some() && !it.partitions.is_empty());
         self.schedulers.retain(|leader, _| used.clone().any(|((id, _), _)| id == leader));
         cx.links.disconnect(&|to, channel| {
             channel == Channel::RegionProbes && !used.clone().any(|(_, it)| it.leader_address == *to)

@@ -18,7 +18,7 @@ pub struct ProduceBundle<C> {
 #[derive(Debug)]
 enum Entry<C> {
     Append { request_id: u64, slot: u32, key: PartitionKey, params: ProduceParams<C> },
-    Appended(ReplyTo, ProduceResult),
+    Acknowledged(ReplyTo, ProduceResult),
 }
 
 impl<C> Default for ProduceBundle<C> {
@@ -54,7 +54,7 @@ impl<C: Chunk> ProduceBundle<C> {
                 if parts.iter().all(|(_, response)| matches!(response, PartitionResponse::Produce(Ok(_)))) =>
             {
                 self.entries.extend(parts.into_iter().map(|(reply_to, response)| match response {
-                    PartitionResponse::Produce(Ok(result)) => Entry::Appended(reply_to, result),
+                    PartitionResponse::Produce(Ok(result)) => Entry::Acknowledged(reply_to, result),
                     _ => unreachable!("all parts are successful results"),
                 }));
             }
@@ -70,7 +70,7 @@ impl<C: Chunk> ProduceBundle<C> {
                 request_id,
                 parts: vec![(slot, key, PartitionRequest::Produce(params))],
             },
-            Entry::Appended(reply_to, result) => {
+            Entry::Acknowledged(reply_to, result) => {
                 ShardMessage::PartitionResponses { parts: vec![(reply_to, PartitionResponse::Produce(Ok(result)))] }
             }
         })
@@ -87,8 +87,8 @@ impl<S: Storage> Broker<S> {
                 Entry::Append { request_id, slot, key, params } => {
                     self.partitions.produce(now, ReplyTo { shard: from, request_id, slot }, key, params);
                 }
-                Entry::Appended(reply_to, result) => {
-                    k00_produce::resolve(self, reply_to, ProduceStatus::Appended(result))
+                Entry::Acknowledged(reply_to, result) => {
+                    k00_produce::resolve(self, reply_to, ProduceStatus::Acknowledged(result))
                 }
             }
         }

@@ -114,7 +114,7 @@ impl<S: Storage> Broker<S> {
     fn drain_acknowledged(&mut self) {
         while let Some((reply_to, produced)) = self.partitions.poll_acknowledged() {
             if reply_to.shard == self.shard {
-                k00_produce::resolve(self, reply_to, ProduceStatus::Appended(produced));
+                k00_produce::resolve(self, reply_to, ProduceStatus::Acknowledged(produced));
             } else {
                 self.send_partition_response(reply_to, PartitionResponse::Produce(Ok(produced)));
             }

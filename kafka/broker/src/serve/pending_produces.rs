@@ -14,7 +14,8 @@ use protocol::flat_produce::FlatProduce;
 pub(crate) enum ProduceStatus {
     /// The given shard owns the partition, and has not returned its result yet.
     Waiting(ShardId),
-    Appended(ProduceResult),
+    /// The batch is in the log, and as durable or committed as the request's `acks` requires.
+    Acknowledged(ProduceResult),
     Failed(Box<ProduceError>),
 }
 
@@ -28,7 +29,7 @@ impl ProduceStatus {
 /// One request. It holds no records, so it does not pin a receive buffer.
 #[derive(Debug)]
 pub(crate) struct PendingProduce {
-    /// The low 32 bits are the request's slot in the slab. The high bits are a serial number, so that a late result cannot reach the slot's
+    /// The low 32 bits are the request's index in the slab. The high bits are a serial number, so that a late result cannot reach that entry's
     /// next request.
     pub(crate) id: u64,
     pub(crate) origin: Origin,
@@ -53,8 +54,8 @@ pub(crate) struct PendingProduce {
 /// [`resolve`](Self::resolve) or [`pop_expired`](Self::pop_expired) returns it; finally [`release`](Self::release).
 #[derive(Debug, Default)]
 pub(crate) struct PendingProduces {
-    slots: Vec<Option<Box<PendingProduce>>>,
-    free_slots: Vec<u32>,
+    entries: Vec<Option<Box<PendingProduce>>>,
+    free_indexes: Vec<u32>,
     #[expect(clippy::vec_box, reason = "the boxes are what is recycled")]
     spare: Vec<Box<PendingProduce>>,
     serial: u32,
@@ -69,14 +70,14 @@ impl PendingProduces {
     /// An entry with a new id and no statuses. The caller sets the other fields.
     #[inline]
     pub(crate) fn reserve(&mut self) -> Box<PendingProduce> {
-        let slot = self.free_slots.pop().unwrap_or_else(|| {
-            self.slots.push(None);
-            (self.slots.len() - 1) as u32
+        let index = self.free_indexes.pop().unwrap_or_else(|| {
+            self.entries.push(None);
+            (self.entries.len() - 1) as u32
         });
         self.serial = self.serial.wrapping_add(1);
 
         let mut pending = self.spare.pop().unwrap_or_else(PendingProduce::empty);
-        pending.id = u64::from(self.serial) << u32::BITS | u64::from(slot);
+        pending.id = u64::from(self.serial) << u32::BITS | u64::from(index);
         pending
     }
 
@@ -87,22 +88,22 @@ impl PendingProduces {
         if let Some(deadline_ms) = pending.deadline_ms {
             self.sort_at_ms = Some(self.sort_at_ms.map_or(deadline_ms, |ms| ms.min(deadline_ms)));
         }
-        let slot = &mut self.slots[slot_of(pending.id)];
-        assert!(slot.is_none(), "a slot is reserved for one request");
-        *slot = Some(pending);
+        let entry = &mut self.entries[index_of(pending.id)];
+        assert!(entry.is_none(), "an entry is reserved for one request");
+        *entry = Some(pending);
     }
 
     /// Records the result of one partition, and returns the request if it is now complete. A result for a request that has timed out is
     /// ignored.
     #[inline]
     pub(crate) fn resolve(&mut self, reply_to: ReplyTo, result: ProduceStatus) -> Option<Box<PendingProduce>> {
-        let slot = self.slots.get_mut(slot_of(reply_to.request_id))?;
-        let pending = slot.as_mut().filter(|pending| pending.id == reply_to.request_id)?;
+        let entry = self.entries.get_mut(index_of(reply_to.request_id))?;
+        let pending = entry.as_mut().filter(|pending| pending.id == reply_to.request_id)?;
         let status = pending.statuses.get_mut(reply_to.slot as usize)?;
         assert!(matches!(status, ProduceStatus::Waiting(_)), "a partition reports each append once");
         *status = result;
         pending.waiting_count -= 1;
-        slot.take_if(|pending| pending.waiting_count == 0)
+        entry.take_if(|pending| pending.waiting_count == 0)
     }
 
     /// When to call [`PendingProduces::pop_expired`], in monotonic milliseconds.
@@ -113,7 +114,7 @@ impl PendingProduces {
     /// The next request that has timed out.
     pub(crate) fn pop_expired(&mut self, now_ms: u64) -> Option<Box<PendingProduce>> {
         if self.sort_at_ms.take_if(|ms| *ms <= now_ms).is_some() {
-            for pending in self.slots.iter().flatten() {
+            for pending in self.entries.iter().flatten() {
                 if let Some(deadline_ms) = pending.deadline_ms {
                     self.sorted.insert(deadline_ms, pending.id);
                 }
@@ -121,19 +122,19 @@ impl PendingProduces {
         }
 
         let (_, id) = self.sorted.first().filter(|(deadline_ms, _)| *deadline_ms <= now_ms)?;
-        let expired = self.slots[slot_of(id)].take();
+        let expired = self.entries[index_of(id)].take();
         assert!(expired.as_ref().is_some_and(|pending| pending.id == id), "a deadline is released with its request");
         expired
     }
 
-    /// Frees a request's slot, and keeps its allocations for reuse.
+    /// Frees a request's entry, and keeps its allocations for reuse.
     #[inline(always)]
     pub(crate) fn release(&mut self, mut pending: Box<PendingProduce>) {
         if let Some(deadline_ms) = pending.deadline_ms.filter(|_| !self.sorted.is_empty()) {
             self.sorted.remove(deadline_ms, pending.id);
         }
-        self.free_slots.push(slot_of(pending.id) as u32);
-        if self.free_slots.len() == self.slots.len() {
+        self.free_indexes.push(index_of(pending.id) as u32);
+        if self.free_indexes.len() == self.entries.len() {
             self.sort_at_ms = None;
         }
 
@@ -165,7 +166,7 @@ impl PendingProduce {
 }
 
 #[inline]
-fn slot_of(id: u64) -> usize {
+fn index_of(id: u64) -> usize {
     id as u32 as usize
 }
 
@@ -183,7 +184,7 @@ mod tests {
     }
 
     fn completes(table: &mut PendingProduces, id: u64) -> bool {
-        let result = ProduceStatus::Appended(ProduceResult { base_offset: 0, append_time_ms: -1, log_start: 0 });
+        let result = ProduceStatus::Acknowledged(ProduceResult { base_offset: 0, append_time_ms: -1, log_start: 0 });
         let complete = table.resolve(ReplyTo { shard: ShardId(0), request_id: id, slot: 0 }, result);
         complete.map(|pending| table.release(pending)).is_some()
     }
@@ -212,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn a_late_result_does_not_complete_the_next_request_in_the_slot() {
+    fn a_late_result_does_not_complete_the_next_request_in_its_entry() {
         let table = &mut PendingProduces::default();
         let old = insert(table, 10);
         assert_eq!(expired(table, 10), [old]);
 
         let new = insert(table, 20);
-        assert_eq!(slot_of(new), slot_of(old));
+        assert_eq!(index_of(new), index_of(old));
         assert!(!completes(table, old));
         assert!(completes(table, new));
     }

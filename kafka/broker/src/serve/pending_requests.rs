@@ -399,7 +399,7 @@ impl<S: Storage> Broker<S> {
             return api::k00_produce::resolve(
                 self,
                 reply_to,
-                result.map_or_else(ProduceStatus::failed, ProduceStatus::Appended),
+                result.map_or_else(ProduceStatus::failed, ProduceStatus::Acknowledged),
             );
         }
 

@@ -167,7 +167,7 @@ impl<S: Storage> Partitions<S> {
         match self.read_remote(key, params, range, result) {
             RemoteRead::Done(mut result) => {
                 if !result.aborted.is_empty() && self.table[&key].metadata.has_followed_region() {
-                    result.aborted = Transactions::runs_of(result.aborted, &producer_batches(&result.chunks));
+                    result.aborted = Transactions::aborted_runs_of(result.aborted, &producer_batches(&result.chunks));
                 }
                 self.send_fetch_result(reply_to, params, result, budget);
             }

@@ -189,7 +189,7 @@ pub fn recover_producers(
     }
     // Without a snapshot, the producers may have been idle for much longer than since `now_ms`.
     if found.snapshot.is_none() {
-        producers.record_history_end(producers.last_offsets().max().map_or(0, |last| last + 1));
+        producers.record_catch_up_end(producers.last_offsets().max().map_or(0, |last| last + 1));
     }
     Ok(if marks::planted!("broker: forget producer state at startup") { Producers::default() } else { producers })
 }

@@ -32,8 +32,8 @@ impl Producers {
     }
 
     /// The batches below `end` were committed without this replica, or read from a log without a snapshot.
-    pub(in crate::partition) fn record_history_end(&mut self, end: i64) {
-        self.history_end = end;
+    pub(in crate::partition) fn record_catch_up_end(&mut self, end: i64) {
+        self.catch_up_end = end;
     }
 
     /// The time of the last append and the id of each producer that can be forgotten without storing a retry twice. A region failover
@@ -50,7 +50,7 @@ impl Producers {
         let is_old = match producer.batches.back() {
             None => producer.seen_ms <= cutoffs.fenced_ms,
             // The time of the append is unknown, so the batch's timestamp stands in for it, as it always does in Kafka.
-            Some(last) if last.last_offset < self.history_end && last.timestamp >= 0 => {
+            Some(last) if last.last_offset < self.catch_up_end && last.timestamp >= 0 => {
                 last.timestamp.min(producer.seen_ms) <= cutoffs.expired_ms
             }
             Some(_) => producer.seen_ms <= cutoffs.expired_ms,

@@ -173,7 +173,7 @@ pub struct Producers {
     /// The producers that got a retriable error, each with the number of further batches that may have been in flight.
     retrying: BTreeMap<i64, usize>,
     /// Batches below this offset may have been applied long after their append, so their producers are older than `seen_ms`.
-    history_end: i64,
+    catch_up_end: i64,
     /// The producers' open and aborted transactions.
     pub transactions: Transactions,
     /// The memory of the maps, as charged to the shard's pool. A known producer's batch does not change it.
@@ -186,7 +186,7 @@ impl PartialEq for Producers {
             by_id,
             by_age: _,
             retrying: _,
-            history_end: _,
+            catch_up_end: _,
             charge: _,
             dropped,
             first_batches,
@@ -356,7 +356,7 @@ impl Producers {
     /// Forgets the batches from offset `from` on, which storage has truncated or dropped.
     pub(crate) fn truncate_to(&mut self, from: i64) {
         self.transactions.truncate_to(from);
-        self.history_end = self.history_end.min(from);
+        self.catch_up_end = self.catch_up_end.min(from);
         for (id, producer) in &mut self.by_id {
             let Some(oldest) = producer.batches.front().map(|batch| batch.first) else { continue };
             producer.batches.retain(|batch| batch.base_offset < from);

@@ -167,7 +167,7 @@ fn a_producer_is_evictable_only_once_it_has_expired() {
     };
     assert_eq!([999, 1000].map(|ms| is_evictable(&producers, ms)), [false, true]);
 
-    producers.record_history_end(10);
+    producers.record_catch_up_end(10);
     assert_eq!([4, 5].map(|ms| is_evictable(&producers, ms)), [false, true]);
     producers.record(&seq(0, 10, 19), 10, 5, 1000);
     assert!(!is_evictable(&producers, 999), "the time of this append is known");

@@ -193,11 +193,11 @@ impl Transactions {
     /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
     pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
-        Self::runs_of(self.aborted_in_range(from, upto), batches)
+        Self::aborted_runs_of(self.aborted_in_range(from, upto), batches)
     }
 
     /// [`Transactions::aborted_runs`] for the `aborted` transactions that overlap `batches`, in order of first offset.
-    pub(in crate::partition) fn runs_of(
+    pub(in crate::partition) fn aborted_runs_of(
         aborted: Vec<AbortedTransaction>,
         batches: &[ProducerBatch],
     ) -> Vec<AbortedTransaction> {

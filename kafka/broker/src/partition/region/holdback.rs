@@ -138,7 +138,7 @@ impl<S: Storage> Partitions<S> {
             }
         }
 
-        partition.follow_source_log_start(&mut self.store);
+        partition.advance_observer_log_start(&mut self.store);
         if partition.metadata.is_replicated() {
             self.followers_to_wake.insert(key);
         }

@@ -126,7 +126,7 @@ impl<C> Partition<C> {
 
     /// Advances an observer's log start offset towards its source's, but not past its own high watermark.
     #[inline]
-    pub(in crate::partition) fn follow_source_log_start(&mut self, store: &mut impl Storage) {
+    pub(in crate::partition) fn advance_observer_log_start(&mut self, store: &mut impl Storage) {
         let Some(observer) = self.region.observer() else { return };
         let log_start = observer.released_start.min(self.offsets.high_watermark());
         if log_start > self.offsets.log_start() {

@@ -32,7 +32,7 @@ impl<S: Storage> Partitions<S> {
 
         partition.offsets.advance_high_watermark(high_watermark);
         partition.producers.transactions.advance_high_watermark(high_watermark.0);
-        partition.follow_source_log_start(&mut self.store);
+        partition.advance_observer_log_start(&mut self.store);
         if self.has_peers {
             partition.update_replication_hold(&mut self.store);
         }

@@ -115,7 +115,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
         && !marks::planted!("follower: track no producer state")
     {
         if batch.is_committed {
-            partition.producers.record_history_end(next_offset);
+            partition.producers.record_catch_up_end(next_offset);
         }
         partition.apply_producer_batch(producer_batch, batch.view.size_bytes(), now.wall_ms);
     }

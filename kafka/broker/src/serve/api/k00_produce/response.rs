@@ -54,7 +54,7 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
     for (topic, id) in request.body.topics().iter().zip(&request.topic_ids) {
         let error = request.statuses[topic.partitions.clone()].iter().find_map(|status| match status {
             ProduceStatus::Failed(error) => Some(error.code),
-            ProduceStatus::Appended(_) | ProduceStatus::Waiting(_) => None,
+            ProduceStatus::Acknowledged(_) | ProduceStatus::Waiting(_) => None,
         });
         first_error = first_error.or(error);
 
@@ -88,7 +88,7 @@ pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingPro
 /// The fast path: encodes the response straight into the shard's response buffer, without allocating.
 fn respond_success<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce) {
     let success_at = |slot: usize| {
-        let ProduceStatus::Appended(result) = request.statuses[slot] else {
+        let ProduceStatus::Acknowledged(result) = request.statuses[slot] else {
             unreachable!("every partition has succeeded")
         };
         PartitionSuccess {
@@ -153,7 +153,7 @@ fn add_leader_hints<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut
 fn partition_response(version: i16, index: i32, status: &ProduceStatus) -> PartitionProduceResponse<'_> {
     match status {
         ProduceStatus::Waiting(_) => unreachable!("every partition has a result"),
-        ProduceStatus::Appended(result) => PartitionProduceResponse {
+        ProduceStatus::Acknowledged(result) => PartitionProduceResponse {
             index,
             base_offset: result.base_offset,
             log_append_time_ms: result.append_time_ms,

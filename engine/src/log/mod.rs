@@ -27,15 +27,17 @@
 //!   journal or to the segment file, and [`StorageEvent::Durable`] follows once it is durable.
 //! * **Fetch.** [`LogSet::read`] serves recent batches from the tail cache. For older ones it returns a [`ReadPlan`],
 //!   which [`LogSet::read_disk`] executes.
-//! * **Follower truncation.** [`LogSet::truncate_suffix`] waits for the writes in flight, invalidates the log's journal
-//!   records, lowers the checkpoint, and then shortens the segments.
+//! * **Follower truncation.** [`LogSet::truncate_to_epoch_end`] finds the offset and returns. Once the writes in flight
+//!   have completed, the set invalidates the log's journal records, lowers the checkpoint, and shortens the segments.
+//!   [`StorageEvent::Truncated`] follows.
 //!
 //! Three words describe how far a batch has come:
 //!
 //! * *Written*: its write to the segment file has completed. A power failure may still lose it.
 //! * *Synced*: an fsync covers it. As in Kafka, a *flush* is that fsync.
 //! * *Durable*: it may be acknowledged, as the topic's [`Durability`] defines it. By default it is then synced, in its
-//!   segment or in the journal. With a weaker setting, being written is enough.
+//!   segment or in the journal. With a weaker setting, being written is enough. In this module, to *acknowledge* a
+//!   batch is to report it durable to the owner. For `acks=all`, the broker then still waits for the high watermark.
 //!
 //! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
 //! once it is rolled, flushed, trimmed to its batches, and has an index file. An *unwritable* log refuses appends after

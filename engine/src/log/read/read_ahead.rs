@@ -1,7 +1,7 @@
 //! Loads extents of a segment into the [read cache](super::read_cache): on demand, and ahead of sequential consumers.
 //!
-//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from flushing the page cache.
-//! A range that is read again goes through the page cache, so that the machine's free memory serves further replays.
+//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from evicting the page cache.
+//! A range that is read again goes through the page cache, so that the machine's free memory serves further reads.
 //! Checksums are verified either way, and a bad one from the page cache is confirmed by a direct read.
 
 use super::read_cache::{Extent, ExtentUse, Location, ReadCache};
@@ -215,8 +215,8 @@ impl DiskReader {
     }
 }
 
-/// The size of one read in a read-ahead window. Each read starts a turn after the previous one has completed, so a fast
-/// consumer needs large ones. They shrink with the free space in the cache, to leave some for other partitions.
+/// The size of one read in a read-ahead window. The reads are sequential, at most one per event loop iteration, so a
+/// fast consumer needs large ones. They shrink with the free space in the cache, to leave some for other partitions.
 fn step_bytes(window_bytes: usize, free_bytes: usize) -> usize {
     let large = (window_bytes.next_power_of_two().min(free_bytes) / 2).max(READ_BYTES);
     window_bytes.min(1 << large.ilog2())

@@ -34,7 +34,7 @@ pub(crate) struct Extent {
     pub(crate) next_batch_bytes: usize,
     /// The size of the buffer that backs `bytes`.
     pub(crate) memory_bytes: usize,
-    /// The segment's in-service flag. Truncation, compaction, repair and deletion clear it.
+    /// Shared with the segment. Truncation, compaction, repair and deletion clear it, which invalidates the extent.
     pub(crate) is_live: Rc<Cell<bool>>,
 }
 

@@ -173,7 +173,7 @@ impl LogSet {
         self.insert(Log::new(self.logs.next_id(), name, uid, partition, self.limits.bound(config), start_offset))
     }
 
-    /// Adds a log that recovery has opened.
+    /// Adds a log that recovery has opened, whether Ringlog or Kafka created it.
     pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
         let unverified_start = recovered.unverified_start;
         let log = recovered.into_log(self.logs.next_id(), self.limits.bound(config));

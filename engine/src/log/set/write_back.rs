@@ -8,8 +8,8 @@
 //! | In the journal | Write and flush | They take half of the limit on unwritten bytes; the log due next goes first |
 //! | In the page cache | Flush | Once per twice `write_back_bytes` |
 //!
-//! Each log has its own [phase](crate::log::write::policy::Stagger) in these periods, which spreads the work evenly.
-//! The [device](crate::log::device) bounds the write-backs in flight over all shards.
+//! Each log has its own [stagger](crate::log::write::policy::Stagger) within these periods, which spreads the work
+//! evenly. The [device](crate::log::device) bounds the write-backs in flight over all shards.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -20,7 +20,8 @@ use crate::log::write::writer::SegmentWriter;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A queue begins to be urgent at the first length, and is as urgent as a full journal at the second.
+/// The numbers of waiting logs over which the urgency rises from 0 to 1,000. A higher urgency allows more concurrent
+/// write-backs.
 const QUEUE_URGENT: Range<usize> = 32..512;
 
 /// The write-backs of one shard in one log directory.

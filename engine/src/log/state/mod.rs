@@ -158,7 +158,7 @@ impl Log {
         self.config.durability == Durability::None
     }
 
-    /// The log's phase in periodic write-backs.
+    /// Where in each write-back period this log is due.
     pub(crate) fn stagger(&self) -> Stagger {
         Stagger::of(&self.topic_id, self.partition)
     }

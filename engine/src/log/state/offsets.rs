@@ -6,6 +6,9 @@
 //!       | replica         | the topic defines it     | acknowledged         |
 //! ```
 //! The high watermark depends on other replicas, so the broker keeps it.
+//!
+//! These are not the two start offsets of tiered storage (KIP-405): the engine knows only the local log. Its two starts
+//! differ only while its oldest segment files are lost, and the broker then calls the lower one the *missing start*.
 
 use log_types::Offset;
 use std::path::Path;

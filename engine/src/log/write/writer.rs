@@ -39,8 +39,8 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 /// Tracks a segment from its first append until it is sealed.
 ///
 /// For each group flush, the caller routes the appended bytes with [`Self::route_to_segment`] or
-/// [`Self::record_journal_submitted`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require, reports
-/// the completions, and reads the result from [`Self::advance_durable`].
+/// [`Self::record_journal_submitted`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require,
+/// reports the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
     /// Base offset of the segment.
     pub(crate) base: i64,

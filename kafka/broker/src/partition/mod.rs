@@ -27,6 +27,8 @@
 //! | durable | Stored on this replica as the topic's `durability` requires: fsynced by default, otherwise only written. *Committed* is below the high watermark |
 //! | unwritable | A log that accepts no appends after an I/O error or corruption. Its durable records are still read |
 //! | replica check | The periodic pass that shrinks and expands ISRs, like Kafka's `isr-expiration` task, and reports to the controller |
+//! | turn | One iteration of the shard's event loop |
+//! | bucket | The object store of tiered storage: Kafka's remote storage |
 //! | set aside | Moved to a `-stray` directory instead of being deleted |
 //! | salvage | Giving up the unreadable batches of a log that has won an unclean election (`repair/salvage.rs`) |
 //! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
@@ -120,8 +122,8 @@ pub(crate) enum PartitionOutput<C> {
 /// 2. [`Partitions::open`], [`Partitions::apply_partition_state`] and [`Partitions::apply_removal`] as the metadata changes.
 /// 3. Inputs for open partitions: [`Partitions::handle_requests`], [`Partitions::append_internal`],
 ///    [`Partitions::handle_fetch_response`] and [`Partitions::handle_storage_event`].
-/// 4. After each input, [`Partitions::poll_acknowledged`] and [`Partitions::poll`] until they return `None`. Once per turn of the
-///    event loop, [`Partitions::poll_internal_append`].
+/// 4. After each input, [`Partitions::poll_internal_append`], [`Partitions::poll_acknowledged`] and [`Partitions::poll`] until they
+///    return `None`.
 /// 5. The next turn must come by [`Partitions::next_deadline`].
 #[derive(Debug)]
 pub(crate) struct Partitions<S: Storage> {

@@ -1,6 +1,6 @@
 //! Batches the appends and append results of many Produce requests into one message to another shard.
 //!
-//! On a large host nearly every request crosses shards twice. The entries of a bundle share one mailbox slot, one allocation, and
+//! With many shards, nearly every request crosses shards twice. The entries of a bundle share one mailbox slot, one allocation, and
 //! the work that the receiver does after each input.
 
 use super::pending_produces::ProduceStatus;

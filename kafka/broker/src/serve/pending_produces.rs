@@ -29,8 +29,8 @@ impl ProduceStatus {
 /// One request. It holds no records, so it does not pin a receive buffer.
 #[derive(Debug)]
 pub(crate) struct PendingProduce {
-    /// The low 32 bits are the request's index in the slab. The high bits are a serial number, so that a late result cannot reach that entry's
-    /// next request.
+    /// The low 32 bits are the request's index in the slab. The high bits are a serial number, so that a late result
+    /// cannot reach that entry's next request.
     pub(crate) id: u64,
     pub(crate) origin: Origin,
     pub(crate) version: i16,

@@ -23,8 +23,8 @@ use std::time::Duration;
 
 /// The journal of one log directory. A *member* is a shard that uses it, and `me` is the calling one.
 ///
-/// In a turn, a shard [collects](Journal::collect_completions) its completions, [reports](Journal::update_pins) its pins,
-/// [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
+/// In a turn, a shard [collects](Journal::collect_completions) its completions, [updates](Journal::update_pins) its
+/// pins, [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
 pub(crate) struct Journal {
     policy: FlushPolicy,
     state: State,
@@ -181,6 +181,7 @@ impl Journal {
         Some(file_bytes)
     }
 
+    /// The file exists durably, so the journal opens.
     pub(crate) fn handle_created(&mut self, Created { location, nonce, takes_creations, file_bytes, bytes }: Created) {
         assert!(matches!(self.state, State::Creating { .. }), "one shard creates the journal, once");
         let ring = Ring::new(file_bytes, bytes);
@@ -209,6 +210,7 @@ impl Journal {
         self.change_state(transient_at.map_or(State::Off, absent));
     }
 
+    /// [`Step::Grow`] has extended the ring to `bytes`.
     pub(crate) fn handle_grown(&mut self, bytes: u64) {
         let State::Open(open) = &mut self.state else { return };
         open.ring.grow(bytes);
@@ -252,7 +254,7 @@ impl Journal {
     }
 
     /// Swaps the member's completions with the empty `completions`. Their blocks stay pinned until its next
-    /// [report](Journal::update_pins).
+    /// [update](Journal::update_pins).
     pub(crate) fn collect_completions(&mut self, me: Member, completions: &mut Vec<Completion>) {
         assert!(completions.is_empty(), "completions are handled before more are collected");
         let shard = &mut self.members[me.0];

@@ -166,6 +166,7 @@ impl<S: Storage> Partitions<S> {
     ) {
         match self.read_remote(key, params, range, result) {
             RemoteRead::Done(mut result) => {
+                // After a region failover, aborted ranges may overlap. See `add_aborted_transactions`.
                 if !result.aborted.is_empty() && self.table[&key].metadata.has_followed_region() {
                     result.aborted = Transactions::aborted_runs_of(result.aborted, &producer_batches(&result.chunks));
                 }

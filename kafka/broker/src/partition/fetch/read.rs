@@ -38,8 +38,10 @@ pub(super) fn read_records<S: Storage>(
     if !offsets.is_in_range(offset) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    // A follower copies only the local log. An observer is no follower here: it copies the remote tier too.
+    // A tiered log may have lost records between its remote and its local part. The read starts after them.
     let from = partition.skip_lost(offset);
+
+    // A follower copies only the local log. An observer is no follower here: it copies the remote tier too.
     if params.is_from_follower() && offsets.is_remote(from) {
         return Err(ErrorCode::OffsetMovedToTieredStorage);
     }
@@ -63,6 +65,7 @@ pub(super) fn read_records<S: Storage>(
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(LogRead::Done(result));
     }
+    // Offsets in lost local segments are below the local start too, but they are not read from the bucket.
     if from < offsets.local_start() && from < partition.visible_local_start() {
         return Ok(LogRead::Remote(range, result));
     }
@@ -155,6 +158,7 @@ fn result_without_records<S: Storage>(
     let Offset(high_watermark) = offsets.high_watermark();
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
     let publishes_early = marks::planted!("broker: publish the high watermark early");
+    // To a follower of a tiered log, the last stable offset field reports how far the log is uploaded.
     let stable = if is_follower { partition.stable_offset_for_followers() } else { partition.last_stable_offset() };
     FetchResult {
         code: ErrorCode::None,

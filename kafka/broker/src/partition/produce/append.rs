@@ -252,7 +252,7 @@ impl<C> Partition<C> {
             .map_err(|error| self.reject_invalid(records, error))
     }
 
-    /// Records that storage has refused a batch. Returns whether the periodic ISR task (`cluster/replica_check.rs`) should run
+    /// Records that storage has refused a batch. Returns whether the replica check (`cluster/replica_check.rs`) should run
     /// now: it takes a replica that cannot write out of the ISR, so that another leads.
     #[cold]
     fn record_refused_append(&mut self, info: &AppendInfo, now_ms: i64) -> bool {

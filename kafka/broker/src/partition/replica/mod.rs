@@ -38,6 +38,7 @@ pub(crate) struct Partition<C> {
     pub(super) log: LogId,
     /// The topic's configuration, as far as appends need it.
     pub(super) rules: AppendRules,
+    /// How thoroughly compressed batches are validated.
     pub(super) compressed: CompressedRules,
     pub(super) schemas: SchemaRules,
     /// Present while the first blocked append waits for the schema registry.

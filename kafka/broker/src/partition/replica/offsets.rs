@@ -26,7 +26,7 @@ use log_types::{LogBounds, LogOffsets};
 pub(crate) struct ReplicaOffsets {
     /// Storage's start is only the local one, and the log start offset comes from the remote state file.
     is_tiered: bool,
-    /// Where storage is restarting the log.
+    /// The new log start offset, while storage is truncating the log fully.
     full_truncation: Option<Offset>,
     /// Where the local log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
     missing_start: Option<Offset>,

@@ -1,6 +1,6 @@
 //! The states of a replica, in four dimensions. [`ReplicaStatus`] says how they combine.
 //!
-//! **[`Role`]** follows the metadata. A replica opens as a follower, and each new leader epoch restarts it in one of the first two.
+//! **[`Role`]** follows the metadata. A replica opens as a follower, and each new leader epoch makes it a `Follower` or the `Leader`.
 //!
 //! ```text
 //! Follower <--- new leader epoch ---> Leader --- storage dropped replicated records ---> SteppingDown
@@ -53,7 +53,7 @@ pub(crate) enum Role {
 /// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail (see [`DiskState`](super::disk::DiskState)); any health |
 /// | `Switching` | Appends are blocked and retried; any health |
 /// | `Deleting` | The replica is closed |
-/// | `Online` | Any health: `Damaged` logs accept appends, and the last three variants are the broker's own verdicts |
+/// | `Online` | Any health: `Damaged` logs accept appends, and only the broker sets `NeedsRecopy`, `LogDirOffline` and `LoadFailed` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Healthy,

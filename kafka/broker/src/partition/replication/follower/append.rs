@@ -114,6 +114,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
     if let Some(producer_batch) = &batch.producer_batch
         && !marks::planted!("follower: track no producer state")
     {
+        // A follower that is catching up appends old batches, so the time of this append must not delay producer eviction.
         if batch.is_committed {
             partition.producers.record_catch_up_end(next_offset);
         }

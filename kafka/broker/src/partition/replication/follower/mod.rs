@@ -75,6 +75,7 @@ impl<S: Storage> Partitions<S> {
         if offsets.missing_start().is_some() && partition.is_repairing() && !partition.status.is_verified() {
             return None;
         }
+        // After a truncation, a tiered replica appends nothing until its lower log start offset is durable.
         if partition.has_outdated_state_file() || !timer.is_due(follower.backoff_until_ms()) {
             return None;
         }
@@ -132,6 +133,7 @@ impl<S: Storage> Partitions<S> {
             self.apply_source_offsets(key, response);
         } else {
             if !has_error_or_divergence(response) {
+                // The leader of a tiered log reports in this field how far the log is uploaded.
                 partition.record_leader_tiered_end(Offset(response.last_stable_offset));
             }
             self.apply_leader_offsets(key, LeaderEpoch(request.current_leader_epoch), Offset::MAX, response);
@@ -173,6 +175,7 @@ impl<S: Storage> Partitions<S> {
     /// `request` got OFFSET_MOVED_TO_TIERED_STORAGE, and ListOffsets has returned the leader's local log start offset.
     pub(crate) fn handle_leader_local_start(&mut self, key: PartitionKey, request: &FetchPartition, start: Offset) {
         if self.is_current_fetch(&key, request) {
+            // The log restarts at an offset whose state is in the bucket, as with Kafka's `TierStateMachine`.
             self.find_follower_start(key, start);
         }
     }

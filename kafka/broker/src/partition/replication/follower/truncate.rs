@@ -151,15 +151,16 @@ impl<S: Storage> Partitions<S> {
         }
         partition.offsets.reload(bounds);
         partition.status.finish_truncation(log_end);
-        // The fetches before a restart at a tiered offset have all failed. During their backoff, the leader's local retention
-        // could pass the new log again.
+        // A tiered log is truncated fully after OFFSET_MOVED_TO_TIERED_STORAGE, and those errors have built up a backoff. If the
+        // follower waited it out, the leader's local retention could pass the new log end offset again.
         if partition.is_restarting()
             && let Some(follower) = partition.status.as_follower_mut()
         {
             follower.cancel_backoff();
         }
         partition.reload_remote_state(&mut self.store);
-        // A single broker gets here when it adopts a manifest. Its high watermark would never raise the hold again.
+        // A single-node cluster truncates too, to continue a log that is in the bucket. It must not set the replication hold,
+        // which advances only in a cluster and would block retention for good.
         if self.has_peers {
             self.store.mark_replicated(partition.log);
             partition.update_replication_hold(&mut self.store);

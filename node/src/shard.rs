@@ -93,7 +93,7 @@ where
     /// The memory budget of each of those transports.
     pub(crate) transport_budget_bytes: usize,
     /// The transports of the controller listeners. Empty, except on shard 0 of a controller.
-    pub(crate) controller: TransportSet,
+    pub(crate) controller_transports: TransportSet,
     /// The outgoing connections to other nodes, such as those of the replica fetchers.
     dialer: Dialer,
     /// Connections that migrated here before the metadata was loaded, or before their transport was open.
@@ -134,8 +134,8 @@ where
     /// Further metrics, which the shard publishes before it responds to a request from `probes`.
     pub(crate) supplement: SupplementSlot,
     /// Receives the metrics that clients push (KIP-714).
-    pushes: Option<SyncSender<Box<Pushed>>>,
-    fetched: FetchCounters,
+    client_metrics: Option<SyncSender<Box<Pushed>>>,
+    fetch_counters: FetchCounters,
     turn_times: LatencyHistogram,
     /// The number of SIGUSR1 requests when the counters were last logged.
     counter_requests: usize,
@@ -184,7 +184,7 @@ where
             startup_failure: None,
             transports,
             transport_budget_bytes: usize::MAX,
-            controller: TransportSet::default(),
+            controller_transports: TransportSet::default(),
             dialer,
             pending_connections: Vec::new(),
             unidentified: broker_reserve::Unidentified::default(),
@@ -198,8 +198,8 @@ where
             remote: None,
             probes: None,
             supplement: Arc::default(),
-            pushes: None,
-            fetched: FetchCounters::default(),
+            client_metrics: None,
+            fetch_counters: FetchCounters::default(),
             turn_times: LatencyHistogram::default(),
             counter_requests: 0,
             log_throttle: LogThrottle::default(),
@@ -283,18 +283,18 @@ where
         let excess_bytes =
             self.transports.values().map(|it| it.used_bytes().saturating_sub(self.transport_budget_bytes));
         self.broker.record_network_overcommit(|| excess_bytes.sum());
-        self.serve_probes();
+        self.serve_metrics_requests();
 
         // All requests are handled before any write starts, so that their appends share writes and fsyncs.
         self.process_inputs(now);
-        self.drive_stray_task();
+        self.drive_stray_dir_task();
         self.process_effects(now);
         self.start_reads();
 
         self.submit_client_ops();
         self.submit_cluster_ops();
         self.submit_remote_requests();
-        self.send_connections();
+        self.send_migrating_connections();
         self.forward_datagrams();
         self.mailboxes.flush(&self.io);
 

@@ -5,8 +5,8 @@ use transport::ConnId;
 
 /// The id of a channel. Within the namespace: `number (36) | connection slot (18) | index (6)`.
 pub(crate) fn channel_id(number: u64, connection: usize, index: usize) -> ConnId {
-    let place = (connection << CHANNEL_BITS | index) as u64;
-    crate::NAMESPACE.conn_id(number << (SLOT_BITS + CHANNEL_BITS) | place)
+    let slot_and_index = (connection << CHANNEL_BITS | index) as u64;
+    crate::NAMESPACE.conn_id(number << (SLOT_BITS + CHANNEL_BITS) | slot_and_index)
 }
 
 /// The connection slot that an id encodes.

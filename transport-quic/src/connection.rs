@@ -61,21 +61,21 @@ pub(crate) struct Connection {
     /// The connection-level receive window, in bytes.
     window: u64,
     /// Credit that the peer still has beyond `window`, from an earlier, larger window. It shrinks as data is read.
-    excess_bytes: u64,
-    /// It is counted in the transport's `sharing`.
-    pub(crate) is_sharing: bool,
+    surplus_credit_bytes: u64,
+    /// It is counted in the transport's `window_share_count`.
+    pub(crate) has_window_share: bool,
     /// The earliest time at which it or one of its channels can time out.
     pub(crate) check_at: Option<Mono>,
     /// When it was admitted or last closed a channel, for the idle timeout.
     without_channels_since: Mono,
-    /// It is in the transport's `touched` list.
-    pub(crate) is_touched: bool,
+    /// It is in the transport's `with_events` list.
+    pub(crate) has_events: bool,
     /// It is in the transport's `dirty` list.
     pub(crate) is_dirty: bool,
     /// It is in the transport's `paused` list.
     pub(crate) is_paused: bool,
     /// Its entry in the transport's `timers`.
-    pub(crate) due: Option<Mono>,
+    pub(crate) timer_at: Option<Mono>,
 }
 
 impl Connection {
@@ -102,14 +102,14 @@ impl Connection {
             pinned_bytes: 0,
             last_progress: None,
             window: WINDOW_MIN,
-            excess_bytes: 0,
-            is_sharing: false,
+            surplus_credit_bytes: 0,
+            has_window_share: false,
             check_at: Some(until),
             without_channels_since: shared.now,
-            is_touched: false,
+            has_events: false,
             is_dirty: false,
             is_paused: false,
-            due: None,
+            timer_at: None,
         }
     }
 
@@ -139,7 +139,8 @@ impl Connection {
                 Err(reason) => self.fail(index, reason, shared),
             }
         }
-        self.excess_bytes = self.excess_bytes.saturating_sub(shared.counters.received_bytes - received_bytes);
+        self.surplus_credit_bytes =
+            self.surplus_credit_bytes.saturating_sub(shared.counters.received_bytes - received_bytes);
 
         if let Some(error) = lost {
             self.on_lost(&error, shared);
@@ -161,11 +162,11 @@ impl Connection {
     }
 
     fn on_connected(&mut self, shared: &mut Shared, now: Instant) {
-        let entered = match crate::tls::is_node_without_certificate(self.quic.crypto_session()) {
+        let admitted = match crate::tls::is_node_without_certificate(self.quic.crypto_session()) {
             true => Err(CloseReason::Requested("it connects as a node, but presents no certificate".to_owned())),
-            false => shared.enter(self.peer.ip(), self.local),
+            false => shared.admit(self.peer.ip(), self.local),
         };
-        if let Err(reason) = entered {
+        if let Err(reason) = admitted {
             self.close(CloseCode::of(&reason), now);
             return shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
@@ -206,7 +207,7 @@ impl Connection {
             State::Draining { .. } => return,
             State::Handshaking { .. } => {}
             State::Admitted { admissions } => {
-                (0..admissions).for_each(|_| shared.leave(self.peer.ip(), self.local));
+                (0..admissions).for_each(|_| shared.release_admission(self.peer.ip(), self.local));
                 shared.handshakes.begin(self.peer.ip());
             }
         }
@@ -224,10 +225,10 @@ impl Connection {
         }
 
         marks::reached!("quic: a client changed its address");
-        (0..admissions).for_each(|_| shared.leave(old.ip(), self.local));
-        for entered in 0..admissions {
-            if let Err(reason) = shared.enter(new.ip(), self.local) {
-                self.state = State::Admitted { admissions: entered };
+        (0..admissions).for_each(|_| shared.release_admission(old.ip(), self.local));
+        for admitted in 0..admissions {
+            if let Err(reason) = shared.admit(new.ip(), self.local) {
+                self.state = State::Admitted { admissions: admitted };
                 self.start_draining(shared);
                 return self.abort_all(&reason, shared, now);
             }
@@ -243,7 +244,7 @@ impl Connection {
             }
             StreamEvent::Readable { id } => {
                 if let Some(stream) = self.channels.iter_mut().flatten().find(|stream| stream.stream_id == *id) {
-                    stream.arrived();
+                    stream.on_readable();
                 }
             }
             StreamEvent::Stopped { .. }
@@ -260,7 +261,7 @@ impl Connection {
         let refusal = match self.state {
             _ if shared.is_stopping => Some(CloseReason::Stopping),
             State::Admitted { admissions } if self.channel_count() < admissions => None,
-            State::Admitted { admissions } if index < CHANNELS_MAX => match shared.enter(self.peer.ip(), self.local) {
+            State::Admitted { admissions } if index < CHANNELS_MAX => match shared.admit(self.peer.ip(), self.local) {
                 Ok(()) => {
                     self.state = State::Admitted { admissions: admissions + 1 };
                     None
@@ -275,8 +276,8 @@ impl Connection {
             return shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
 
-        let conn = channel_id(shared.opened, self.handle.0, index);
-        shared.opened += 1;
+        let conn = channel_id(shared.opened_count, self.handle.0, index);
+        shared.opened_count += 1;
         if index == self.channels.len() {
             self.channels.push(None);
         }
@@ -349,7 +350,7 @@ impl Connection {
             && *admissions > left
         {
             *admissions -= 1;
-            shared.leave(self.peer.ip(), self.local);
+            shared.release_admission(self.peer.ip(), self.local);
         }
         self.without_channels_since = shared.now;
     }
@@ -386,18 +387,18 @@ impl Connection {
     /// paused channel can read again.
     pub(crate) fn advance(&mut self, shared: &mut Shared, now: Instant) -> bool {
         let mut can_read_more = false;
-        let is_awaited = self.channels.iter().flatten().any(Stream::awaits_rest);
-        let in_turn = (self.next_writer..self.channels.len()).chain(0..self.next_writer);
+        let any_awaits_frame = self.channels.iter().flatten().any(Stream::awaits_rest_of_frame);
+        let round_robin = (self.next_writer..self.channels.len()).chain(0..self.next_writer);
         // Small responses go first, so that heartbeats and Produce responses do not queue behind fetches.
         let is_small = |index: &usize| {
             self.channels[*index].as_ref().is_none_or(|stream| stream.channel.unsent_bytes() <= SMALL_RESPONSE_BYTES)
         };
-        let (small, large): (Vec<usize>, Vec<usize>) = in_turn.partition(is_small);
+        let (small, large): (Vec<usize>, Vec<usize>) = round_robin.partition(is_small);
 
         for index in small.into_iter().chain(large) {
             let Some(stream) = &mut self.channels[index] else { continue };
-            stream.end_offer();
-            stream.blocks_another_channel = is_awaited && !stream.awaits_rest();
+            stream.end_zero_copy_offer();
+            stream.blocks_another_channel = any_awaits_frame && !stream.awaits_rest_of_frame();
 
             let sent_bytes = shared.counters.sent_bytes;
             if let Err(reason) = stream.write(&mut self.quic, &self.pins, shared) {
@@ -436,7 +437,7 @@ impl Connection {
     }
 
     /// Called when quinn has nothing more to transmit.
-    pub(crate) fn sent(&mut self, shared: &mut Shared) {
+    pub(crate) fn on_all_transmitted(&mut self, shared: &mut Shared) {
         self.account(shared);
         if self.quic.is_closed() {
             self.start_draining(shared);
@@ -447,7 +448,7 @@ impl Connection {
     /// channel.
     pub(crate) fn account(&mut self, shared: &mut Shared) {
         let unwritten: usize = self.channels.iter().flatten().map(Stream::unwritten_bytes).sum();
-        let now_bytes = self.pins.kept_bytes().saturating_sub(unwritten);
+        let now_bytes = self.pins.pinned_bytes().saturating_sub(unwritten);
         shared.budget.account(self.pinned_bytes, now_bytes);
         self.pinned_bytes = now_bytes;
     }
@@ -468,7 +469,7 @@ impl Connection {
     }
 
     /// Releases everything that it holds, before it is dropped.
-    pub(crate) fn forget(&mut self, endpoint: &mut Endpoint, shared: &mut Shared) {
+    pub(crate) fn release_all(&mut self, endpoint: &mut Endpoint, shared: &mut Shared) {
         if !self.quic.is_drained() {
             endpoint.handle_event(self.handle, EndpointEvent::drained());
         }
@@ -479,11 +480,11 @@ impl Connection {
     }
 
     /// Sizes the flow-control windows to the bandwidth-delay product. They are capped at an equal share, among
-    /// `sharing` connections, of half the shard's budget, because unread stream data is memory that no channel accounts
+    /// `window_share_count` connections, of half the shard's budget, because unread stream data is memory that no channel accounts
     /// for.
-    pub(crate) fn resize_windows(&mut self, shared: &Shared, sharing: usize) {
+    pub(crate) fn resize_windows(&mut self, shared: &Shared, window_share_count: usize) {
         let bdp_bytes = (self.quic.rtt().as_secs_f64() * WINDOW_BYTES_PER_SECOND as f64) as u64;
-        let share_bytes = (shared.limits.budget_bytes / 2 / sharing.max(1)) as u64;
+        let share_bytes = (shared.limits.budget_bytes / 2 / window_share_count.max(1)) as u64;
         // Round to powers of two, so that small RTT changes do not resize the windows.
         let (bdp_bytes, share_bytes) = (bdp_bytes.next_power_of_two(), 1 << share_bytes.max(WINDOW_MIN).ilog2());
         self.quic.set_send_window(bdp_bytes.min(share_bytes).max(SEND_WINDOW_MIN));
@@ -491,8 +492,8 @@ impl Connection {
 
         // quinn adds each increase to the credit already granted, so a window that shrinks and grows would grant more
         // every time.
-        if window < self.window || (window > self.window && self.excess_bytes == 0) {
-            self.excess_bytes += self.window.saturating_sub(window);
+        if window < self.window || (window > self.window && self.surplus_credit_bytes == 0) {
+            self.surplus_credit_bytes += self.window.saturating_sub(window);
             self.window = window;
             self.quic.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
         }
@@ -502,12 +503,12 @@ impl Connection {
     fn schedule_check(&mut self, index: usize, shared: &Shared) {
         let Some(stream) = &self.channels[index] else { return };
         // A timeout that has already expired is handled by the next check.
-        let at = stream.check(shared).unwrap_or(Some(shared.now));
+        let at = stream.check_timeouts(shared).unwrap_or(Some(shared.now));
         self.check_at = [self.check_at, at].into_iter().flatten().min();
     }
 
     /// Enforces the handshake, idle and partial-frame timeouts.
-    pub(crate) fn check(&mut self, shared: &mut Shared, now: Instant) {
+    pub(crate) fn check_timeouts(&mut self, shared: &mut Shared, now: Instant) {
         self.check_at = None;
         match self.state {
             State::Handshaking { until } if until <= shared.now => return self.close(CloseCode::NoError, now),
@@ -520,7 +521,7 @@ impl Connection {
 
         for index in 0..self.channels.len() {
             let Some(stream) = &self.channels[index] else { continue };
-            match stream.check(shared) {
+            match stream.check_timeouts(shared) {
                 Ok(_) => self.schedule_check(index, shared),
                 Err(reason) => self.fail(index, reason, shared),
             }

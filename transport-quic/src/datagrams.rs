@@ -4,8 +4,8 @@ use crate::NAMESPACE;
 use crate::connection::Connection;
 use crate::endpoint::QuicTransport;
 use crate::handshakes::HandshakeDecision;
-use crate::limits::{MISROUTED_MAX, SHARED_BYTES, SLOT_BITS};
-use crate::sockets::{self, Batch, Outcome};
+use crate::limits::{DATAGRAM_BATCH_BYTES_MAX, MISROUTED_MAX, SLOT_BITS};
+use crate::sockets::{self, DatagramBatch, Outcome};
 use crate::steering::Steering;
 use bytes::BytesMut;
 use engine::io::{Datagrams, OpCompletion};
@@ -57,17 +57,17 @@ impl QuicTransport {
     }
 
     /// Passes a batch of datagrams to the endpoint.
-    fn handle_batch(&mut self, batch: Batch) {
-        let Batch { socket, peer, local, ecn, each, mut bytes } = batch;
+    fn handle_batch(&mut self, batch: DatagramBatch) {
+        let DatagramBatch { socket, peer, local, ecn, segment_size, mut bytes } = batch;
         let now = self.instant();
         while !bytes.is_empty() {
-            let datagram = bytes.split_to(each.min(bytes.len()));
+            let datagram = bytes.split_to(segment_size.min(bytes.len()));
             self.packets.clear();
             match self.endpoint.handle(now, peer, local, ecn, datagram, &mut self.packets) {
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                     if let Some(connection) = self.connections[handle.0].as_mut() {
                         connection.quic.handle_event(event);
-                        self.touch(handle.0);
+                        self.mark_has_events(handle.0);
                     }
                 }
                 Some(DatagramEvent::NewConnection(incoming)) => self.handle_incoming(incoming, socket),
@@ -105,7 +105,7 @@ impl QuicTransport {
                             self.connections.resize_with(handle.0 + 1, || None);
                         }
                         self.connections[handle.0] = Some(Box::new(connection));
-                        self.touch(handle.0);
+                        self.mark_has_events(handle.0);
                     }
                     Err(error) => self.respond(socket, error.response),
                 }
@@ -122,23 +122,31 @@ impl QuicTransport {
 }
 
 /// Copies the datagrams of one receive into batches by owning shard. Consecutive datagrams of one shard share a batch,
-/// up to [`SHARED_BYTES`].
-fn batch_by_shard(steering: Steering, socket: usize, datagrams: &Datagrams, bytes: &[u8]) -> Vec<(usize, Batch)> {
-    let Datagrams { peer, local, ecn, each } = *datagrams;
-    let mut batches: Vec<(usize, Batch)> = Vec::new();
+/// up to [`DATAGRAM_BATCH_BYTES_MAX`].
+fn batch_by_shard(
+    steering: Steering,
+    socket: usize,
+    datagrams: &Datagrams,
+    bytes: &[u8],
+) -> Vec<(usize, DatagramBatch)> {
+    let Datagrams { peer, local, ecn, each: segment_size } = *datagrams;
+    let mut batches: Vec<(usize, DatagramBatch)> = Vec::new();
     let mut left = bytes.len();
-    for datagram in bytes.chunks(each.max(1)) {
-        let capacity = left.min(SHARED_BYTES).max(datagram.len());
+    for datagram in bytes.chunks(segment_size.max(1)) {
+        let capacity = left.min(DATAGRAM_BATCH_BYTES_MAX).max(datagram.len());
         left -= datagram.len();
         let Some(owner) = steering.owner_of(datagram) else { continue };
         match batches.last_mut() {
-            Some((last, batch)) if *last == owner && batch.bytes.len() + datagram.len() <= SHARED_BYTES => {
+            Some((last, batch)) if *last == owner && batch.bytes.len() + datagram.len() <= DATAGRAM_BATCH_BYTES_MAX => {
                 batch.bytes.extend_from_slice(datagram);
             }
             _ => {
                 let mut bytes = BytesMut::with_capacity(capacity);
                 bytes.extend_from_slice(datagram);
-                batches.push((owner, Batch { socket, peer, local, ecn: sockets::ecn_of(ecn), each, bytes }));
+                batches.push((
+                    owner,
+                    DatagramBatch { socket, peer, local, ecn: sockets::ecn_of(ecn), segment_size, bytes },
+                ));
             }
         }
     }

@@ -67,9 +67,9 @@ struct ClientConnection {
     channels: BTreeMap<u64, Channel>,
     /// When its last datagram arrived.
     last_received_at: Mono,
-    due: Option<Mono>,
+    timer_at: Option<Mono>,
     /// It has received a datagram since the last tick.
-    is_touched: bool,
+    has_events: bool,
     /// It may have something to send.
     is_dirty: bool,
 }
@@ -140,8 +140,8 @@ impl QuicDialer {
                 socket,
                 channels,
                 last_received_at,
-                due: None,
-                is_touched: false,
+                timer_at: None,
+                has_events: false,
                 is_dirty: true,
             },
         );
@@ -216,7 +216,7 @@ impl QuicDialer {
             }
             if let Some(connection) = &mut connection {
                 connection.quic.handle_event(event);
-                (connection.last_received_at, connection.is_touched) = (now, true);
+                (connection.last_received_at, connection.has_events) = (now, true);
             }
         }
     }
@@ -226,7 +226,7 @@ impl QuicDialer {
         let now = (!self.events.is_empty()).then_some(self.now);
         self.connections
             .values()
-            .filter_map(|connection| connection.due)
+            .filter_map(|connection| connection.timer_at)
             .chain(now)
             .chain(self.sockets.retry_at())
             .min()
@@ -237,13 +237,13 @@ impl QuicDialer {
         self.now = now;
         self.sockets.tick(now);
         self.connections.retain(|id, connection| {
-            if connection.due.take_if(|due| *due <= now).is_some() {
+            if connection.timer_at.take_if(|timer_at| *timer_at <= now).is_some() {
                 connection.quic.handle_timeout(self.clock.instant(now));
-            } else if !connection.is_touched {
+            } else if !connection.has_events {
                 return true;
             }
 
-            (connection.is_touched, connection.is_dirty) = (false, true);
+            (connection.has_events, connection.is_dirty) = (false, true);
             let Err(error) = connection.process_events(*id, &mut self.endpoint, &mut self.events) else { return true };
             // Send the pending CONNECTION_CLOSE, which reports to the peer why its handshake was rejected.
             connection.transmit(&mut self.sockets, &mut self.packets, self.clock.instant(now));
@@ -267,7 +267,7 @@ impl QuicDialer {
                 connection.write();
                 connection.is_dirty =
                     !connection.transmit(&mut self.sockets, &mut self.packets, self.clock.instant(self.now));
-                connection.due = connection.quic.poll_timeout().map(|at| self.clock.mono(at));
+                connection.timer_at = connection.quic.poll_timeout().map(|at| self.clock.mono(at));
             }
         }
         self.sockets.ops.pop_front()

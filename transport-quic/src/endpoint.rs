@@ -41,9 +41,9 @@ pub struct QuicTransport {
     refusals: Option<Refusals>,
     /// The number of admitted connections. Each gets an equal share of the memory for windows, however many channels it
     /// has.
-    sharing: usize,
+    window_share_count: usize,
     /// Slots of connections with events to process.
-    touched: VecDeque<usize>,
+    with_events: VecDeque<usize>,
     /// Slots of connections that may have something to send.
     dirty: VecDeque<usize>,
     /// Slots of connections with channels that wait for the budget.
@@ -77,8 +77,8 @@ impl QuicTransport {
             server: server.clone(),
             sockets: Sockets::new(NAMESPACE),
             refusals: None,
-            sharing: 0,
-            touched: VecDeque::new(),
+            window_share_count: 0,
+            with_events: VecDeque::new(),
             dirty: VecDeque::new(),
             paused: Vec::new(),
             blocked: Vec::new(),
@@ -127,7 +127,7 @@ impl QuicTransport {
 
     /// The number of sockets that are not closed yet.
     pub fn socket_count(&self) -> usize {
-        self.sockets.open()
+        self.sockets.open_count()
     }
 }
 
@@ -149,7 +149,7 @@ impl ServerTransport for QuicTransport {
     }
 
     fn next_deadline(&self) -> Option<Mono> {
-        let is_due = !self.shared.events.is_empty() || !self.touched.is_empty();
+        let is_due = !self.shared.events.is_empty() || !self.with_events.is_empty();
         let timer = self.timers.first().map(|(at, _)| *at);
         let now = is_due.then_some(self.shared.now);
         [now, timer, self.shared.budget.stalled_check_at, self.sockets.retry_at()].into_iter().flatten().min()
@@ -165,12 +165,12 @@ impl ServerTransport for QuicTransport {
         {
             self.timers.pop_first();
             let Some(connection) = self.connections[slot].as_mut() else { continue };
-            connection.due = None;
+            connection.timer_at = None;
             connection.quic.handle_timeout(instant);
             if connection.check_at.is_some_and(|at| at <= now) {
-                connection.check(&mut self.shared, instant);
+                connection.check_timeouts(&mut self.shared, instant);
             }
-            self.touch(slot);
+            self.mark_has_events(slot);
         }
 
         if self.shared.budget.take_stalled_check(now) {
@@ -183,14 +183,14 @@ impl ServerTransport for QuicTransport {
             if let Some(event) = self.shared.events.pop_front() {
                 return Some(event);
             }
-            let slot = self.touched.pop_front()?;
+            let slot = self.with_events.pop_front()?;
             self.process_events(slot);
         }
     }
 
     fn poll_events(&mut self, batch: &mut VecDeque<Event>) -> bool {
         while self.shared.events.is_empty()
-            && let Some(slot) = self.touched.pop_front()
+            && let Some(slot) = self.with_events.pop_front()
         {
             self.process_events(slot);
         }
@@ -215,22 +215,25 @@ impl ServerTransport for QuicTransport {
     }
 
     fn poll_large_frame(&mut self) -> Option<ConnId> {
-        self.shared.large.pop_front()
+        self.shared.large_frames.pop_front()
     }
 
     fn peek_large_frame(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
         let (zero_copy_count, budget) = (self.shared.zero_copy_count, &self.shared.budget);
         let stream = self.connections.get_mut(slot_from_id(conn))?.as_mut()?.channel(conn)?;
-        let (front, len) = stream
+        let (received, len) = stream
             .channel
             .inbound
             .peek_large_frame()
             .filter(|_| stream.is_open() && zero_copy_count < ZERO_COPY_FRAMES_MAX)?;
-        budget.has_room(len).then_some((front, len))
+        budget.has_room(len).then_some((received, len))
     }
 
     fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
-        assert!(self.peek_large_frame(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+        assert!(
+            self.peek_large_frame(conn).is_some_and(|(received, _)| at <= received.len()),
+            "placed as the front showed"
+        );
         let Some(connection) = self.connections[slot_from_id(conn)].as_mut() else { return };
         let Some(stream) = connection.channel(conn) else { return };
         let copied_before = stream.channel.inbound.copied_bytes();
@@ -242,7 +245,7 @@ impl ServerTransport for QuicTransport {
 
     fn poll_op(&mut self) -> Option<(Token, Op)> {
         if self.sockets.ops.is_empty() {
-            self.shared.large.clear();
+            self.shared.large_frames.clear();
             if self.shared.budget.can_resume() {
                 for slot in std::mem::take(&mut self.paused) {
                     if let Some(connection) = self.connections[slot].as_mut() {
@@ -318,17 +321,17 @@ impl QuicTransport {
     fn process_events(&mut self, slot: usize) {
         let now = self.instant();
         let Some(connection) = self.connections[slot].as_mut() else { return };
-        connection.is_touched = false;
+        connection.has_events = false;
         connection.process_events(&mut self.endpoint, &mut self.shared, now);
         connection.account(&mut self.shared);
 
-        if connection.is_admitted() && !std::mem::replace(&mut connection.is_sharing, true) {
-            self.sharing += 1;
+        if connection.is_admitted() && !std::mem::replace(&mut connection.has_window_share, true) {
+            self.window_share_count += 1;
         }
         if connection.can_be_dropped(self.shared.now) {
-            self.sharing -= usize::from(connection.is_sharing);
-            connection.forget(&mut self.endpoint, &mut self.shared);
-            if let Some(at) = connection.due {
+            self.window_share_count -= usize::from(connection.has_window_share);
+            connection.release_all(&mut self.endpoint, &mut self.shared);
+            if let Some(at) = connection.timer_at {
                 self.timers.remove(&(at, slot));
             }
             self.connections[slot] = None;
@@ -348,7 +351,7 @@ impl QuicTransport {
             self.paused.push(slot);
         }
         if connection.is_admitted() {
-            connection.resize_windows(&self.shared, self.sharing);
+            connection.resize_windows(&self.shared, self.window_share_count);
         }
 
         loop {
@@ -358,35 +361,35 @@ impl QuicTransport {
             }
             self.packets.clear();
             let Some(transmit) = connection.quic.poll_transmit(now, SEND_DATAGRAMS, &mut self.packets) else {
-                connection.sent(&mut self.shared);
+                connection.on_all_transmitted(&mut self.shared);
                 break;
             };
             self.sockets.send(connection.socket, &transmit, take_packets(&mut self.packets));
         }
 
         // A touched connection does this in `process_events`, which also notices when it has drained.
-        if !connection.is_touched {
+        if !connection.has_events {
             connection.exchange_endpoint_events(&mut self.endpoint);
         }
 
         let timeout = connection.quic.poll_timeout().map(|at| self.clock.mono(at));
-        let due = [timeout, connection.check_at].into_iter().flatten().min();
-        let was_due = std::mem::replace(&mut connection.due, due);
-        if due != was_due {
-            was_due.map(|at| self.timers.remove(&(at, slot)));
-            due.map(|at| self.timers.insert((at, slot)));
+        let timer_at = [timeout, connection.check_at].into_iter().flatten().min();
+        let old_timer_at = std::mem::replace(&mut connection.timer_at, timer_at);
+        if timer_at != old_timer_at {
+            old_timer_at.map(|at| self.timers.remove(&(at, slot)));
+            timer_at.map(|at| self.timers.insert((at, slot)));
         }
         if can_read_more {
-            self.touch(slot);
+            self.mark_has_events(slot);
         }
     }
 
     /// Schedules [`Self::process_events`] for the next poll of events.
-    pub(crate) fn touch(&mut self, slot: usize) {
+    pub(crate) fn mark_has_events(&mut self, slot: usize) {
         if let Some(connection) = self.connections[slot].as_mut()
-            && !std::mem::replace(&mut connection.is_touched, true)
+            && !std::mem::replace(&mut connection.has_events, true)
         {
-            self.touched.push_back(slot);
+            self.with_events.push_back(slot);
         }
     }
 

@@ -100,7 +100,7 @@ pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 pub(crate) const SMALL_RESPONSE_BYTES: usize = 4 << 10;
 
 /// The most response buffers that a channel stages for its stream at a time.
-pub(crate) const PIECES_MAX: usize = 64;
+pub(crate) const SEND_BUFFERS_MAX: usize = 64;
 
 /// A channel stages no further buffer after this many bytes.
 pub(crate) const SEND_BYTES_SOFT: usize = 1 << 20;
@@ -109,16 +109,16 @@ pub(crate) const SEND_BYTES_SOFT: usize = 1 << 20;
 pub(crate) const READ_BYTES_MAX: usize = 16 << 10;
 
 /// The pending receives per socket, each with a buffer for a whole GRO batch.
-pub(crate) const RECEIVES: usize = 4;
+pub(crate) const PENDING_RECEIVES: usize = 4;
 
 /// The most bytes of datagrams that share one allocation. A peer that leaves gaps must not pin whole receive buffers.
-pub(crate) const SHARED_BYTES: usize = 16 << 10;
+pub(crate) const DATAGRAM_BATCH_BYTES_MAX: usize = 16 << 10;
 
 /// The most bytes in pending sends per socket. Beyond that, connections wait and stateless responses are dropped.
 pub(crate) const SENDING_BYTES_MAX: usize = 4 << 20;
 
 /// The overhead that each send is charged, in bytes.
-pub(crate) const SEND_COST: usize = 512;
+pub(crate) const SEND_OVERHEAD_BYTES: usize = 512;
 
 /// The most datagrams in one send.
 pub(crate) const SEND_DATAGRAMS: usize = 45;

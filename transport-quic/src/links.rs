@@ -35,7 +35,7 @@ const PROBE_TIMEOUT_MS: u64 = 5_000;
 const BROKER_PING_MS: u64 = 1_000;
 /// A connection whose ping is unacknowledged for this many milliseconds is replaced when a new link needs it, because
 /// its retransmissions have backed off.
-const SILENT_MS: u64 = 1_000;
+const UNRESPONSIVE_MS: u64 = 1_000;
 /// The TCP probe. Version 4 is the first that lists features of level 0.
 const PROBE_HEADER: InFlight = InFlight { key: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
 
@@ -97,7 +97,7 @@ pub struct QuicLinks {
     dialer: QuicDialer,
     refusals: Refusals,
     /// For brokers, unless this node is only a controller, and for controllers.
-    greetings: (Option<ClientCrypto>, ClientCrypto),
+    client_tls: (Option<ClientCrypto>, ClientCrypto),
     connections: BTreeMap<u64, PeerConnection>,
     connection_count: u64,
     connection_of: BTreeMap<LinkId, u64>,
@@ -117,13 +117,13 @@ impl QuicLinks {
         io: Io,
         dialer: QuicDialer,
         refusals: Refusals,
-        greetings: (Option<ClientCrypto>, ClientCrypto),
+        client_tls: (Option<ClientCrypto>, ClientCrypto),
     ) -> QuicLinks {
         QuicLinks {
             io: io.clone(),
             dialer,
             refusals,
-            greetings,
+            client_tls,
             connections: BTreeMap::new(),
             connection_count: 0,
             connection_of: BTreeMap::new(),
@@ -169,43 +169,44 @@ impl Dialer for QuicLinks {
             .connections
             .iter()
             .find(|(_, connection)| connection.to == dial.to)
-            .map(|(number, connection)| (*number, connection.attempt.is_none()));
+            .map(|(conn_id, connection)| (*conn_id, connection.attempt.is_none()));
 
         // A silent connection is probably dead, and would delay the new link.
-        let is_silent = |received_at: Mono| received_at.plus_millis(ping_ms(&dial.to) + SILENT_MS) < self.io.now();
-        if let Some((number, _)) =
-            known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
+        let is_unresponsive =
+            |received_at: Mono| received_at.plus_millis(ping_ms(&dial.to) + UNRESPONSIVE_MS) < self.io.now();
+        if let Some((conn_id, _)) =
+            known.take_if(|(conn_id, is_up)| *is_up && self.dialer.heard(*conn_id).is_some_and(is_unresponsive))
         {
-            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has stopped responding"));
+            self.fail(conn_id, &io::Error::new(io::ErrorKind::TimedOut, "it has stopped responding"));
         }
 
-        let (number, is_up) = known.unwrap_or_else(|| (self.start_connection(&dial), false));
+        let (conn_id, is_up) = known.unwrap_or_else(|| (self.start_connection(&dial), false));
         if is_up {
-            self.dialer.open(number, id.0);
+            self.dialer.open(conn_id, id.0);
         }
         self.connections
-            .get_mut(&number)
+            .get_mut(&conn_id)
             .map(|connection| connection.links.insert(id, Link { dial, unsent: Vec::new() }));
-        self.connection_of.insert(id, number);
+        self.connection_of.insert(id, conn_id);
     }
 
     fn send(&mut self, id: LinkId, frame: Vec<u8>) {
-        let Some(&number) = self.connection_of.get(&id) else { return self.fallback.send(id, frame) };
+        let Some(&conn_id) = self.connection_of.get(&id) else { return self.fallback.send(id, frame) };
         match self
             .connections
-            .get_mut(&number)
+            .get_mut(&conn_id)
             .filter(|connection| connection.attempt.is_some())
             .and_then(|connection| connection.links.get_mut(&id))
         {
             Some(link) => link.unsent.push(frame),
-            None => self.dialer.send(number, id.0, frame),
+            None => self.dialer.send(conn_id, id.0, frame),
         }
     }
 
     fn close(&mut self, id: LinkId) {
-        let Some(number) = self.connection_of.remove(&id) else { return self.fallback.close(id) };
-        self.connections.get_mut(&number).map(|connection| connection.links.remove(&id));
-        self.dialer.close(number, id.0);
+        let Some(conn_id) = self.connection_of.remove(&id) else { return self.fallback.close(id) };
+        self.connections.get_mut(&conn_id).map(|connection| connection.links.remove(&id));
+        self.dialer.close(conn_id, id.0);
     }
 
     fn handle(&mut self, done: OpCompletion, now: Mono) {
@@ -240,11 +241,11 @@ impl QuicLinks {
         self.dialer.tick(now);
         while let Some(event) = self.dialer.poll_event() {
             match event {
-                DialEvent::Connected(number) => self.connected(number),
-                DialEvent::Lost(number, error) => {
-                    match self.connections.get_mut(&number).and_then(|connection| connection.attempt.as_mut()) {
+                DialEvent::Connected(conn_id) => self.connected(conn_id),
+                DialEvent::Lost(conn_id, error) => {
+                    match self.connections.get_mut(&conn_id).and_then(|connection| connection.attempt.as_mut()) {
                         Some(attempt) => attempt.failed(error),
-                        None => self.fail(number, &error),
+                        None => self.fail(conn_id, &error),
                     }
                 }
                 DialEvent::Frame(id, frame) => self.deliver(LinkId(id), Ok(frame)),
@@ -252,22 +253,25 @@ impl QuicLinks {
             }
         }
 
-        for (number, result) in self.task_results.take() {
-            match (result, self.connections.get_mut(&number).and_then(|connection| connection.attempt.as_mut())) {
+        for (conn_id, result) in self.task_results.take() {
+            match (result, self.connections.get_mut(&conn_id).and_then(|connection| connection.attempt.as_mut())) {
                 (TaskResult::Confirmed(current), _) => {
-                    if self.connections.get(&number).is_some_and(|connection| connection.is_outdated(&current)) {
-                        self.fail(number, &io::Error::new(io::ErrorKind::ConnectionAborted, "its address has changed"));
+                    if self.connections.get(&conn_id).is_some_and(|connection| connection.is_outdated(&current)) {
+                        self.fail(
+                            conn_id,
+                            &io::Error::new(io::ErrorKind::ConnectionAborted, "its address has changed"),
+                        );
                     }
                 }
                 (_, None) => {}
                 (TaskResult::Addresses(Ok(all)), Some(attempt)) => {
                     attempt.addresses = Some(all.into_iter().rev().collect())
                 }
-                (TaskResult::Addresses(Err(error)), _) => self.fail(number, &error),
+                (TaskResult::Addresses(Err(error)), _) => self.fail(conn_id, &error),
                 (TaskResult::ProbeResponse(Ok(frame)), Some(attempt)) if serves_quic(&frame) => {
                     attempt.probe = Probe::ServesQuic
                 }
-                (TaskResult::ProbeResponse(Ok(_)), _) => self.fall_back(number),
+                (TaskResult::ProbeResponse(Ok(_)), _) => self.fall_back(conn_id),
                 (TaskResult::ProbeResponse(Err(error)), Some(attempt)) => attempt.probe = Probe::Unreachable(error),
             }
         }
@@ -276,13 +280,14 @@ impl QuicLinks {
             .connections
             .iter()
             .filter(|(_, connection)| connection.attempt.is_some())
-            .map(|(number, _)| *number)
+            .map(|(conn_id, _)| *conn_id)
             .collect();
-        attempts.into_iter().for_each(|number| self.advance(number, now));
+        attempts.into_iter().for_each(|conn_id| self.advance(conn_id, now));
     }
 
     fn deliver(&mut self, id: LinkId, received: io::Result<Slice>) {
-        if let Some(link) = self.connection_of.get(&id).and_then(|number| self.connections.get(number)?.links.get(&id))
+        if let Some(link) =
+            self.connection_of.get(&id).and_then(|conn_id| self.connections.get(conn_id)?.links.get(&id))
         {
             self.deferred.push_back(Deferred::Deliver(Rc::clone(&link.dial.sink), received));
         }
@@ -291,12 +296,12 @@ impl QuicLinks {
     /// Creates a connection to the destination, and starts its DNS lookup. Returns its id.
     fn start_connection(&mut self, Dial { to, resolver, .. }: &Dial) -> u64 {
         self.connection_count += 1;
-        let (number, io, host, task_results) =
+        let (conn_id, io, host, task_results) =
             (self.connection_count, self.io.clone(), to.host.clone(), Rc::clone(&self.task_results));
         let (resolver, alive) = (resolver.clone(), Rc::new(()));
         let connection = Rc::downgrade(&alive);
         self.io.spawn(async move {
-            let report = |result| task_results.borrow_mut().push_back((number, result));
+            let report = |result| task_results.borrow_mut().push_back((conn_id, result));
             let resolved = match resolver.resolve(&io, &host).await {
                 Ok(resolved) => resolved,
                 Err(error) => return report(TaskResult::Addresses(Err(error))),
@@ -312,22 +317,22 @@ impl QuicLinks {
         let probe = Probe::StartAt(self.io.now().plus_millis(HEAD_START_MS));
         let attempt = Some(Attempt { addresses: None, until: None, failure: None, probe });
         self.connections.insert(
-            number,
+            conn_id,
             PeerConnection { to: to.clone(), links: BTreeMap::new(), attempt, ip: None, _alive: alive },
         );
-        number
+        conn_id
     }
 
     /// Takes the next steps of a connection attempt.
-    fn advance(&mut self, number: u64, now: Mono) {
+    fn advance(&mut self, conn_id: u64, now: Mono) {
         let Some(PeerConnection { to, links, attempt: Some(attempt), ip: dialed, .. }) =
-            self.connections.get_mut(&number)
+            self.connections.get_mut(&conn_id)
         else {
             return;
         };
 
         if attempt.until.is_some_and(|until| until <= now) {
-            self.dialer.hang_up(number);
+            self.dialer.hang_up(conn_id);
             attempt.failed(io::ErrorKind::TimedOut.into());
         }
         if matches!(attempt.probe, Probe::InFlight(until) if until <= now) {
@@ -335,7 +340,7 @@ impl QuicLinks {
         }
 
         // Try the addresses one at a time.
-        let greeting = self.greetings.0.as_ref().filter(|_| !to.is_controller).unwrap_or(&self.greetings.1);
+        let tls = self.client_tls.0.as_ref().filter(|_| !to.is_controller).unwrap_or(&self.client_tls.1);
         while attempt.until.is_none()
             && let Some(ip) = attempt.addresses.as_mut().and_then(Vec::pop)
         {
@@ -343,7 +348,7 @@ impl QuicLinks {
             let (address, host) = (SocketAddr::new(ip, to.port), to.host.clone());
             match self
                 .dialer
-                .connect(number, DialTarget { address, host, greeting: greeting.clone(), ping_ms: ping_ms(to) })
+                .connect(conn_id, DialTarget { address, host, greeting: tls.clone(), ping_ms: ping_ms(to) })
             {
                 Ok(()) => attempt.until = Some(now.plus_millis(CONNECT_MS)),
                 Err(error) => attempt.failed(error),
@@ -358,9 +363,9 @@ impl QuicLinks {
                 // A connection without links is removed at the end of the turn.
                 let Some(link) = links.values().next() else { return };
                 attempt.probe = Probe::InFlight(now.plus_millis(PROBE_TIMEOUT_MS));
-                let (task_results, id) = (Rc::clone(&self.task_results), LinkId(number));
+                let (task_results, id) = (Rc::clone(&self.task_results), LinkId(conn_id));
                 let report =
-                    move |received| task_results.borrow_mut().push_back((number, TaskResult::ProbeResponse(received)));
+                    move |received| task_results.borrow_mut().push_back((conn_id, TaskResult::ProbeResponse(received)));
                 self.probes.connect(id, Dial { sink: Rc::new(report), ..link.dial.clone() });
                 return probe_request().into_iter().for_each(|frame| self.probes.send(id, frame));
             }
@@ -373,26 +378,26 @@ impl QuicLinks {
             (Probe::Unreachable(_), Some(error)) if error.kind() != io::ErrorKind::TimedOut => copy_error(error),
             (Probe::Unreachable(error), _) => copy_error(error),
         };
-        self.fail(number, &error);
+        self.fail(conn_id, &error);
     }
 
-    fn connected(&mut self, number: u64) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
+    fn connected(&mut self, conn_id: u64) {
+        let Some(connection) = self.connections.get_mut(&conn_id) else { return };
         marks::reached!("links: a QUIC connection was established");
         connection.attempt = None;
-        self.probes.close(LinkId(number));
+        self.probes.close(LinkId(conn_id));
         if self.without_quic.remove(&connection.to) {
             tracing::info!(target: LOGGER, "{} is linked by QUIC now", connection.to);
         }
 
         for (id, link) in &mut connection.links {
-            self.dialer.open(number, id.0);
-            link.unsent.drain(..).for_each(|frame| self.dialer.send(number, id.0, frame));
+            self.dialer.open(conn_id, id.0);
+            link.unsent.drain(..).for_each(|frame| self.dialer.send(conn_id, id.0, frame));
         }
     }
 
-    fn fall_back(&mut self, number: u64) {
-        let Some(PeerConnection { to, links, .. }) = self.remove(number) else { return };
+    fn fall_back(&mut self, conn_id: u64) {
+        let Some(PeerConnection { to, links, .. }) = self.remove(conn_id) else { return };
         marks::reached!("links: a peer without QUIC was linked by TCP");
         if self.without_quic.insert(to.clone()) {
             tracing::warn!(target: LOGGER, "{to} is linked by TCP, in plaintext, until it has inter.broker.transport=quic too");
@@ -400,16 +405,16 @@ impl QuicLinks {
         self.deferred.extend(links.into_iter().map(|(id, link)| Deferred::NeedsTcp(id, link)));
     }
 
-    fn fail(&mut self, number: u64, error: &io::Error) {
-        let links = self.remove(number).into_iter().flat_map(|connection| connection.links.into_values());
+    fn fail(&mut self, conn_id: u64, error: &io::Error) {
+        let links = self.remove(conn_id).into_iter().flat_map(|connection| connection.links.into_values());
         self.deferred.extend(links.map(|link| Deferred::Deliver(link.dial.sink, Err(copy_error(error)))));
     }
 
-    fn remove(&mut self, number: u64) -> Option<PeerConnection> {
-        self.dialer.hang_up(number);
-        self.probes.close(LinkId(number));
-        self.connection_of.retain(|_, connection| *connection != number);
-        self.connections.remove(&number)
+    fn remove(&mut self, conn_id: u64) -> Option<PeerConnection> {
+        self.dialer.hang_up(conn_id);
+        self.probes.close(LinkId(conn_id));
+        self.connection_of.retain(|_, connection| *connection != conn_id);
+        self.connections.remove(&conn_id)
     }
 }
 

@@ -15,21 +15,21 @@ pub(crate) struct Pins(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
-    kept: AtomicUsize,
+    pinned: AtomicUsize,
     /// The total of released bytes. It may wrap.
     released: AtomicUsize,
 }
 
 /// A chunk of a response that a connection owns.
 struct Pinned {
-    piece: Slice,
+    chunk: Slice,
     pins: Pins,
 }
 
 impl Pins {
     /// The bytes that are pinned now.
-    pub(crate) fn kept_bytes(&self) -> usize {
-        self.0.kept.load(Ordering::Relaxed)
+    pub(crate) fn pinned_bytes(&self) -> usize {
+        self.0.pinned.load(Ordering::Relaxed)
     }
 
     /// A counter that changes whenever a chunk is released.
@@ -41,30 +41,30 @@ impl Pins {
     /// from the first that saw them waiting.
     pub(crate) fn stalled_bytes(&self, last_progress: &mut Option<(usize, Mono)>, now: Mono) -> usize {
         let since = last_progress.filter(|(released, _)| *released == self.released()).map_or(now, |(_, at)| at);
-        *last_progress = (self.kept_bytes() > 0).then_some((self.released(), since));
-        if since.plus_millis(STALLED_MS) <= now { self.kept_bytes() } else { 0 }
+        *last_progress = (self.pinned_bytes() > 0).then_some((self.released(), since));
+        if since.plus_millis(STALLED_MS) <= now { self.pinned_bytes() } else { 0 }
     }
 
     /// Splits `part` into chunks, each of which counts until it is dropped.
     pub(crate) fn pin(&self, part: &Slice) -> impl Iterator<Item = Bytes> {
         (0..part.len()).step_by(CHUNK_BYTES).map(|at| {
-            let piece = part.slice(at..part.len().min(at + CHUNK_BYTES));
-            self.0.kept.fetch_add(piece.len(), Ordering::Relaxed);
-            Bytes::from_owner(Pinned { piece, pins: self.clone() })
+            let chunk = part.slice(at..part.len().min(at + CHUNK_BYTES));
+            self.0.pinned.fetch_add(chunk.len(), Ordering::Relaxed);
+            Bytes::from_owner(Pinned { chunk, pins: self.clone() })
         })
     }
 }
 
 impl AsRef<[u8]> for Pinned {
     fn as_ref(&self) -> &[u8] {
-        &self.piece
+        &self.chunk
     }
 }
 
 impl Drop for Pinned {
     fn drop(&mut self) {
-        self.pins.0.kept.fetch_sub(self.piece.len(), Ordering::Relaxed);
-        self.pins.0.released.fetch_add(self.piece.len(), Ordering::Relaxed);
+        self.pins.0.pinned.fetch_sub(self.chunk.len(), Ordering::Relaxed);
+        self.pins.0.released.fetch_add(self.chunk.len(), Ordering::Relaxed);
     }
 }
 
@@ -85,15 +85,15 @@ mod tests {
     fn memory_counts_until_its_last_piece_is_dropped() {
         let pins = Pins::default();
         let part = Slice::from((0..2 * CHUNK_BYTES + 1).map(|at| at as u8).collect::<Vec<u8>>());
-        let mut pieces: Vec<Bytes> = pins.pin(&part).collect();
-        assert_eq!(pieces.concat(), *part);
-        assert_eq!((pieces.len(), pins.kept_bytes()), (3, part.len()));
-        let half = pieces[0].split_to(10);
-        pieces.remove(0);
-        assert_eq!((pins.kept_bytes(), pins.released()), (part.len(), 0), "a part of it is still there");
+        let mut chunks: Vec<Bytes> = pins.pin(&part).collect();
+        assert_eq!(chunks.concat(), *part);
+        assert_eq!((chunks.len(), pins.pinned_bytes()), (3, part.len()));
+        let half = chunks[0].split_to(10);
+        chunks.remove(0);
+        assert_eq!((pins.pinned_bytes(), pins.released()), (part.len(), 0), "a part of it is still there");
         drop(half);
-        assert_eq!((pins.kept_bytes(), pins.released()), (CHUNK_BYTES + 1, CHUNK_BYTES));
-        drop(pieces);
-        assert_eq!(pins.kept_bytes(), 0);
+        assert_eq!((pins.pinned_bytes(), pins.released()), (CHUNK_BYTES + 1, CHUNK_BYTES));
+        drop(chunks);
+        assert_eq!(pins.pinned_bytes(), 0);
     }
 }

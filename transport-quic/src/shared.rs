@@ -24,9 +24,9 @@ pub(crate) struct Shared {
     /// A graceful shutdown has started.
     pub(crate) is_stopping: bool,
     /// The number of channels so far, which makes ids unique.
-    pub(crate) opened: u64,
+    pub(crate) opened_count: u64,
     /// Channels with a large frame to offer for a zero-copy receive in this turn.
-    pub(crate) large: VecDeque<ConnId>,
+    pub(crate) large_frames: VecDeque<ConnId>,
     /// The number of zero-copy frames that are not dispatched yet.
     pub(crate) zero_copy_count: usize,
     /// Scratch space for decoding.
@@ -39,13 +39,13 @@ impl Shared {
     }
 
     /// Counts one more channel from `ip` on the listener at `local`, or returns the limit that it exceeds.
-    pub(crate) fn enter(&mut self, ip: IpAddr, local: SocketAddr) -> Result<(), CloseReason> {
+    pub(crate) fn admit(&mut self, ip: IpAddr, local: SocketAddr) -> Result<(), CloseReason> {
         self.admission.enter_at(ip, Some(local))?;
         self.admitted += 1;
         Ok(())
     }
 
-    pub(crate) fn leave(&mut self, ip: IpAddr, local: SocketAddr) {
+    pub(crate) fn release_admission(&mut self, ip: IpAddr, local: SocketAddr) {
         self.admission.leave_at(ip, Some(local), None);
         self.admitted -= 1;
     }

@@ -1,6 +1,6 @@
 //! The UDP sockets of a shard, and their pending receives and sends.
 
-use crate::limits::{RECEIVE_RETRY_MS, RECEIVES, SEND_COST, SENDING_BYTES_MAX};
+use crate::limits::{PENDING_RECEIVES, RECEIVE_RETRY_MS, SEND_OVERHEAD_BYTES, SENDING_BYTES_MAX};
 use crate::mtu;
 use bytes::BytesMut;
 use engine::io::{DATAGRAM_ROOM, Datagrams, Ecn, Op, Owner, Token, UdpId};
@@ -45,14 +45,14 @@ pub(crate) fn is_quic_op(token: Token) -> bool {
 
 /// Datagrams that one receive brought from one peer.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct DatagramBatch {
     /// The socket's index, which is the same on all shards.
     pub(crate) socket: usize,
     pub(crate) peer: SocketAddr,
     pub(crate) local: Option<IpAddr>,
     pub(crate) ecn: Option<EcnCodepoint>,
     /// The size of each datagram. The last may be shorter.
-    pub(crate) each: usize,
+    pub(crate) segment_size: usize,
     pub(crate) bytes: BytesMut,
 }
 
@@ -94,7 +94,7 @@ pub(crate) enum Outcome<'a> {
 pub(crate) struct Sockets {
     sockets: Vec<Socket>,
     namespace: Namespace,
-    sent: u32,
+    send_count: u32,
     pub(crate) ops: VecDeque<(Token, Op)>,
 }
 
@@ -113,7 +113,7 @@ impl Sockets {
         let (receives, failed, state) = (Vec::new(), Vec::new(), SocketState::Open);
         self.sockets.push(Socket { id, address, receives, sending_bytes: 0, failed, retry_at: None, state });
         let socket = self.sockets.len() - 1;
-        (0..RECEIVES).for_each(|_| self.receive(socket, Buf::with_capacity(DATAGRAM_ROOM)));
+        (0..PENDING_RECEIVES).for_each(|_| self.receive(socket, Buf::with_capacity(DATAGRAM_ROOM)));
     }
 
     pub(crate) fn address(&self, socket: usize) -> SocketAddr {
@@ -121,7 +121,7 @@ impl Sockets {
     }
 
     /// The number of sockets that are not closed yet.
-    pub(crate) fn open(&self) -> usize {
+    pub(crate) fn open_count(&self) -> usize {
         self.sockets.iter().filter(|socket| socket.state != SocketState::Closed).count()
     }
 
@@ -184,7 +184,7 @@ impl Sockets {
             (OpKind::Close, _) => socket.state = SocketState::Closed,
             (kind, op) => unreachable!("a {kind:?} token came back with {op:?}"),
         }
-        self.close_idle(index);
+        self.close_if_drained(index);
     }
 
     /// Whether the socket accepts another send.
@@ -209,9 +209,9 @@ impl Sockets {
         let socket = &mut self.sockets[index];
         let bufs = vec![packets];
         socket.sending_bytes += cost_of(&bufs);
-        self.sent = self.sent.wrapping_add(1);
+        self.send_count = self.send_count.wrapping_add(1);
         let op = Op::UdpSend { socket: socket.id, datagrams, bufs };
-        self.ops.push_back((token(self.namespace, kind, index, self.sent), op));
+        self.ops.push_back((token(self.namespace, kind, index, self.send_count), op));
     }
 
     /// When failed receives are retried.
@@ -240,12 +240,12 @@ impl Sockets {
                     let op = Op::Cancel(token(self.namespace, OpKind::Receive, index, number));
                     self.ops.push_back((token(self.namespace, OpKind::Cancel, index, number), op));
                 }
-                self.close_idle(index);
+                self.close_if_drained(index);
             }
         }
     }
 
-    fn close_idle(&mut self, index: usize) {
+    fn close_if_drained(&mut self, index: usize) {
         let socket = &mut self.sockets[index];
         if socket.state == SocketState::Cancelling && socket.receives.is_empty() && socket.sending_bytes == 0 {
             socket.state = SocketState::Closing;
@@ -255,7 +255,7 @@ impl Sockets {
 }
 
 fn cost_of(bufs: &[Slice]) -> usize {
-    SEND_COST + bufs.iter().map(|buf| buf.len()).sum::<usize>()
+    SEND_OVERHEAD_BYTES + bufs.iter().map(|buf| buf.len()).sum::<usize>()
 }
 
 /// Converts to `quinn_proto`'s type.

@@ -2,7 +2,7 @@
 //! is in `crate::connection`.
 
 use crate::close::CloseCode;
-use crate::limits::{HALF_CLOSED_TIMEOUT_MS, PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT};
+use crate::limits::{HALF_CLOSED_TIMEOUT_MS, READ_BYTES_MAX, SEND_BUFFERS_MAX, SEND_BYTES_SOFT};
 use crate::pins::Pins;
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -28,11 +28,11 @@ pub(crate) enum Phase {
 
 /// Whether the stream has unread data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unread {
+enum ReadState {
     /// All received data has been read, so the channel waits for the peer.
-    Nothing,
+    Blocked,
     /// There may be data to read.
-    Something,
+    Readable,
 }
 
 /// One channel. Methods that use the stream take its connection.
@@ -41,13 +41,13 @@ pub(crate) struct Stream {
     pub(crate) stream_id: StreamId,
     pub(crate) phase: Phase,
     pub(crate) channel: Channel,
-    unread: Unread,
+    read_state: ReadState,
     /// Another channel waits for the rest of a frame, and this one's unread data occupies their shared receive window.
     pub(crate) blocks_another_channel: bool,
     /// Reading waits for this turn's decision on placing a large frame.
-    is_offering: bool,
+    has_zero_copy_offer: bool,
     /// Response chunks that the stream has not accepted yet.
-    pieces: Vec<Bytes>,
+    unwritten: Vec<Bytes>,
     /// The bytes that were last charged to the budget.
     cost_bytes: usize,
     /// When it last sent or received, for the idle timeout.
@@ -61,10 +61,10 @@ impl Stream {
             stream_id,
             phase: Phase::Open,
             channel: Channel::new(Inbound::new(shared.limits.frame_bytes_max), FrameTimeout::default()),
-            unread: Unread::Something,
+            read_state: ReadState::Readable,
             blocks_another_channel: false,
-            is_offering: false,
-            pieces: Vec::new(),
+            has_zero_copy_offer: false,
+            unwritten: Vec::new(),
             cost_bytes: 0,
             last_active_at: shared.now,
         }
@@ -77,7 +77,7 @@ impl Stream {
 
     /// Whether the stream has accepted all responses that are ready.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.channel.is_flushed() && self.pieces.is_empty()
+        self.channel.is_flushed() && self.unwritten.is_empty()
     }
 
     /// Whether it has no pending request and no unwritten response.
@@ -87,42 +87,42 @@ impl Stream {
 
     /// The bytes of staged chunks that the stream has not accepted.
     pub(crate) fn unwritten_bytes(&self) -> usize {
-        self.pieces.iter().map(Bytes::len).sum()
+        self.unwritten.iter().map(Bytes::len).sum()
     }
 
     /// Records that the stream is readable.
-    pub(crate) fn arrived(&mut self) {
-        self.unread = Unread::Something;
+    pub(crate) fn on_readable(&mut self) {
+        self.read_state = ReadState::Readable;
     }
 
     /// Resumes reading after a large frame was offered, whether or not it is received zero-copy.
-    pub(crate) fn end_offer(&mut self) {
-        self.is_offering = false;
+    pub(crate) fn end_zero_copy_offer(&mut self) {
+        self.has_zero_copy_offer = false;
     }
 
     /// Whether there may be data to read, and memory for it.
     pub(crate) fn may_read(&self, shared: &mut Shared) -> bool {
         self.wants_to_read(shared)
-            && !self.is_offering
+            && !self.has_zero_copy_offer
             && (shared.budget.may_receive(self.id, &self.channel.inbound)
                 || (self.blocks_another_channel && shared.budget.may_overcommit(&self.channel.inbound)))
     }
 
     /// Whether it waits for the peer to send the rest of a frame.
-    pub(crate) fn awaits_rest(&self) -> bool {
-        self.phase == Phase::Open && self.unread == Unread::Nothing && self.channel.inbound.is_in_body()
+    pub(crate) fn awaits_rest_of_frame(&self) -> bool {
+        self.phase == Phase::Open && self.read_state == ReadState::Blocked && self.channel.inbound.is_in_body()
     }
 
     /// Whether it would read if the budget allowed.
     pub(crate) fn wants_to_read(&self, shared: &Shared) -> bool {
-        let may_come = self.phase == Phase::Open && !shared.is_stopping;
-        may_come && self.unread == Unread::Something && self.channel.is_within(&shared.limits)
+        let accepts_requests = self.phase == Phase::Open && !shared.is_stopping;
+        accepts_requests && self.read_state == ReadState::Readable && self.channel.is_within(&shared.limits)
     }
 
     /// Reads and dispatches requests as far as the limits allow. An error closes the channel; valid frames before it
     /// are still dispatched.
     pub(crate) fn read(&mut self, quic: &mut Connection, shared: &mut Shared) -> Result<(), CloseReason> {
-        if self.phase != Phase::Open || self.unread == Unread::Nothing {
+        if self.phase != Phase::Open || self.read_state == ReadState::Blocked {
             return Ok(());
         }
 
@@ -135,7 +135,7 @@ impl Stream {
                 Ok(None) => (self.phase, self.last_active_at) = (Phase::HalfClosed, shared.now),
                 Err(ReadError::Reset(_)) => return Err(self.channel.inbound.eof_reason()),
                 Err(ReadError::Blocked) => {
-                    self.unread = Unread::Nothing;
+                    self.read_state = ReadState::Blocked;
                     self.channel.frame_timeout_mut().on_receive_started(0, shared.now);
                     return Ok(());
                 }
@@ -161,8 +161,8 @@ impl Stream {
             self.channel.receive(decode_chunk, frames, is_small_receive, &shared.limits, counters, shared.now);
 
         if self.channel.inbound.poll_large_frame() {
-            self.is_offering = true;
-            shared.large.push_back(self.id);
+            self.has_zero_copy_offer = true;
+            shared.large_frames.push_back(self.id);
         }
         if count > 0 || !self.channel.inbound.is_in_body() {
             shared.budget.revoke_overcommit_permit(self.id);
@@ -181,14 +181,14 @@ impl Stream {
         }
 
         let conn = self.id;
-        while let Some((seq, complete)) = self.channel.next_frame(&shared.limits) {
+        while let Some((seq, frame)) = self.channel.next_frame(&shared.limits) {
             marks::reached!("quic: a request arrived");
             shared.budget.on_dispatched();
-            if complete.is_zero_copy() {
+            if frame.is_zero_copy() {
                 marks::reached!("quic: a large batch was received in place");
                 shared.zero_copy_count -= 1;
             }
-            shared.events.push_back(complete.into_event(conn, seq));
+            shared.events.push_back(frame.into_event(conn, seq));
         }
     }
 
@@ -209,17 +209,17 @@ impl Stream {
     /// Writes responses as far as flow control allows. Fails if the peer has stopped the stream.
     pub(crate) fn write(&mut self, quic: &mut Connection, pins: &Pins, shared: &mut Shared) -> Result<(), CloseReason> {
         loop {
-            if self.pieces.is_empty() {
-                let parts = self.channel.next_send(PIECES_MAX, SEND_BYTES_SOFT);
+            if self.unwritten.is_empty() {
+                let parts = self.channel.next_send(SEND_BUFFERS_MAX, SEND_BYTES_SOFT);
                 if parts.is_empty() {
                     break;
                 }
                 shared.counters.sends += 1;
-                self.pieces.extend(parts.iter().flat_map(|part| pins.pin(part)));
+                self.unwritten.extend(parts.iter().flat_map(|part| pins.pin(part)));
             }
-            match quic.send_stream(self.stream_id).write_chunks(&mut self.pieces) {
+            match quic.send_stream(self.stream_id).write_chunks(&mut self.unwritten) {
                 Ok(written) => {
-                    self.pieces.drain(..written.chunks);
+                    self.unwritten.drain(..written.chunks);
                     self.channel.sent(written.bytes);
                     self.last_active_at = shared.now;
                     shared.counters.sent_bytes += written.bytes as u64;
@@ -250,10 +250,10 @@ impl Stream {
     }
 
     /// The time of its next timeout, or the close reason if one has expired.
-    pub(crate) fn check(&self, shared: &Shared) -> Result<Option<Mono>, CloseReason> {
+    pub(crate) fn check_timeouts(&self, shared: &Shared) -> Result<Option<Mono>, CloseReason> {
         let now = shared.now;
-        let pace = if self.phase == Phase::Open {
-            self.channel.check_frame_timeout(self.unread == Unread::Nothing, now)?
+        let frame_deadline = if self.phase == Phase::Open {
+            self.channel.check_frame_timeout(self.read_state == ReadState::Blocked, now)?
         } else {
             None
         };
@@ -268,12 +268,12 @@ impl Stream {
         match idle {
             _ if half_closed_deadline.is_some_and(|at| at <= now) => Err(CloseReason::PeerClosed),
             Some((ms, at)) if at <= now => Err(CloseReason::Idle { ms }),
-            _ => Ok([pace, idle.map(|(_, at)| at), half_closed_deadline].into_iter().flatten().min()),
+            _ => Ok([frame_deadline, idle.map(|(_, at)| at), half_closed_deadline].into_iter().flatten().min()),
         }
     }
 
     /// See [`Channel::blocking_bytes`].
     pub(crate) fn stalled_bytes(&mut self, now: Mono) -> usize {
-        self.channel.blocking_bytes(self.unread == Unread::Nothing, now)
+        self.channel.blocking_bytes(self.read_state == ReadState::Blocked, now)
     }
 }

@@ -1,6 +1,6 @@
 //! The state of one connection: its requests and responses (a [`Channel`]), and the ops in flight on its socket.
 
-use crate::moving::Detached;
+use crate::detached::Detached;
 use engine::io::ConnId as Socket;
 use engine::time::Mono;
 use security::tls::session::ServerSession;
@@ -30,7 +30,7 @@ pub(crate) struct Tls {
     /// The handshake's deadline; `None` once it is complete.
     pub(crate) handshake_deadline: Option<Mono>,
     /// Handshake bytes that wait in the transport's handshake queue.
-    pub(crate) unread: Vec<u8>,
+    pub(crate) handshake_bytes: Vec<u8>,
 }
 
 /// One connection. It is only data: the transport drives it.
@@ -56,7 +56,7 @@ pub(crate) struct Conn {
     /// The shard to migrate to.
     pub(crate) migrates_to: Option<usize>,
     /// The pending receive has been cancelled.
-    pub(crate) is_cancelled: bool,
+    pub(crate) is_recv_cancelled: bool,
     /// It is in the transport's `dirty` list.
     pub(crate) is_dirty: bool,
     /// It is in the transport's `paused` list.
@@ -71,14 +71,14 @@ pub(crate) struct Conn {
 
 impl Conn {
     pub(crate) fn new(id: ConnId, socket: Socket, detached: Detached) -> Conn {
-        let Detached { peer, local, inbound, pace, tls, last_active_at } = detached;
+        let Detached { peer, local, inbound, frame_timeout, tls, last_active_at } = detached;
         Conn {
             id,
             socket,
             peer,
             local,
             phase: Phase::Open,
-            channel: Channel::new(inbound, pace),
+            channel: Channel::new(inbound, frame_timeout),
             tls,
             alert: Vec::new(),
             sending_bytes: 0,
@@ -91,7 +91,7 @@ impl Conn {
             has_frame_timer: false,
             reserved_bytes: 0,
             migrates_to: None,
-            is_cancelled: false,
+            is_recv_cancelled: false,
             last_active_at,
         }
     }

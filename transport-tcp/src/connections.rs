@@ -9,8 +9,8 @@ mod tls;
 
 use crate::NAMESPACE;
 use crate::conn::{Conn, Phase};
-use crate::limits::{ACCEPT_RETRY_MS, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS};
-use crate::moving::Detached;
+use crate::detached::Detached;
+use crate::limits::{ACCEPT_RETRY_MS, SEND_BUFFERS_MAX, SEND_BYTES_SOFT, SLOT_BITS};
 use engine::io::{ConnId as Socket, ListenerId, Op, OpCompletion, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
@@ -106,7 +106,7 @@ pub struct TcpTransport {
     /// This shard's number, if connections can migrate.
     own_shard: Option<usize>,
     /// Connections that are ready to migrate to another shard.
-    leaving: VecDeque<Migration>,
+    outgoing_migrations: VecDeque<Migration>,
     /// Connections with handshake bytes to process, oldest first.
     handshakes: VecDeque<ConnId>,
     /// The number of receives on established connections. Handshakes are throttled only while it grows.
@@ -173,7 +173,7 @@ impl ServerTransport for TcpTransport {
             first(&self.idle_timers),
             first(&self.frame_timers),
             self.budget.stalled_check_at,
-            self.handshake_at(),
+            self.next_handshake_at(),
             events,
         ];
         self.listeners.iter().map(|listener| listener.retry_at).chain(checks).flatten().min()
@@ -205,7 +205,7 @@ impl ServerTransport for TcpTransport {
         if self.budget.take_stalled_check(now) {
             self.evict_stalled(now);
         }
-        self.next_handshake(now);
+        self.run_next_handshake(now);
     }
 
     #[inline]
@@ -427,7 +427,7 @@ impl TcpTransport {
             && to != own_shard
         {
             self.counters.record_migration();
-            return self.leaving.push_back(Migration {
+            return self.outgoing_migrations.push_back(Migration {
                 to,
                 conn: None,
                 socket,
@@ -508,7 +508,7 @@ impl TcpTransport {
                     }
                 }
                 Phase::Open | Phase::Flushing => {
-                    let bufs = conn.channel.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+                    let bufs = conn.channel.next_send(SEND_BUFFERS_MAX, SEND_BYTES_SOFT);
                     conn.sending_bytes = bufs.iter().map(|part| part.len()).sum();
                     bufs
                 }

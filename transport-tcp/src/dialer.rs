@@ -118,7 +118,7 @@ impl Link {
         let (mut inbound, mut completed) = (Inbound::new(RESPONSE_BYTES_MAX), Vec::new());
         while !self.is_closed.get() {
             let (mut records, mut decoded) = (self.receive(conn, RecvInto::Any).await?, Ok(()));
-            let frames = |plain: &[u8]| {
+            let on_plaintext = |plain: &[u8]| {
                 if decoded.is_ok() {
                     decoded = inbound.push(plain, &mut completed);
                 }
@@ -130,7 +130,7 @@ impl Link {
             self.tls
                 .borrow_mut()
                 .as_mut()
-                .map_or(Ok(()), |tls| tls.receive(records.as_mut_slice(), frames))
+                .map_or(Ok(()), |tls| tls.receive(records.as_mut_slice(), on_plaintext))
                 .map_err(io::Error::other)?;
             decoded.map_err(|_| io::Error::other("its response is not valid Kafka protocol"))?;
             self.flush();
@@ -148,27 +148,30 @@ impl Link {
 
     /// Reads frames from a plaintext connection, without copying those that arrive complete.
     async fn read_plaintext(&self, conn: ConnId, on_frame: impl Fn(Slice)) -> io::Result<()> {
-        let mut rest = Slice::empty();
+        let mut buffered = Slice::empty();
         while !self.is_closed.get() {
-            let wanted = 4 + rest.first_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
-            if wanted > RESPONSE_BYTES_MAX {
+            let frame_bytes = 4 + buffered.first_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
+            if frame_bytes > RESPONSE_BYTES_MAX {
                 return Err(io::Error::other("its response is not plaintext Kafka protocol"));
-            } else if rest.len() >= wanted {
-                on_frame(rest.slice(4..wanted));
-                rest = rest.slice(wanted..rest.len());
-            } else if rest.is_empty() {
+            } else if buffered.len() >= frame_bytes {
+                on_frame(buffered.slice(4..frame_bytes));
+                buffered = buffered.slice(frame_bytes..buffered.len());
+            } else if buffered.is_empty() {
                 // An idle connection holds no buffer.
-                drop(rest);
-                rest = self.receive(conn, RecvInto::Any).await?.freeze();
+                drop(buffered);
+                buffered = self.receive(conn, RecvInto::Any).await?.freeze();
             } else {
-                let mut buf = Buf::with_capacity(wanted);
-                buf.extend_from_slice(&rest);
-                while buf.len() < wanted {
+                let mut buf = Buf::with_capacity(frame_bytes);
+                buf.extend_from_slice(&buffered);
+                while buf.len() < frame_bytes {
                     buf = self
-                        .receive(conn, if buf.capacity() == wanted { RecvInto::Fill(buf) } else { RecvInto::Buf(buf) })
+                        .receive(
+                            conn,
+                            if buf.capacity() == frame_bytes { RecvInto::Fill(buf) } else { RecvInto::Buf(buf) },
+                        )
                         .await?;
                 }
-                rest = buf.freeze();
+                buffered = buf.freeze();
             }
         }
         Ok(())

@@ -5,7 +5,7 @@
 //!
 //! Frame decoding and response order are in the `transport` crate, shared with other transports.
 //!
-//! Reading order: `conn` is one connection, `moving` its state while it migrates to another shard, and `connections`
+//! Reading order: `conn` is one connection, `detached` its state while it migrates to another shard, and `connections`
 //! all connections of a shard. `dialer` is the client side, for links between nodes, and `binding` opens both on a
 //! shard.
 
@@ -13,10 +13,10 @@ mod binding;
 mod compat;
 mod conn;
 mod connections;
+mod detached;
 mod dialer;
 #[doc(hidden)]
 pub mod limits;
-mod moving;
 
 pub use binding::{TcpBinding, bind};
 #[doc(hidden)]

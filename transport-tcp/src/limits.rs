@@ -7,7 +7,7 @@ pub use crate::compat::in_limits::*;
 pub(crate) const HEAD_RECEIVES_MAX: usize = 1024;
 
 /// The most buffers in one vectored send: the kernel's `IOV_MAX`.
-pub(crate) const SEND_PIECES_MAX: usize = 1024;
+pub(crate) const SEND_BUFFERS_MAX: usize = 1024;
 
 /// A send takes no further buffer after this many bytes, so that a slow reader shows progress.
 pub(crate) const SEND_BYTES_SOFT: usize = 4 << 20;
@@ -28,7 +28,7 @@ pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 pub(crate) const TLS_SEND_BYTES_SOFT: usize = 256 << 10;
 
 /// The largest ciphertext buffer that a shard keeps for reuse, in bytes.
-pub(crate) const SPARE_BYTES_MAX: usize = 2 << 20;
+pub(crate) const SPARE_CIPHERTEXT_BYTES_MAX: usize = 2 << 20;
 
 /// The pause between handshake steps while requests are arriving, in microseconds. It fits a request, and allows 2,000
 /// steps per second.

@@ -21,7 +21,7 @@ use std::ops::Range;
 /// The state of a channel's one request that may have a large response, such as a Fetch: see
 /// [`Limits::may_have_large_response`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LargeRequest {
+enum LargeResponse {
     /// None is in flight.
     Idle,
     /// This request has been dispatched.
@@ -40,7 +40,7 @@ pub struct Channel {
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
     queued: VecDeque<(u64, ReceivedFrame)>,
-    large: LargeRequest,
+    large_response: LargeResponse,
     /// Responses that are ready to send, in order.
     outbox: VecDeque<Slice>,
     /// Small responses that follow `outbox`, and are sent as one buffer.
@@ -63,7 +63,7 @@ impl Channel {
             pace,
             replies: Replies::default(),
             queued: VecDeque::new(),
-            large: LargeRequest::Idle,
+            large_response: LargeResponse::Idle,
             outbox: VecDeque::new(),
             coalesced: Vec::new(),
             unsent_bytes: 0,
@@ -157,13 +157,13 @@ impl Channel {
     pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, ReceivedFrame)> {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
         if matches!(frame, ReceivedFrame::Frame(frame) if limits.may_have_large_response(frame)) {
-            if self.large != LargeRequest::Idle {
+            if self.large_response != LargeResponse::Idle {
                 // This request waits for the previous large response. Only the newest request may overtake it.
                 let may_overtake =
                     |it: &ReceivedFrame| matches!(it, ReceivedFrame::Frame(frame) if (limits.may_overtake)(frame));
                 return self.queued.pop_back_if(|(_, last)| may_overtake(last));
             }
-            self.large = LargeRequest::Dispatched(*seq);
+            self.large_response = LargeResponse::Dispatched(*seq);
         }
         self.queued.pop_front()
     }
@@ -201,15 +201,15 @@ impl Channel {
 
     /// The number of zero-copy frames that it holds, partial or queued.
     pub fn zero_copy_count(&self) -> usize {
-        let waiting = self.queued.iter().filter(|(_, frame)| frame.is_zero_copy()).count();
-        waiting + usize::from(self.inbound.is_zero_copy())
+        let queued = self.queued.iter().filter(|(_, frame)| frame.is_zero_copy()).count();
+        queued + usize::from(self.inbound.is_zero_copy())
     }
 
     /// Completes request `seq`, and releases the responses that are now in order to [`Channel::next_send`]. Returns a
     /// reason if the channel must close after them.
     pub fn complete_request(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {
-        if self.large == LargeRequest::Dispatched(seq) {
-            self.large = LargeRequest::Responded(seq);
+        if self.large_response == LargeResponse::Dispatched(seq) {
+            self.large_response = LargeResponse::Responded(seq);
         }
 
         self.out_of_order_bytes += bytes_of(&outcome);
@@ -221,10 +221,10 @@ impl Channel {
     /// [`ServerTransport::reply_copied`](crate::server::ServerTransport::reply_copied).
     pub fn reply_copied(&mut self, seqs: Range<u64>, frames: &[u8]) -> Option<String> {
         assert!(!seqs.is_empty(), "a response needs a request");
-        if let LargeRequest::Dispatched(seq) = self.large
+        if let LargeResponse::Dispatched(seq) = self.large_response
             && seqs.contains(&seq)
         {
-            self.large = LargeRequest::Responded(seq);
+            self.large_response = LargeResponse::Responded(seq);
         }
 
         if !self.replies.complete_or_buffer(seqs, frames) {
@@ -274,9 +274,9 @@ impl Channel {
         }
     }
 
-    /// The buffers for the next send: at most `pieces_max`, and no more once `bytes_soft` is reached. Empty if nothing
+    /// The buffers for the next send: at most `buffers_max`, and no more once `bytes_soft` is reached. Empty if nothing
     /// is ready.
-    pub fn next_send(&mut self, pieces_max: usize, bytes_soft: usize) -> Vec<Slice> {
+    pub fn next_send(&mut self, buffers_max: usize, bytes_soft: usize) -> Vec<Slice> {
         self.queue_coalesced();
 
         let mut bytes = 0;
@@ -285,7 +285,7 @@ impl Channel {
             bytes += part.len();
             fits
         };
-        let count = self.outbox.iter().take(pieces_max).take_while(fits).count();
+        let count = self.outbox.iter().take(buffers_max).take_while(fits).count();
         self.outbox.drain(..count).collect()
     }
 
@@ -296,9 +296,10 @@ impl Channel {
         self.stalled_since = None;
 
         // The next large request is dispatched only once this response has left memory.
-        if self.unsent_bytes == 0 && matches!(self.large, LargeRequest::Responded(seq) if self.replies.is_released(seq))
+        if self.unsent_bytes == 0
+            && matches!(self.large_response, LargeResponse::Responded(seq) if self.replies.is_released(seq))
         {
-            self.large = LargeRequest::Idle;
+            self.large_response = LargeResponse::Idle;
         }
     }
 
@@ -428,7 +429,7 @@ mod tests {
             RequestOutcome::Send(["a", "", "bc", "def", "g"].map(|part| Slice::from_static(part.as_bytes())).into()),
         );
         let mut lens =
-            |pieces, bytes| channel.next_send(pieces, bytes).iter().map(|part| part.len()).collect::<Vec<_>>();
+            |buffers, bytes| channel.next_send(buffers, bytes).iter().map(|part| part.len()).collect::<Vec<_>>();
         assert_eq!([lens(1, 100), lens(9, 3), lens(9, 3)], [vec![1], vec![2, 3], vec![1]]);
     }
 

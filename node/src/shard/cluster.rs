@@ -38,7 +38,7 @@ where
     /// Opens the controller listeners. Call it on shard 0, before the first turn.
     pub(crate) fn open_controller(&mut self, bindings: &mut [Box<dyn Binding>]) -> io::Result<()> {
         let context = self.controller_context();
-        bindings.iter_mut().try_for_each(|binding| binding.listen(&context, &mut self.controller))
+        bindings.iter_mut().try_for_each(|binding| binding.listen(&context, &mut self.controller_transports))
     }
 
     pub(crate) fn controller_context(&self) -> ListenContext {
@@ -101,9 +101,11 @@ where
 
     /// Passes the controller listener's requests and connection events to the broker.
     pub(super) fn poll_controller_events(&mut self, mono: Mono, now: Now) {
-        self.controller.values_mut().for_each(|transport| transport.tick(mono));
+        self.controller_transports.values_mut().for_each(|transport| transport.tick(mono));
         loop {
-            let Some(mut event) = self.controller.values_mut().find_map(ServerTransport::poll_event) else { break };
+            let Some(mut event) = self.controller_transports.values_mut().find_map(ServerTransport::poll_event) else {
+                break;
+            };
             if let Event::Opened { conn, .. } | Event::Frame { conn, .. } | Event::Closed { conn, .. } = &mut event {
                 conn.0 |= CONTROLLER_BIT;
             }
@@ -122,7 +124,7 @@ where
     pub(super) fn submit_cluster_ops(&mut self) {
         self.dialer.transport.submit_ops();
         let as_node_token = |token: Token| Token::new(Owner::Node, token.payload());
-        for transport in self.controller.values_mut() {
+        for transport in self.controller_transports.values_mut() {
             while transport.poll_large_frame().is_some() {}
             while let Some((token, op)) = transport.poll_op() {
                 self.io.submit(
@@ -136,12 +138,12 @@ where
     /// Restores the token that `submit_cluster_ops` has replaced, and passes the completion to its transport.
     pub(super) fn complete_controller_op(&mut self, done: OpCompletion, now: Mono) {
         let token = Token::new(Owner::Net, done.token.payload());
-        self.controller.owner_mut(Namespace::of_op(token)).handle(OpCompletion { token, ..done }, now);
+        self.controller_transports.owner_mut(Namespace::of_op(token)).handle(OpCompletion { token, ..done }, now);
     }
 
     /// The earliest deadline of the controller listener and the links.
     pub(super) fn cluster_deadline(&self) -> Option<Mono> {
-        self.controller
+        self.controller_transports
             .values()
             .filter_map(ServerTransport::next_deadline)
             .chain(self.dialer.transport.next_deadline())

@@ -90,7 +90,8 @@ where
 
     /// Makes the transport migrate a connection, once it has no request in flight.
     pub(super) fn move_connection(&mut self, conn: broker::ConnId, to: ShardId) {
-        let (transport, conn) = super::cluster::transport_of(&mut self.transports, &mut self.controller, conn);
+        let (transport, conn) =
+            super::cluster::transport_of(&mut self.transports, &mut self.controller_transports, conn);
         transport.move_to(conn, usize::from(to.0));
     }
 
@@ -110,10 +111,10 @@ where
     }
 
     /// Sends the connections that are ready to migrate to their new shards.
-    pub(super) fn send_connections(&mut self) {
+    pub(super) fn send_migrating_connections(&mut self) {
         loop {
-            let leaving = self.transports.values_mut().find_map(ServerTransport::poll_migration);
-            let Some(Migration { to, conn, socket, moving }) = leaving else { break };
+            let migration = self.transports.values_mut().find_map(ServerTransport::poll_migration);
+            let Some(Migration { to, conn, socket, moving }) = migration else { break };
             conn.into_iter().for_each(|conn| self.unidentified.forget(conn));
             let state = conn.and_then(|conn| self.broker.detach_connection(broker::ConnId(conn.0)));
 
@@ -126,7 +127,7 @@ where
             if let Err(migrated) =
                 self.mailboxes.send_connection(shard_id(to), Box::new(MigratedConnection { socket, moving, state }))
             {
-                self.discard(*migrated);
+                self.close_migrating_connection(*migrated);
             }
         }
     }
@@ -161,7 +162,7 @@ where
     }
 
     /// Closes a migrating connection whose new shard is stopping.
-    pub(super) fn discard(&mut self, migrated: MigratedConnection) {
+    pub(super) fn close_migrating_connection(&mut self, migrated: MigratedConnection) {
         if let Ok(conn) = self.io.with_driver(|driver| driver.adopt_conn(migrated.socket)) {
             self.io.detach(Op::CloseConn { conn });
         }

@@ -74,7 +74,7 @@ where
     /// Sends the small responses that the broker has encoded into one shared buffer, such as Produce responses.
     fn send_responses(&mut self) {
         while let Some(Responses { conn, seqs, frames }) = self.broker.poll_responses() {
-            let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
+            let (transport, conn) = transport_of(&mut self.transports, &mut self.controller_transports, conn);
             transport.reply_copied(conn, seqs, frames);
         }
     }
@@ -99,7 +99,7 @@ where
             Effect::FindTimestamp { ticket, log, timestamp } => self.look_up_timestamp(ticket, log, timestamp),
             Effect::Reconfigured => (self.to_main_thread)(MainThreadTask::Configs(Arc::clone(self.broker.image()))),
             Effect::MetadataPublished => self.apply_metadata(),
-            Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
+            Effect::Telemetry(pushed) => drop(self.client_metrics.as_ref().map(|sender| sender.try_send(pushed))),
             Effect::Cluster(effect) => self.apply_cluster_effect(effect),
             Effect::Loggers(loggers) => (self.to_main_thread)(MainThreadTask::Loggers(loggers)),
         }
@@ -111,20 +111,20 @@ where
             ReplyPart::Bytes(bytes) => return Slice::from(bytes),
             ReplyPart::Chunk(chunk) => chunk,
         };
-        self.fetched.bytes += chunk.len() as u64;
-        self.fetched.copied_bytes += if matches!(chunk, EngineChunk::Slice(_)) { 0 } else { chunk.len() as u64 };
+        self.fetch_counters.bytes += chunk.len() as u64;
+        self.fetch_counters.copied_bytes += if matches!(chunk, EngineChunk::Slice(_)) { 0 } else { chunk.len() as u64 };
         chunk.into_slice()
     }
 
     /// Completes request `seq` of a connection, on a broker or a controller listener.
     fn respond(&mut self, conn: broker::ConnId, seq: u64, outcome: RequestOutcome) {
-        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
+        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller_transports, conn);
         transport.complete_request(conn, seq, outcome);
     }
 
     /// Mutes, limits or closes a connection, on a broker or a controller listener.
     fn control_connection(&mut self, conn: broker::ConnId, control: broker::Control) {
-        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller, conn);
+        let (transport, conn) = transport_of(&mut self.transports, &mut self.controller_transports, conn);
         transport.control(
             conn,
             match control {

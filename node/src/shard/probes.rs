@@ -18,15 +18,15 @@ impl<R> Shard<R>
 where
     EngineStore<R>: Storage<Chunk = EngineChunk>,
 {
-    /// Serves `probes` from now on, and sends the metrics that clients push to `pushes`.
-    pub fn set_probes(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
-        (self.probes, self.pushes) = (Some(probes), pushes);
+    /// Serves `probes` from now on, and sends the metrics that clients push to `client_metrics`.
+    pub fn set_probes(&mut self, probes: Receiver<Probe>, client_metrics: Option<SyncSender<Box<Pushed>>>) {
+        (self.probes, self.client_metrics) = (Some(probes), client_metrics);
         if let Ok(mut slot) = self.supplement.lock() {
             slot.schema_feed = Some(Arc::clone(self.broker.schema_feed()));
         }
     }
 
-    pub(super) fn serve_probes(&mut self) {
+    pub(super) fn serve_metrics_requests(&mut self) {
         // No probes arrive before the node is ready, and a conflict keeps it from becoming so.
         if !self.broker.is_ready()
             && let Ok(mut slot) = self.supplement.lock()
@@ -65,8 +65,8 @@ where
             produced_bytes: store.produced_bytes(),
             tail_bytes: store.logs.copied_bytes(),
             edge_bytes: store.logs.partial_block_bytes(),
-            fetched_bytes: self.fetched.bytes,
-            fetch_copied_bytes: self.fetched.copied_bytes,
+            fetched_bytes: self.fetch_counters.bytes,
+            fetch_copied_bytes: self.fetch_counters.copied_bytes,
             mail: self.mailboxes.sent(),
             strays: self.mailboxes.forwarded_datagrams(),
         }

@@ -87,7 +87,7 @@ where
         // No request is left, so messages from other shards are dropped, and migrating connections are closed.
         while let Some((_, item)) = self.mailboxes.receive_item() {
             if let MailboxItem::Connection(migrated) = item {
-                self.discard(*migrated);
+                self.close_migrating_connection(*migrated);
             }
         }
 

@@ -7,16 +7,16 @@
 //! A call such as `store.append(..)` in the broker arrives at the method of that name in those three modules.
 
 mod chunk;
-mod convert;
 mod create;
 mod dirs;
 mod log;
+mod read_errors;
 mod repair;
 
 pub use chunk::EngineChunk;
 pub(crate) use chunk::into_chunks;
-pub(crate) use convert::read_fault;
 pub use dirs::StoreDir;
+pub(crate) use read_errors::read_fault;
 
 #[doc(hidden)]
 pub use crate::compat::store::*;

@@ -70,13 +70,13 @@ where
         let ListenContext { limits, admission, .. } = self.controller_context();
         let mut tcp = TcpTransport::new(limits.clone(), Arc::clone(&admission));
         tcp.listen_with(listener, tls);
-        self.controller.add(tcp);
+        self.controller_transports.add(tcp);
 
         if let Some(ControllerQuic { server, socket: (socket, address), refusals, seed }) = quic {
             let mut quic = QuicTransport::new(limits, admission, &server, 0, seed);
             quic.listen(socket, address);
             quic.watch(refusals);
-            self.controller.add(quic);
+            self.controller_transports.add(quic);
         }
     }
 

@@ -1,9 +1,9 @@
-//! Migrates connections between shards. The state that travels is in `crate::moving`; the node decides which
+//! Migrates connections between shards. The state that travels is in `crate::detached`; the node decides which
 //! connections migrate.
 
 use super::{OpKind, TcpTransport, token};
 use crate::conn::Phase;
-use crate::moving::Detached;
+use crate::detached::Detached;
 use engine::io::{ConnId as Socket, Op};
 use engine::time::Mono;
 use transport::{ConnId, Migration, MigrationState};
@@ -31,7 +31,7 @@ impl TcpTransport {
 
     /// The next connection that migrates to another shard. This transport has forgotten it.
     pub fn poll_migration(&mut self) -> Option<Migration> {
-        self.leaving.pop_front()
+        self.outgoing_migrations.pop_front()
     }
 
     /// Takes over a connection that migrated from another shard. `None` if it is closed instead, because of a shutdown.
@@ -62,7 +62,7 @@ impl TcpTransport {
 
         // A socket can change drivers only without pending ops.
         if conn.recv_pending {
-            if !std::mem::replace(&mut conn.is_cancelled, true) {
+            if !std::mem::replace(&mut conn.is_recv_cancelled, true) {
                 self.ops.push_back((token(OpKind::Cancel, slot), Op::Cancel(token(OpKind::Recv, slot))));
             }
             return;
@@ -78,7 +78,7 @@ impl TcpTransport {
         self.free_slots.push(slot);
         self.prune_timers();
         let (id, socket) = (conn.id, conn.socket);
-        self.leaving.push_back(Migration {
+        self.outgoing_migrations.push_back(Migration {
             to,
             conn: Some(id),
             socket,

@@ -17,7 +17,7 @@ impl TcpTransport {
     pub(super) fn on_recv_done(&mut self, slot: usize, result: io::Result<u32>, into: RecvInto, now: Mono) {
         let Some(conn) = self.conns[slot].as_mut() else { unreachable!("a connection outlives its ops") };
         conn.recv_pending = false;
-        let is_cancelled = std::mem::take(&mut conn.is_cancelled);
+        let is_recv_cancelled = std::mem::take(&mut conn.is_recv_cancelled);
         self.head_receives -= usize::from(std::mem::take(&mut conn.is_receiving_head));
         let bytes = u64::from(*result.as_ref().unwrap_or(&0));
         self.counters.receives += u64::from(bytes > 0);
@@ -31,7 +31,7 @@ impl TcpTransport {
             (Err(error), _) if error.kind() == io::ErrorKind::ConnectionReset => {
                 Err(self.conn(slot).channel.inbound.eof_reason())
             }
-            (Err(error), into) if is_cancelled && error.kind() == io::ErrorKind::Interrupted => match into {
+            (Err(error), into) if is_recv_cancelled && error.kind() == io::ErrorKind::Interrupted => match into {
                 RecvInto::Buf(buf) | RecvInto::Fill(buf) => self.decode_buffer(slot, buf, now),
                 RecvInto::Any => Ok(()),
             },
@@ -50,7 +50,7 @@ impl TcpTransport {
         self.receives_after_handshake += u64::from(conn.handshake_deadline().is_none());
         match &mut conn.tls {
             Some(tls) if tls.handshake_deadline.is_some() => {
-                tls.unread = buf.as_slice().to_vec();
+                tls.handshake_bytes = buf.as_slice().to_vec();
                 self.handshakes.push_back(conn.id);
                 Ok(())
             }
@@ -126,7 +126,7 @@ impl TcpTransport {
     /// Starts the next receive, unless backpressure applies.
     pub(super) fn start_receive(&mut self, slot: usize) {
         let Some(conn) =
-            self.conns[slot].as_mut().filter(|conn| conn.tls.as_ref().is_none_or(|tls| tls.unread.is_empty()))
+            self.conns[slot].as_mut().filter(|conn| conn.tls.as_ref().is_none_or(|tls| tls.handshake_bytes.is_empty()))
         else {
             return;
         };

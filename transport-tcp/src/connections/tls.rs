@@ -5,7 +5,7 @@
 
 use super::TcpTransport;
 use crate::conn::{Conn, Phase};
-use crate::limits::{HANDSHAKE_PAUSE_US, SEND_PIECES_MAX, SPARE_BYTES_MAX, TLS_SEND_BYTES_SOFT};
+use crate::limits::{HANDSHAKE_PAUSE_US, SEND_BUFFERS_MAX, SPARE_CIPHERTEXT_BYTES_MAX, TLS_SEND_BYTES_SOFT};
 use engine::mem::Slice;
 use engine::time::Mono;
 use security::tls::session::SessionError;
@@ -18,15 +18,15 @@ const PROTOCOL_VERSION_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 
 impl TcpTransport {
     /// When the next queued handshake step is due.
-    pub(super) fn handshake_at(&self) -> Option<Mono> {
+    pub(super) fn next_handshake_at(&self) -> Option<Mono> {
         let (last, receives) = self.last_handshake;
         let pause_ns = if receives == self.receives_after_handshake { 0 } else { HANDSHAKE_PAUSE_US * 1_000 };
         (!self.handshakes.is_empty()).then_some(Mono(last.0 + pause_ns))
     }
 
     /// Processes the handshake step that has waited longest.
-    pub(super) fn next_handshake(&mut self, now: Mono) {
-        if self.handshake_at().is_none_or(|at| at > now) {
+    pub(super) fn run_next_handshake(&mut self, now: Mono) {
+        if self.next_handshake_at().is_none_or(|at| at > now) {
             return;
         }
         self.last_handshake = (now, self.receives_after_handshake);
@@ -34,7 +34,8 @@ impl TcpTransport {
         while let Some(id) = self.handshakes.pop_front() {
             let Some(slot) = self.slot_of(id) else { continue };
             let open = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open);
-            let Some(mut bytes) = open.and_then(|conn| Some(std::mem::take(&mut conn.tls.as_mut()?.unread))) else {
+            let Some(mut bytes) = open.and_then(|conn| Some(std::mem::take(&mut conn.tls.as_mut()?.handshake_bytes)))
+            else {
                 continue;
             };
             if let Err(reason) = self.decrypt(slot, &mut bytes, now) {
@@ -53,7 +54,7 @@ impl TcpTransport {
                     decoded = inbound.push(plain, frames);
                 }
             };
-            tls.session.receive(records, on_plaintext).map_err(reason)?;
+            tls.session.receive(records, on_plaintext).map_err(close_reason)?;
             decoded.and_then(|()| if tls.session.has_ended() { Err(inbound.eof_reason()) } else { Ok(()) })
         })
     }
@@ -83,7 +84,7 @@ impl TcpTransport {
 /// Encrypts the next send; empty if nothing is ready. It reuses the `spare_ciphertext` buffer unless that is far too
 /// large.
 pub(super) fn encrypt_next_send(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
-    let parts = conn.channel.next_send(SEND_PIECES_MAX, TLS_SEND_BYTES_SOFT);
+    let parts = conn.channel.next_send(SEND_BUFFERS_MAX, TLS_SEND_BYTES_SOFT);
     let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
         return Ok(Vec::new());
     };
@@ -92,21 +93,23 @@ pub(super) fn encrypt_next_send(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>)
     let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
     let mut buffer =
         if spare_ciphertext.len() <= 4 * conn.sending_bytes { std::mem::take(spare_ciphertext) } else { Vec::new() };
-    let len = tls.session.seal_into(&parts, &mut buffer).map_err(reason)?;
+    let len = tls.session.seal_into(&parts, &mut buffer).map_err(close_reason)?;
     Ok(vec![Slice::from(buffer).slice(0..len)])
 }
 
 /// Keeps the buffer of a completed send as the `spare_ciphertext`, if it is larger than the current one and within the
 /// limit.
 pub(super) fn recycle(mut sent: Vec<Slice>, spare_ciphertext: &mut Vec<u8>) {
-    if let Some(buffer) =
-        sent.pop().and_then(Slice::into_vec).filter(|it| (spare_ciphertext.len()..=SPARE_BYTES_MAX).contains(&it.len()))
+    if let Some(buffer) = sent
+        .pop()
+        .and_then(Slice::into_vec)
+        .filter(|it| (spare_ciphertext.len()..=SPARE_CIPHERTEXT_BYTES_MAX).contains(&it.len()))
     {
         *spare_ciphertext = buffer;
     }
 }
 
-fn reason(error: SessionError) -> CloseReason {
+fn close_reason(error: SessionError) -> CloseReason {
     CloseReason::Tls(match error {
         SessionError::NotTls => {
             "plaintext connection to a TLS listener; set the client's security.protocol to SSL or SASL_SSL".to_owned()

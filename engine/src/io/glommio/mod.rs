@@ -30,7 +30,7 @@ mod shared;
 mod signal;
 mod sockets;
 
-use super::kernel::disk_client::{DiskClient, Reply};
+use super::kernel::disk_client::{CompletedJob, DiskClient};
 use super::kernel::driver::{Common, KernelDriver};
 use super::kernel::{clock, rings, socket};
 use super::limits::{DROP_TIMEOUT_MS, RING_ENTRIES};
@@ -135,15 +135,15 @@ impl GlommioDriver {
             }
             Op::Allocate { file, .. } | Op::SetLen { file, .. } => {
                 let fd = self.shared.file(*file).fd();
-                self.disk_client.run(token, op, fd);
+                self.disk_client.submit_raw(token, op, fd);
             }
-            _ => self.disk_client.run(token, op, -1),
+            _ => self.disk_client.submit_raw(token, op, -1),
         }
     }
 
     /// Takes the disk threads' results. A file that they opened must still be adopted by the executor.
     fn take_replies(&mut self) {
-        while let Some(Reply { token, op, outcome, .. }) = self.disk_client.next() {
+        while let Some(CompletedJob { token, op, outcome, .. }) = self.disk_client.next() {
             let direct = &self.shared.devices.direct;
             direct.set(direct.get() && !outcome.is_direct_io_rejected);
             match outcome.opened {

@@ -26,12 +26,12 @@ struct Job {
     fd: RawFd,
     /// Keeps `fd` open. For [`Op::Close`], this is the driver's own reference.
     file: Option<Arc<OwnedFd>>,
-    /// The file is [known](fs::syncs_writes) to flush as part of a write.
-    syncs_writes: bool,
+    /// The file is [known](fs::supports_dsync) to flush as part of a write.
+    supports_dsync: bool,
 }
 
 /// A disk operation that a thread has performed.
-pub(in crate::io) struct Reply {
+pub(in crate::io) struct CompletedJob {
     pub(in crate::io) token: Token,
     pub(in crate::io) op: Op,
     pub(in crate::io) outcome: Outcome,
@@ -39,8 +39,8 @@ pub(in crate::io) struct Reply {
 }
 
 /// Returns results to a driver.
-struct Mailbox {
-    replies: Sender<Reply>,
+struct CompletionSender {
+    completed: Sender<CompletedJob>,
     waker: Arc<dyn Waker>,
 }
 
@@ -50,12 +50,12 @@ type SerialQueue = Mutex<Option<VecDeque<Job>>>;
 /// Submits disk operations to the pools, and collects their results.
 pub(in crate::io) struct DiskClient {
     pools: Arc<Pools>,
-    mailbox: Arc<Mailbox>,
-    replies: Receiver<Reply>,
+    completion_sender: Arc<CompletionSender>,
+    completed: Receiver<CompletedJob>,
     /// By pool.
     serial_queues: Vec<Arc<SerialQueue>>,
     /// By pool: the writes to the page cache since the last [`DiskClient::dispatch`].
-    cached_writes: Vec<Vec<Job>>,
+    buffered_writes: Vec<Vec<Job>>,
     /// Jobs whose reply has not been taken yet.
     pending: usize,
 }
@@ -63,12 +63,12 @@ pub(in crate::io) struct DiskClient {
 impl DiskClient {
     /// Connects to the process's pools. `waker` is woken when results are ready.
     pub(in crate::io) fn start(waker: Arc<dyn Waker>) -> io::Result<DiskClient> {
-        let (pools, (sender, replies)) = (Pools::current()?, channel());
+        let (pools, (sender, completed)) = (Pools::current()?, channel());
         Ok(DiskClient {
-            mailbox: Arc::new(Mailbox { replies: sender, waker }),
-            replies,
+            completion_sender: Arc::new(CompletionSender { completed: sender, waker }),
+            completed,
             serial_queues: (0..pools.pool_count()).map(|_| Arc::default()).collect(),
-            cached_writes: (0..pools.pool_count()).map(|_| Vec::new()).collect(),
+            buffered_writes: (0..pools.pool_count()).map(|_| Vec::new()).collect(),
             pending: 0,
             pools,
         })
@@ -94,36 +94,38 @@ impl DiskClient {
 
     /// Queues a disk operation. [`DiskClient::dispatch`] must follow before the driver waits.
     pub(in crate::io) fn submit(&mut self, token: Token, op: Op, files: &mut Files) {
-        let Some(id) = fs::file_of(&op) else { return self.run(token, op, -1) };
+        let Some(id) = fs::file_of(&op) else { return self.submit_raw(token, op, -1) };
         let (pool_id, fd, is_direct) = (files.pool_id(id), files.fd(id), files.is_direct(id));
-        let syncs_writes = matches!(op, Op::WriteSynced { .. }) && files.syncs_writes(id);
+        let supports_dsync = matches!(op, Op::WriteSynced { .. }) && files.supports_dsync(id);
         let file = Some(if matches!(op, Op::Close { .. }) { files.take(id) } else { files.share(id) });
-        let job = Job { token, op, pool_id, fd, file, syncs_writes };
+        let job = Job { token, op, pool_id, fd, file, supports_dsync };
 
         self.pending += 1;
         match job.op {
-            Op::WriteV { .. } if !is_direct => self.cached_writes[pool_id.0].push(job),
-            _ => self.send(job),
+            Op::WriteV { .. } if !is_direct => self.buffered_writes[pool_id.0].push(job),
+            _ => self.schedule(job),
         }
     }
 
     /// Queues an operation on a path, or on the descriptor `fd` of a driver that keeps its files itself.
-    pub(in crate::io) fn run(&mut self, token: Token, op: Op, fd: RawFd) {
+    pub(in crate::io) fn submit_raw(&mut self, token: Token, op: Op, fd: RawFd) {
         let pool_id = self.pools.pool_of(fs::path_of(&op).unwrap_or(Path::new("")));
         self.pending += 1;
-        self.send(Job { token, op, pool_id, fd, file: None, syncs_writes: false });
+        self.schedule(Job { token, op, pool_id, fd, file: None, supports_dsync: false });
     }
 
-    fn send(&self, job: Job) {
-        let (pool_id, mailbox) = (job.pool_id, Arc::clone(&self.mailbox));
+    fn schedule(&self, job: Job) {
+        let (pool_id, completion_sender) = (job.pool_id, Arc::clone(&self.completion_sender));
         match job.op {
-            Op::WriteSynced { .. } => self.pools.run(pool_id, Priority::Flush, move || mailbox.perform([job])),
+            Op::WriteSynced { .. } => {
+                self.pools.run(pool_id, Priority::Urgent, move || completion_sender.perform([job]))
+            }
             Op::Read { .. }
             | Op::WriteV { .. }
             | Op::SyncData { .. }
             | Op::SyncDir { .. }
             | Op::Allocate { .. }
-            | Op::SetLen { .. } => self.pools.run(pool_id, Priority::Other, move || mailbox.perform([job])),
+            | Op::SetLen { .. } => self.pools.run(pool_id, Priority::Other, move || completion_sender.perform([job])),
             _ => {
                 let serial_queue = Arc::clone(&self.serial_queues[pool_id.0]);
                 let mut jobs = lock(&serial_queue);
@@ -131,7 +133,7 @@ impl DiskClient {
                 jobs.get_or_insert_default().push_back(job);
                 drop(jobs);
                 if !is_running {
-                    self.pools.run(pool_id, Priority::Other, move || mailbox.perform_all(&serial_queue));
+                    self.pools.run(pool_id, Priority::Other, move || completion_sender.perform_all(&serial_queue));
                 }
             }
         }
@@ -139,24 +141,24 @@ impl DiskClient {
 
     /// Starts the writes to the page cache that were submitted since the last call.
     pub(in crate::io) fn dispatch(&mut self) {
-        for (pool_id, jobs) in self.cached_writes.iter_mut().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
-            let (jobs, mailbox) = (std::mem::take(jobs), Arc::clone(&self.mailbox));
-            self.pools.run(PoolId(pool_id), Priority::Flush, move || mailbox.perform(jobs));
+        for (pool_id, jobs) in self.buffered_writes.iter_mut().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
+            let (jobs, completion_sender) = (std::mem::take(jobs), Arc::clone(&self.completion_sender));
+            self.pools.run(PoolId(pool_id), Priority::Urgent, move || completion_sender.perform(jobs));
         }
     }
 
     /// The next operation that is done.
-    pub(in crate::io) fn next(&mut self) -> Option<Reply> {
+    pub(in crate::io) fn next(&mut self) -> Option<CompletedJob> {
         if self.pending == 0 {
             return None;
         }
-        self.replies.try_recv().ok().inspect(|_| self.pending -= 1)
+        self.completed.try_recv().ok().inspect(|_| self.pending -= 1)
     }
 
     /// Moves the operations that are done to `out`; `direct` turns false when a file fell back to buffered I/O.
     pub(in crate::io) fn reap(&mut self, files: &mut Files, direct: &mut bool, out: &mut Vec<OpCompletion>) {
         self.dispatch();
-        while let Some(Reply { token, op, outcome, pool_id }) = self.next() {
+        while let Some(CompletedJob { token, op, outcome, pool_id }) = self.next() {
             *direct &= !outcome.is_direct_io_rejected;
             let is_buffered = matches!(op, Op::Open { mode: OpenMode::Read | OpenMode::Write, .. });
             let result = match outcome.opened {
@@ -175,24 +177,25 @@ impl Drop for DiskClient {
     fn drop(&mut self) {
         self.dispatch();
         // Without the driver's own sender, the channel closes when the last task has ended, even by a panic.
-        self.mailbox = Arc::new(Mailbox { replies: channel().0, waker: Arc::clone(&self.mailbox.waker) });
-        self.replies.iter().for_each(drop);
+        self.completion_sender =
+            Arc::new(CompletionSender { completed: channel().0, waker: Arc::clone(&self.completion_sender.waker) });
+        self.completed.iter().for_each(drop);
     }
 }
 
-impl Mailbox {
+impl CompletionSender {
     /// Performs the jobs, and wakes the driver once.
     fn perform(&self, jobs: impl IntoIterator<Item = Job>) {
-        for Job { token, mut op, pool_id, fd, file, syncs_writes } in jobs {
+        for Job { token, mut op, pool_id, fd, file, supports_dsync } in jobs {
             debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));
             let outcome = match op {
                 Op::Close { .. } => Outcome { result: Ok(0), opened: None, is_direct_io_rejected: false },
-                _ if syncs_writes => fs::perform_direct_write(&op, fd),
+                _ if supports_dsync => fs::perform_dsync_write(&op, fd),
                 _ => fs::perform(&mut op, fd),
             };
             drop(file);
             // The driver receives until its last job has ended.
-            let _ = self.replies.send(Reply { token, op, outcome, pool_id });
+            let _ = self.completed.send(CompletedJob { token, op, outcome, pool_id });
         }
         self.waker.wake();
     }

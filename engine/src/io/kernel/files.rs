@@ -18,7 +18,7 @@ struct File {
     is_write_through: bool,
     /// Its file system is known to honour RWF_DSYNC. It is checked on the first write, because most files are only
     /// read.
-    syncs_writes: OnceCell<bool>,
+    supports_dsync: OnceCell<bool>,
 }
 
 /// The open files of one driver.
@@ -30,8 +30,8 @@ impl Files {
     }
 
     pub(in crate::io) fn insert(&mut self, descriptor: OwnedFd, pool_id: PoolId, is_direct: bool) -> FileId {
-        let (descriptor, syncs_writes) = (Arc::new(descriptor), OnceCell::new());
-        FileId(self.0.insert(File { descriptor, pool_id, is_direct, is_write_through: false, syncs_writes }))
+        let (descriptor, supports_dsync) = (Arc::new(descriptor), OnceCell::new());
+        FileId(self.0.insert(File { descriptor, pool_id, is_direct, is_write_through: false, supports_dsync }))
     }
 
     pub(in crate::io) fn pool_id(&self, file: FileId) -> PoolId {
@@ -58,9 +58,9 @@ impl Files {
     }
 
     /// Whether a single write can also flush. Otherwise it needs a separate fdatasync.
-    pub(in crate::io) fn syncs_writes(&self, file: FileId) -> bool {
-        let File { descriptor, syncs_writes, .. } = self.file(file);
-        *syncs_writes.get_or_init(|| fs::syncs_writes(descriptor.as_raw_fd()))
+    pub(in crate::io) fn supports_dsync(&self, file: FileId) -> bool {
+        let File { descriptor, supports_dsync, .. } = self.file(file);
+        *supports_dsync.get_or_init(|| fs::supports_dsync(descriptor.as_raw_fd()))
     }
 
     /// The descriptor, for another thread.

@@ -94,8 +94,8 @@ pub(super) fn path_of(op: &Op) -> Option<&Path> {
     }
 }
 
-/// As [`perform`], for a write to a file of which [`syncs_writes`] is known to be true.
-pub(in crate::io) fn perform_direct_write(op: &Op, fd: RawFd) -> Outcome {
+/// As [`perform`], for a write to a file of which [`supports_dsync`] is known to be true.
+pub(in crate::io) fn perform_dsync_write(op: &Op, fd: RawFd) -> Outcome {
     let (Op::WriteV { at, bufs, .. } | Op::WriteSynced { at, bufs, .. }) = op else {
         unreachable!("{op:?} is no write")
     };
@@ -114,7 +114,7 @@ const DSYNC_FILE_SYSTEMS: [libc::c_long; 4] =
 /// Whether a direct write with RWF_DSYNC is as durable as a write and a flush on the file system of `fd`. FUSE accepts
 /// the flag without flushing, so only known file systems are trusted. Buffered files always use two calls, so that a
 /// flush error can be distinguished from a write error.
-pub(in crate::io) fn syncs_writes(fd: RawFd) -> bool {
+pub(in crate::io) fn supports_dsync(fd: RawFd) -> bool {
     // SAFETY: a call without pointers.
     let is_direct =
         check(unsafe { libc::fcntl(fd, libc::F_GETFL) }).is_ok_and(|flags| flags as i32 & libc::O_DIRECT != 0);
@@ -142,7 +142,7 @@ pub(super) fn is_on_local_disk(fd: RawFd) -> bool {
     known && DSYNC_FILE_SYSTEMS.contains(&(stat.f_type as _))
 }
 
-fn done(rc: i32) -> io::Result<u32> {
+fn check_status(rc: i32) -> io::Result<u32> {
     check(rc).map(|_| 0)
 }
 
@@ -203,19 +203,19 @@ fn file_len(fd: RawFd) -> io::Result<u64> {
 }
 
 fn read(fd: RawFd, at: u64, buf: &mut Buf, is_direct_io_rejected: &mut bool) -> io::Result<u32> {
-    let had = buf.len();
+    let len_before = buf.len();
     while buf.spare_len() > 0 {
-        let offset = (at + (buf.len() - had) as u64) as i64;
+        let offset = (at + (buf.len() - len_before) as u64) as i64;
         // SAFETY: the spare capacity is ours and writable for its whole length.
         let rc = unsafe { libc::pread(fd, buf.spare_ptr().cast(), buf.spare_len(), offset) };
         match check(rc as i64) {
             Ok(0) => break,
             // SAFETY: the kernel wrote that many bytes.
-            Ok(got) => unsafe { buf.advance(got) },
+            Ok(read_bytes) => unsafe { buf.advance(read_bytes) },
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             // A direct read cannot continue at an unaligned position, so the previous short read was the end of the
             // file.
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && buf.len() > had => break,
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && buf.len() > len_before => break,
             // The device's block size is larger than `BLOCK`.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) && disable_direct(fd)? => {
                 *is_direct_io_rejected = true
@@ -223,7 +223,7 @@ fn read(fd: RawFd, at: u64, buf: &mut Buf, is_direct_io_rejected: &mut bool) -> 
             Err(error) => return Err(error),
         }
     }
-    Ok(count(buf.len() - had))
+    Ok(count(buf.len() - len_before))
 }
 
 fn read_small(path: &Path, max: u64) -> io::Result<Vec<u8>> {
@@ -238,12 +238,12 @@ fn read_small(path: &Path, max: u64) -> io::Result<Vec<u8>> {
 /// Never retried, even after EINTR: a second fdatasync would not report what the first one lost.
 fn sync_data(fd: RawFd) -> io::Result<u32> {
     // SAFETY: a call without pointers on a descriptor that the driver holds open.
-    done(unsafe { libc::fdatasync(fd) }).map_err(flush_failed)
+    check_status(unsafe { libc::fdatasync(fd) }).map_err(flush_failed)
 }
 
 /// Retries a call on EINTR.
 fn retry_call(mut call: impl FnMut() -> i32) -> io::Result<u32> {
-    retry_on_eintr(|| done(call()))
+    retry_on_eintr(|| check_status(call()))
 }
 
 fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, is_direct_io_rejected: &mut bool) -> io::Result<u32> {
@@ -288,7 +288,7 @@ fn rename_new(from: &Path, to: &Path) -> io::Result<u32> {
     let (old, new) = (c_path(from)?, c_path(to)?);
     let (cwd, flags) = (libc::AT_FDCWD, libc::RENAME_NOREPLACE);
     // SAFETY: both paths are C strings that live across the call.
-    match done(unsafe { libc::renameat2(cwd, old.as_ptr(), cwd, new.as_ptr(), flags) }) {
+    match check_status(unsafe { libc::renameat2(cwd, old.as_ptr(), cwd, new.as_ptr(), flags) }) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOSYS)) => {
             if to.symlink_metadata().is_ok() {
                 return Err(io::ErrorKind::AlreadyExists.into());

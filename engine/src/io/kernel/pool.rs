@@ -48,7 +48,7 @@ impl DiskThreads {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
     /// A write with its fsync, or the writes to the page cache of one turn.
-    Flush,
+    Urgent,
     /// Anything else, including a separate fsync.
     Other,
 }
@@ -112,7 +112,7 @@ impl Pools {
         PoolId(self.limits.dirs.iter().position(|dir| path.starts_with(dir)).unwrap_or(self.limits.dirs.len()))
     }
 
-    /// Whether a task of [`Priority::Flush`] would start at once.
+    /// Whether a task of [`Priority::Urgent`] would start at once.
     pub(super) fn has_free_thread(&self, pool_id: PoolId) -> bool {
         let pool = &self.pools[pool_id.0];
         let state = lock(&pool.state);
@@ -170,8 +170,8 @@ impl Pool {
         shorten_time_slice();
         let mut state = lock(&self.state);
         loop {
-            let [group_flushes, others] = &mut state.queues;
-            if let Some(task) = group_flushes.pop_front() {
+            let [urgent, others] = &mut state.queues;
+            if let Some(task) = urgent.pop_front() {
                 drop(state);
                 task();
                 state = lock(&self.state);
@@ -285,7 +285,7 @@ mod tests {
 
         (0..50).for_each(|_| run(a, Priority::Other, "write-back"));
         assert_eq!(Vec::from_iter(started.iter().take(3)), ["write-back"; 3]);
-        run(a, Priority::Flush, "flush");
+        run(a, Priority::Urgent, "flush");
         assert_eq!(started.recv(), Ok("flush"));
         run(b, Priority::Other, "another disk");
         assert_eq!(started.recv(), Ok("another disk"));

@@ -33,7 +33,7 @@ static BACKLOG: AtomicUsize = AtomicUsize::new(0);
 
 /// Removes the name of a file. Its space may come back later: after 5 s for a single gigabyte.
 pub(super) fn unlink(path: &Path) -> io::Result<()> {
-    let held = hold(path);
+    let held = open_for_reclaim(path);
     std::fs::remove_file(path)?;
     let Some(file) = held.filter(is_last_reference) else { return Ok(()) };
 
@@ -50,7 +50,7 @@ pub(super) fn unlink(path: &Path) -> io::Result<()> {
 }
 
 /// Opens a file that is worth freeing gradually.
-fn hold(path: &Path) -> Option<File> {
+fn open_for_reclaim(path: &Path) -> Option<File> {
     let metadata = path.symlink_metadata().ok()?;
     if !metadata.is_file() || metadata.len() < GRADUAL_BYTES_MIN || BACKLOG.load(Ordering::Relaxed) >= FILES_MAX {
         return None;
@@ -141,7 +141,7 @@ mod tests {
         let (path, link) = (dir.path().join("segment"), dir.path().join("link"));
         File::create(&path).unwrap().set_len(GRADUAL_BYTES_MIN).unwrap();
         std::os::unix::fs::symlink(&path, &link).unwrap();
-        assert!(hold(&link).is_none());
+        assert!(open_for_reclaim(&link).is_none());
         unlink(&path).unwrap();
         assert_eq!(unlink(&path).unwrap_err().kind(), io::ErrorKind::NotFound);
     }

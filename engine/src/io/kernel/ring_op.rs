@@ -92,7 +92,7 @@ impl Flush {
     /// The mode for `op`.
     pub(in crate::io) fn of(op: &Op, files: &Files) -> Flush {
         match op {
-            Op::WriteSynced { file, .. } if !files.syncs_writes(*file) => Flush::AfterWrite,
+            Op::WriteSynced { file, .. } if !files.supports_dsync(*file) => Flush::AfterWrite,
             _ => Flush::InWrite,
         }
     }
@@ -214,7 +214,7 @@ impl RingOp {
     pub(in crate::io) fn step(&mut self, result: i32, provided: Option<Buf>) -> Step {
         let step = match result {
             0.. => self.on_progress(result as usize, provided),
-            _ => self.failed(-result),
+            _ => self.on_error(-result),
         };
 
         match step {
@@ -225,7 +225,7 @@ impl RingOp {
         }
     }
 
-    fn failed(&mut self, code: i32) -> Step {
+    fn on_error(&mut self, code: i32) -> Step {
         // Disk operations are never cancelled. A write can be repeated whole, but a read has advanced its buffer.
         if code == libc::ECANCELED && !is_cancellable(&self.op) {
             let has_started = self.transferred > 0 && matches!(self.op, Op::Read { .. });

@@ -28,7 +28,7 @@ struct Receiving {
     token: Token,
     into: RecvInto,
     /// Bytes received so far.
-    got: usize,
+    received: usize,
 }
 
 struct Sending {
@@ -129,7 +129,7 @@ impl Sockets {
     pub(super) fn recv(&mut self, conn: ConnId, token: Token, into: RecvInto) {
         let state = self.conn(conn);
         assert!(state.recv.is_none(), "one receive at a time on a connection");
-        state.recv = Some(Receiving { token, into, got: 0 });
+        state.recv = Some(Receiving { token, into, received: 0 });
     }
 
     pub(super) fn send(&mut self, conn: ConnId, token: Token, bufs: Vec<Slice>) {
@@ -231,22 +231,22 @@ fn try_recv(fd: RawFd, receiving: &mut Receiving, spare: &mut Option<Buf>) -> io
     match &mut receiving.into {
         RecvInto::Any => {
             let mut buf = spare.take().unwrap_or_else(|| Buf::with_capacity(RECV_BUFFER_BYTES));
-            let got = retry_on_eintr(|| socket::recv(fd, &mut buf));
-            match got {
+            let received = retry_on_eintr(|| socket::recv(fd, &mut buf));
+            match received {
                 Ok(0) | Err(_) => *spare = Some(buf),
                 Ok(_) => receiving.into = RecvInto::Buf(buf),
             }
-            got.map(count)
+            received.map(count)
         }
         RecvInto::Buf(buf) => retry_on_eintr(|| socket::recv(fd, buf)).map(count),
         RecvInto::Fill(buf) => {
             while buf.spare_len() > 0 {
                 match retry_on_eintr(|| socket::recv(fd, buf))? {
                     0 => break,
-                    got => receiving.got += got,
+                    received => receiving.received += received,
                 }
             }
-            Ok(count(receiving.got))
+            Ok(count(receiving.received))
         }
     }
 }

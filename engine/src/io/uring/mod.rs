@@ -167,7 +167,7 @@ impl UringDriver {
 
     fn insert_and_submit(&mut self, ring_op: RingOp) {
         let slot = self.ring_ops.insert(ring_op);
-        self.resume(slot);
+        self.queue_sqe(slot);
     }
 
     fn start_connect(&mut self, token: Token, op: Op, to: SocketAddr) {
@@ -182,7 +182,7 @@ impl UringDriver {
     }
 
     /// Queues the SQE that starts or continues the op in `slot`.
-    fn resume(&mut self, slot: u32) {
+    fn queue_sqe(&mut self, slot: u32) {
         if let Some(ring_op) = self.ring_ops.get_mut(slot) {
             let entry = entry::of(ring_op.fd, ring_op.call()).user_data(u64::from(slot));
             // SAFETY: the entry points to the op's buffers and scratch memory, which leave `ring_ops` only when this
@@ -208,7 +208,7 @@ impl UringDriver {
     }
 
     fn start_disk(&mut self, token: Token, op: Op) {
-        let takes_ring = |file: &FileId| match route::of(&op, &self.files) {
+        let uses_ring = |file: &FileId| match route::of(&op, &self.files) {
             Route::Ring => true,
             // A hung disk has no free thread, and must not take the ring's workers from the other disks.
             Route::ThreadIfFree => {
@@ -216,7 +216,7 @@ impl UringDriver {
             }
             Route::Thread => false,
         };
-        let Some(file) = fs::file_of(&op).filter(takes_ring) else {
+        let Some(file) = fs::file_of(&op).filter(uses_ring) else {
             return self.disk_client.submit(token, op, &mut self.files);
         };
 
@@ -269,10 +269,10 @@ impl UringDriver {
         self.zero_copy.expect_notification(slot, flags);
         let (count, is_burst) =
             (usize::try_from(result).unwrap_or(0), self.common.ready.len() >= BURST_COMPLETIONS_MIN);
-        let picked = self.bufring.as_mut().and_then(|ring| ring.take(flags, count, is_burst));
+        let provided = self.bufring.as_mut().and_then(|ring| ring.take(flags, count, is_burst));
 
         let Some(ring_op) = self.ring_ops.get_mut(slot) else { unreachable!("a slot is kept until its completion") };
-        match ring_op.step(result, picked) {
+        match ring_op.step(result, provided) {
             Step::Finished(result) => {
                 if let Some(result) = self.zero_copy.on_result(slot, result) {
                     self.finish(slot, result);
@@ -280,13 +280,13 @@ impl UringDriver {
             }
             Step::DirectIoRejected => {
                 self.common.caps.direct = false;
-                self.resume(slot);
+                self.queue_sqe(slot);
             }
             Step::ZeroCopyRejected => {
                 self.zero_copy.disable();
-                self.resume(slot);
+                self.queue_sqe(slot);
             }
-            Step::Again => self.resume(slot),
+            Step::Again => self.queue_sqe(slot),
             Step::NoWorker => {
                 let Some(RingOp { token, op, .. }) = self.ring_ops.remove(slot) else { return };
                 self.disk_client.submit(token, op, &mut self.files);

@@ -67,8 +67,8 @@ impl Queue {
             }
             self.enter();
             // Refill from the backlog while the kernel accepts SQEs. It returns EBUSY until completions are reaped.
-            let took_none = self.ring.submission().len() == queued;
-            if self.backlog.is_empty() || took_none {
+            let submitted_none = self.ring.submission().len() == queued;
+            if self.backlog.is_empty() || submitted_none {
                 return;
             }
             self.fill();

@@ -25,7 +25,7 @@ pub(super) fn of(op: &Op, files: &Files) -> Route {
     match op {
         Op::Read { .. } => Route::Ring,
         Op::WriteV { file, .. } if files.is_direct(*file) => Route::Ring,
-        Op::WriteSynced { file, bufs, .. } if files.syncs_writes(*file) => {
+        Op::WriteSynced { file, bufs, .. } if files.supports_dsync(*file) => {
             let is_as_fast = files.is_write_through(*file) || vectors::total(bufs) > THREAD_WRITE_BYTES_MAX;
             if is_as_fast { Route::Ring } else { Route::ThreadIfFree }
         }

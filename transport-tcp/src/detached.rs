@@ -22,7 +22,7 @@ pub(crate) struct Detached {
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     pub(crate) inbound: Inbound,
-    pub(crate) pace: FrameTimeout,
+    pub(crate) frame_timeout: FrameTimeout,
     pub(crate) tls: Option<Box<Tls>>,
     pub(crate) last_active_at: Mono,
 }
@@ -37,12 +37,13 @@ impl Detached {
         now: Mono,
     ) -> Detached {
         let handshake_deadline = Some(now.plus_millis(HANDSHAKE_MS));
-        let tls = tls.map(|tls| Box::new(Tls { session: tls.begin(), handshake_deadline, unread: Vec::new() }));
+        let tls =
+            tls.map(|tls| Box::new(Tls { session: tls.begin(), handshake_deadline, handshake_bytes: Vec::new() }));
         Detached {
             peer,
             local,
             inbound: Inbound::new(limits.frame_bytes_max),
-            pace: FrameTimeout::default(),
+            frame_timeout: FrameTimeout::default(),
             tls,
             last_active_at: now,
         }
@@ -61,7 +62,7 @@ impl Detached {
     /// The state of a connection that has no pending request and no unsent response.
     pub(crate) fn of(conn: Conn) -> Detached {
         debug_assert!(conn.is_drained(), "only a drained connection migrates");
-        let Conn { peer, local, channel: Channel { inbound, pace, .. }, tls, last_active_at, .. } = conn;
-        Detached { peer, local, inbound, pace, tls, last_active_at }
+        let Conn { peer, local, channel: Channel { inbound, pace: frame_timeout, .. }, tls, last_active_at, .. } = conn;
+        Detached { peer, local, inbound, frame_timeout, tls, last_active_at }
     }
 }

@@ -2,8 +2,8 @@
 
 use protocol::ApiKey;
 
-/// Whether a connection may have only one request of this kind in flight. That applies to Fetch, because its response
-/// can be very large, and to the requests that copy state from other shards.
+/// Whether requests of this kind run serially: a connection may have only one in flight. That applies to Fetch, because
+/// its response can be very large, and to the requests that copy state from other shards.
 ///
 /// ListOffsets must wait for an earlier Fetch. Otherwise its response, which arrives later, could carry an older high
 /// watermark. The Java consumer then computes a negative lag, and Kafka Streams can stall the task.
@@ -35,7 +35,7 @@ pub fn is_serialized(frame: &[u8]) -> bool {
 }
 
 /// Whether a request may be dispatched ahead of those that wait for a serialized one. ApiVersions depends on no earlier
-/// request, and a follower sends it to end its delayed fetches.
+/// request, and a Ringlog follower sends it to make the leader complete its delayed fetches early.
 pub fn may_overtake(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
 }

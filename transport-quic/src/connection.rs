@@ -479,9 +479,8 @@ impl Connection {
         self.pinned_bytes = 0;
     }
 
-    /// Sizes the flow-control windows to the bandwidth-delay product. They are capped at an equal share, among
-    /// `window_share_count` connections, of half the shard's budget, because unread stream data is memory that no channel accounts
-    /// for.
+    /// Sizes the flow-control windows to the bandwidth-delay product. The `window_share_count` connections divide half
+    /// the shard's budget equally as a cap, because unread stream data is memory that no channel accounts for.
     pub(crate) fn resize_windows(&mut self, shared: &Shared, window_share_count: usize) {
         let bdp_bytes = (self.quic.rtt().as_secs_f64() * WINDOW_BYTES_PER_SECOND as f64) as u64;
         let share_bytes = (shared.limits.budget_bytes / 2 / window_share_count.max(1)) as u64;

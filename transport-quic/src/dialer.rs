@@ -67,6 +67,7 @@ struct ClientConnection {
     channels: BTreeMap<u64, Channel>,
     /// When its last datagram arrived.
     last_received_at: Mono,
+    /// When quinn's next timer expires.
     timer_at: Option<Mono>,
     /// It has received a datagram since the last tick.
     has_events: bool,
@@ -80,8 +81,8 @@ pub struct QuicDialer {
     endpoint: Endpoint,
     sockets: Sockets,
     congestion: Congestion,
-    /// Initial connection ids, which steer to the peer's shard with this shard's number. On a peer with as many shards,
-    /// that has the same partitions.
+    /// Initial connection ids, which steer to the peer's shard with this shard's number. If the peer has as many
+    /// shards, that shard owns the same partitions as this one.
     initial_ids: Arc<dyn Fn() -> ConnectionId + Send + Sync>,
     frame_bytes_max: usize,
     clock: Clock,

@@ -367,7 +367,7 @@ impl QuicTransport {
             self.sockets.send(connection.socket, &transmit, take_packets(&mut self.packets));
         }
 
-        // A touched connection does this in `process_events`, which also notices when it has drained.
+        // A connection with events does this in `process_events`, which also notices when it has drained.
         if !connection.has_events {
             connection.exchange_endpoint_events(&mut self.endpoint);
         }

@@ -143,9 +143,8 @@ const _: () = assert!(ACK_THRESHOLD as u64 + 2 < WINDOW_PACKETS_MIN, "a full win
 const _: () =
     assert!(2 * CHANNEL_WINDOW as u64 <= WINDOW_DEFAULT, "a channel that is not read leaves room for the others");
 const _: () = assert!(SEND_DATAGRAMS * DATAGRAM_BYTES as usize <= DATAGRAM_ROOM, "a send is one call");
-const _: () = assert!(RETRY_THRESHOLD < HANDSHAKES_MAX, "a Retry comes before silence");
+const _: () = assert!(RETRY_THRESHOLD < HANDSHAKES_MAX, "clients get a Retry before they are ignored");
 const _: () = assert!(RETRY_THRESHOLD_PER_IP < HANDSHAKES_PER_IP_MAX, "also for one address");
-const _: () =
-    assert!((HANDSHAKE_MS as u32) < IDLE_TIMEOUT_MS, "a handshake ends before the silence of its client counts");
+const _: () = assert!((HANDSHAKE_MS as u32) < IDLE_TIMEOUT_MS, "a handshake times out before the idle timeout");
 const _: () =
     assert!(CHANNEL_BITS + SLOT_BITS <= 24, "36 bits count channels: at 5,000 per second they wrap after 159 days");

@@ -96,7 +96,7 @@ pub struct QuicLinks {
     io: Io,
     dialer: QuicDialer,
     refusals: Refusals,
-    /// For brokers, unless this node is only a controller, and for controllers.
+    /// The client TLS configurations: for brokers (`None` on a controller-only node), and for controllers.
     client_tls: (Option<ClientCrypto>, ClientCrypto),
     connections: BTreeMap<u64, PeerConnection>,
     connection_count: u64,
@@ -137,6 +137,7 @@ impl QuicLinks {
 
     /// Takes the completion of one of [its ops](QuicDialer::is_mine).
     pub fn handle(&mut self, done: OpCompletion, now: Mono) {
+        // An ICMP "port unreachable" error fails the connections to that peer.
         if let Some(done) = self.refusals.sift(&self.io, done, |peer| self.dialer.refused(peer)) {
             self.dialer.handle(done, now);
         }
@@ -171,7 +172,7 @@ impl Dialer for QuicLinks {
             .find(|(_, connection)| connection.to == dial.to)
             .map(|(conn_id, connection)| (*conn_id, connection.attempt.is_none()));
 
-        // A silent connection is probably dead, and would delay the new link.
+        // A connection that has received nothing lately is probably dead, and would delay the new link.
         let is_unresponsive =
             |received_at: Mono| received_at.plus_millis(ping_ms(&dial.to) + UNRESPONSIVE_MS) < self.io.now();
         if let Some((conn_id, _)) =

@@ -15,7 +15,7 @@ use transport::Namespace;
 /// The kind of an op. The payload of its token is:
 ///
 /// ```text
-///  namespace (3) | kind (5) | socket (16) | which (32)
+///  namespace (3) | kind (5) | socket (16) | op number (32)
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]

@@ -44,7 +44,7 @@ pub(crate) struct Stream {
     read_state: ReadState,
     /// Another channel waits for the rest of a frame, and this one's unread data occupies their shared receive window.
     pub(crate) blocks_another_channel: bool,
-    /// Reading waits for this turn's decision on placing a large frame.
+    /// A large frame is on offer for a zero-copy receive. Reading pauses until the end of the turn.
     has_zero_copy_offer: bool,
     /// Response chunks that the stream has not accepted yet.
     unwritten: Vec<Bytes>,

@@ -416,6 +416,7 @@ impl TcpTransport {
         let (Some(peer), Some(local), false) = (peer, local, self.is_stopping) else {
             return self.refuse(socket);
         };
+        // Count the connection against `max.connections` and the per-IP limits.
         if let Err(reason) = self.admission.enter_at(peer.ip(), Some(local)) {
             self.events.push_back(Event::Refused { peer, reason });
             return self.refuse(socket);

@@ -24,15 +24,15 @@ pub struct ListenerLimits {
     pub exemption: Option<(usize, usize)>,
 }
 
-/// What lets other brokers connect to the inter-broker listener once clients have reached a limit.
+/// The connections reserved for other brokers on the inter-broker listener, for when clients have reached a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reserve {
     /// The name of that listener.
     pub listener: String,
     /// The other brokers' addresses, in canonical form.
     pub addresses: HashSet<IpAddr>,
-    /// The only limit that applies to them: on the process's connections in all. An override of 0 still blocks an
-    /// address.
+    /// The only limit that applies to them: the total of the process's connections. A per-IP override of 0 still blocks
+    /// an address.
     pub max: usize,
 }
 
@@ -134,13 +134,13 @@ impl Admission {
         }
     }
 
-    /// Replaces the reserve. The caller must close the connections that are [over a limit](Self::check_broker), and no
-    /// broker's.
+    /// Replaces the reserve. The caller must close the connections that are [over a limit](Self::check_broker), unless
+    /// they belong to a broker.
     pub fn set_reserve(&self, reserve: Reserve) {
         self.lock().reserve = reserve;
     }
 
-    /// Whether a connection that has entered is within the limits for clients; `None` unless it may use the
+    /// Whether an admitted connection is within the limits for clients; `None` unless it may use the
     /// [`Reserve`].
     pub fn check_broker(&self, ip: IpAddr, local: SocketAddr) -> Option<Result<(), CloseReason>> {
         let counters = self.lock();

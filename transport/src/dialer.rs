@@ -1,5 +1,5 @@
-//! The dialing side of a transport: links, which are channels to other nodes. Request timeouts and reconnects are the
-//! broker's.
+//! The dialing side of a transport: links, which are channels to other nodes. The broker handles request timeouts and
+//! reconnects.
 
 use crate::resolver::Resolver;
 use engine::io::OpCompletion;
@@ -9,7 +9,7 @@ use security::tls::config::Connector;
 use std::rc::Rc;
 use std::{fmt, io};
 
-/// One link. The caller chooses it, and never reuses it.
+/// Identifies a link. The caller chooses the id, and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkId(pub u64);
 
@@ -49,8 +49,9 @@ pub struct Dial {
 
 /// The links of one shard. No method blocks.
 ///
-/// Calling order in a turn: [`handle`](Self::handle) for each completion, [`tick`](Self::tick), the three commands, and
-/// last [`submit_ops`](Self::submit_ops). A dialer that does its I/O in tasks needs only the commands.
+/// Calling order in a turn: [`handle`](Self::handle) for each completion, [`tick`](Self::tick), any calls of `connect`,
+/// `send` and `close`, and last [`submit_ops`](Self::submit_ops). A dialer that does its I/O in tasks implements only
+/// those three.
 pub trait Dialer {
     /// Opens a link. A failure goes to its sink.
     fn connect(&mut self, link: LinkId, dial: Dial);

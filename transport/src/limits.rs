@@ -32,7 +32,7 @@ pub const SMALL_RECEIVE_BYTES_MAX: usize = 4 << 10;
 /// The most zero-copy receives of a shard at a time. They pin memory that the budget cannot count.
 pub const ZERO_COPY_FRAMES_MAX: usize = 16;
 
-/// Small responses are coalesced into pieces of up to this many bytes, so that a slow peer's backlog is not one huge
+/// Small responses are coalesced into buffers of up to this many bytes, so that a slow peer's backlog is not one huge
 /// send.
 pub(crate) const COALESCED_BYTES_SOFT: usize = 64 << 10;
 
@@ -57,7 +57,8 @@ pub const FRAME_BYTES_PER_MS_MIN: u64 = 16;
 /// A dialer's timeout for one address, in milliseconds. It allows for one retransmission of the first packet.
 pub const CONNECT_MS: u64 = 1_500;
 
-/// The longest response that a dialer accepts, in bytes. The first four bytes of HTTP, SSH and TLS all read as more.
+/// The longest response that a dialer accepts, in bytes. The first four bytes of HTTP, SSH and TLS all decode as a
+/// larger length, so such a peer is rejected at once.
 pub const RESPONSE_BYTES_MAX: usize = 320 << 20;
 
 const _: () = assert!(HEAD_MAX < STAGED_BYTES_MAX, "a head is not a large frame");

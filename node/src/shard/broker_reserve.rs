@@ -19,7 +19,7 @@ use transport::{Admission, CloseReason, ConnId, Control, Namespace, Reserve};
 
 /// A connection that is over a limit must send its first request within this many milliseconds.
 const FIRST_REQUEST_MS: u64 = 2_000;
-/// Lets a connection receive only while it holds nothing. That is enough for an ApiVersions request.
+/// A reservation of one byte allows one receive beyond the budget, which is enough for an ApiVersions request.
 const FIRST_REQUEST_BYTES: usize = 1;
 /// What a broker's connection may hold beyond the budget, in bytes: a full Fetch of 100,000 partitions.
 const BROKER_BYTES: usize = 8 << 20;
@@ -98,8 +98,8 @@ where
         Ok(())
     }
 
-    /// Notes a connection at a broker listener. One that has served requests on another shard is not new, and was
-    /// within the limits.
+    /// Tracks a connection from a broker's address until its first request. `is_new` is false if it has served requests
+    /// on another shard, where it passed the limits.
     pub(super) fn await_identity(&mut self, conn: ConnId, peer: SocketAddr, local: SocketAddr, is_new: bool) {
         let admission = self.unidentified.admission.as_ref();
         let Some(checked) = admission.and_then(|it| it.check_broker(peer.ip(), local)) else { return };
@@ -126,7 +126,7 @@ where
         false
     }
 
-    /// Closes the connections that are over a limit and silent.
+    /// Closes the connections that are over a limit and have sent no request in time.
     pub(super) fn expire_unidentified(&mut self, now: Mono) {
         while let Some((_, conn)) = self.unidentified.deadlines.pop_front_if(|(at, _)| *at <= now) {
             self.identify(conn, &[]);

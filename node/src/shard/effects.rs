@@ -44,6 +44,7 @@ where
     /// Lets the logs submit their due writes and fsyncs, and passes their events to the broker. Returns whether there
     /// were any for it.
     fn drive_logs(&mut self, mono: Mono, now: Now) -> bool {
+        // Retention and segment rolling use the system's wall clock, corrected if it is far from the cluster's.
         let wall = Wall(self.broker.image().time(now).wall_ms);
         self.broker.store_mut().logs.pump(mono, wall);
 

@@ -196,6 +196,7 @@ impl<R> EngineStore<R> {
         };
 
         let BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp } = batch;
+        // The batch header does not say which record has the largest timestamp. The log then expects the last offset.
         let offset_of_max_timestamp = last_offset;
         let append =
             LeasedAppend { lease, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };

@@ -65,6 +65,7 @@ impl TcpTransport {
             return self.abort(slot, reason);
         };
 
+        // Either the fatal alert that the TLS session has prepared, or one for a TLS client on a plaintext listener.
         conn.alert = match (&reason, &mut conn.tls) {
             (CloseReason::Tls(_), Some(tls)) => tls.session.last_words(),
             (CloseReason::FrameLength { guess: Sniffed::Tls, .. }, None) if conn.channel.all_completed() => {
@@ -85,6 +86,7 @@ impl TcpTransport {
 /// large.
 pub(super) fn encrypt_next_send(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
     let parts = conn.channel.next_send(SEND_BUFFERS_MAX, TLS_SEND_BYTES_SOFT);
+    // The session may have TLS records of its own to send, such as handshake messages, even without a response.
     let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
         return Ok(Vec::new());
     };

@@ -87,17 +87,17 @@ impl Shared {
         })
     }
 
-    #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+    #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
     pub(super) fn file(&self, file: FileId) -> Rc<File> {
         Rc::clone(self.files.borrow().get(file.0).expect("the file is open"))
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made by Accept only and dies in CloseConn")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by Accept only, and valid until CloseConn")]
     pub(super) fn conn(&self, conn: ConnId) -> Rc<Conn> {
         Rc::clone(self.conns.borrow().get(conn.0).expect("the connection is open"))
     }
 
-    #[expect(clippy::expect_used, reason = "a ListenerId is made by adopt_listener only and never dies")]
+    #[expect(clippy::expect_used, reason = "a ListenerId is issued by adopt_listener only, and stays valid")]
     fn listener(&self, listener: ListenerId) -> Rc<TcpListener> {
         Rc::clone(self.listeners.borrow().get(listener.0).expect("the listener is open"))
     }
@@ -114,7 +114,7 @@ impl Shared {
         }
     }
 
-    #[expect(clippy::expect_used, reason = "a UdpId is made by UdpBind only and dies in UdpClose")]
+    #[expect(clippy::expect_used, reason = "a UdpId is issued by UdpBind only, and valid until UdpClose")]
     pub(super) fn udp(&self, socket: UdpId) -> Rc<Udp> {
         Rc::clone(self.udp.borrow().get(socket.0).expect("the socket is open"))
     }

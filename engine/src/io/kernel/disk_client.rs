@@ -26,7 +26,7 @@ struct Job {
     fd: RawFd,
     /// Keeps `fd` open. For [`Op::Close`], this is the driver's own reference.
     file: Option<Arc<OwnedFd>>,
-    /// The file is [known](fs::supports_dsync) to flush as part of a write.
+    /// It is a synchronous write to a file that [supports RWF_DSYNC](fs::supports_dsync), so it needs no fdatasync.
     supports_dsync: bool,
 }
 
@@ -38,7 +38,7 @@ pub(in crate::io) struct CompletedJob {
     pool_id: PoolId,
 }
 
-/// Returns results to a driver.
+/// The threads' handle on a driver: it runs jobs, sends their results to the driver, and wakes it.
 struct CompletionSender {
     completed: Sender<CompletedJob>,
     waker: Arc<dyn Waker>,
@@ -56,7 +56,7 @@ pub(in crate::io) struct DiskClient {
     serial_queues: Vec<Arc<SerialQueue>>,
     /// By pool: the writes to the page cache since the last [`DiskClient::dispatch`].
     buffered_writes: Vec<Vec<Job>>,
-    /// Jobs whose reply has not been taken yet.
+    /// Jobs whose result has not been taken yet.
     pending: usize,
 }
 
@@ -184,7 +184,7 @@ impl Drop for DiskClient {
 }
 
 impl CompletionSender {
-    /// Performs the jobs, and wakes the driver once.
+    /// Performs the jobs on the calling pool thread, and wakes the driver once.
     fn perform(&self, jobs: impl IntoIterator<Item = Job>) {
         for Job { token, mut op, pool_id, fd, file, supports_dsync } in jobs {
             debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));

@@ -57,7 +57,7 @@ impl Files {
         self.file(file).descriptor.as_raw_fd()
     }
 
-    /// Whether a single write can also flush. Otherwise it needs a separate fdatasync.
+    /// Whether RWF_DSYNC makes a write durable. Otherwise it needs a separate fdatasync.
     pub(in crate::io) fn supports_dsync(&self, file: FileId) -> bool {
         let File { descriptor, supports_dsync, .. } = self.file(file);
         *supports_dsync.get_or_init(|| fs::supports_dsync(descriptor.as_raw_fd()))
@@ -70,12 +70,12 @@ impl Files {
 
     /// Forgets the file. It closes with the last reference to its descriptor.
     pub(in crate::io) fn take(&mut self, file: FileId) -> Arc<OwnedFd> {
-        #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+        #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
         self.0.remove(file.0).expect("the file is open").descriptor
     }
 
     fn file(&self, file: FileId) -> &File {
-        #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+        #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
         self.0.get(file.0).expect("the file is open")
     }
 }

@@ -1,7 +1,7 @@
 //! Frees the blocks of large deleted files gradually.
 //!
-//! Unlinking a gigabyte at once can stall every group flush on its disk for most of a second, above all with the
-//! `discard` mount option. The name therefore goes at once, while a descriptor keeps the blocks, and one thread per
+//! Unlinking a gigabyte at once can stall every group commit on its disk for most of a second, above all with the
+//! `discard` mount option. The file is therefore unlinked while an open descriptor keeps its blocks, and one thread per
 //! file truncates it in small steps. If the process ends first, the kernel frees the rest.
 
 use super::fs::is_on_local_disk;
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_goes_at_once_and_a_symbolic_link_is_not_followed() {
+    fn a_file_is_unlinked_at_once_and_a_symbolic_link_is_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         let (path, link) = (dir.path().join("segment"), dir.path().join("link"));
         File::create(&path).unwrap().set_len(GRADUAL_BYTES_MIN).unwrap();

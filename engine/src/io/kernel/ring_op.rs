@@ -226,7 +226,8 @@ impl RingOp {
     }
 
     fn on_error(&mut self, code: i32) -> Step {
-        // Disk operations are never cancelled. A write can be repeated whole, but a read has advanced its buffer.
+        // The driver never cancels a disk op, so ECANCELED means that the kernel could not start a worker. A thread can
+        // repeat a write from its start, but not a read that has advanced its buffer.
         if code == libc::ECANCELED && !is_cancellable(&self.op) {
             let has_started = self.transferred > 0 && matches!(self.op, Op::Read { .. });
             return if has_started {
@@ -245,9 +246,9 @@ impl RingOp {
         match (code, &self.op) {
             (libc::EINTR | libc::EAGAIN, _) => Step::Again,
             (libc::ENOBUFS, &Op::Recv { conn, into: RecvInto::Any }) => {
-                // Usually the buffers are in completions that come before this one. If none came back, they are pinned:
-                // after many empty wakeups, which a peer can cause with urgent data, a receive takes a buffer and
-                // blocks in a kernel worker.
+                // The provided buffers have run out. Earlier completions normally replenish them, so retry. If none was
+                // filled since the last ENOBUFS, blocked kernel workers hold them all, and this receive gets a buffer
+                // of its own. A peer can force receives into workers with TCP urgent data, which wakes them in vain.
                 if self.starved_at.replace(BUFFERS_FILLED.get()) == Some(BUFFERS_FILLED.get()) {
                     self.op = Op::Recv { conn, into: RecvInto::Buf(Buf::with_capacity(RECV_BUFFER_BYTES)) };
                 }

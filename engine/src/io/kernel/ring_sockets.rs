@@ -39,12 +39,12 @@ impl RingSockets {
         RingSockets { listeners: Slots::new(), conns: Slots::new(), udp: Slots::new() }
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made here and dies in `take`")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued here, and valid until `take`")]
     fn conn(&self, conn: ConnId) -> &Conn {
         self.conns.get(conn.0).expect("the connection is open")
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made here and dies in `take`")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued here, and valid until `take`")]
     fn conn_mut(&mut self, conn: ConnId) -> &mut Conn {
         self.conns.get_mut(conn.0).expect("the connection is open")
     }
@@ -67,7 +67,7 @@ impl RingSockets {
         &mut self.conn_mut(conn).zero_copy
     }
 
-    #[expect(clippy::expect_used, reason = "a UdpId is made by UdpBind only and dies in UdpClose")]
+    #[expect(clippy::expect_used, reason = "a UdpId is issued by UdpBind only, and valid until UdpClose")]
     fn udp(&mut self, socket: UdpId) -> &mut Udp {
         self.udp.get_mut(socket.0).expect("the socket is open")
     }
@@ -111,7 +111,7 @@ impl RingSockets {
     /// Records that `op` starts, and returns its socket's descriptor.
     pub(in crate::io) fn begin(&mut self, op: &Op) -> RawFd {
         match op {
-            #[expect(clippy::expect_used, reason = "a ListenerId is made by adopt_listener only and never dies")]
+            #[expect(clippy::expect_used, reason = "a ListenerId is issued by adopt_listener only, and stays valid")]
             Op::Accept { listener, .. } => self.listeners.get(listener.0).expect("the listener is open").as_raw_fd(),
             Op::Recv { conn, .. } => {
                 let state = self.conn_mut(*conn);
@@ -163,7 +163,7 @@ impl RingSockets {
     }
 
     /// Removes a connection, which has no pending op.
-    #[expect(clippy::expect_used, reason = "a ConnId dies here")]
+    #[expect(clippy::expect_used, reason = "a ConnId is removed only here")]
     pub(in crate::io) fn take(&mut self, conn: ConnId) -> OwnedFd {
         let state = self.conns.remove(conn.0).expect("a connection is closed once");
         assert!(!state.receiving && !state.sending, "a connection is given up when nothing is pending on it");

@@ -53,7 +53,7 @@ impl DatagramSockets {
     }
 
     /// Starts a receive or a send.
-    #[expect(clippy::expect_used, reason = "a UdpId is made by bind only and dies in close")]
+    #[expect(clippy::expect_used, reason = "a UdpId is issued by bind only, and valid until close")]
     pub(super) fn start(&mut self, socket: UdpId, token: Token, op: Op, out: &mut Vec<OpCompletion>) {
         let udp = self.sockets.get_mut(socket.0).expect("the socket is open");
         match op {

@@ -62,7 +62,7 @@ impl Sockets {
     }
 
     pub(super) fn accept(&mut self, listener: ListenerId, token: Token, op: Op) {
-        #[expect(clippy::expect_used, reason = "a ListenerId is made by adopt only and never dies")]
+        #[expect(clippy::expect_used, reason = "a ListenerId is issued by adopt only, and stays valid")]
         self.listeners.get_mut(listener.0).expect("the listener is open").waiting.push_back((token, op));
     }
 
@@ -117,7 +117,7 @@ impl Sockets {
         out.push(OpCompletion { token, result, op });
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made by accept or connect and dies in close")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by accept or connect, and valid until close")]
     fn conn(&mut self, conn: ConnId) -> &mut Conn {
         self.conns.get_mut(conn.0).expect("the connection is open")
     }
@@ -166,7 +166,7 @@ impl Sockets {
     }
 
     /// Removes a connection, which has no pending op.
-    #[expect(clippy::expect_used, reason = "a ConnId is made by accept or adopt_conn and dies here")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by accept or adopt_conn, and removed only here")]
     pub(super) fn take(&mut self, conn: ConnId) -> OwnedFd {
         let state = self.conns.remove(conn.0).expect("a connection is closed once");
         let idle = state.recv.is_none() && state.send.is_none();

@@ -62,7 +62,7 @@ impl DatagramSockets {
         assert!(idle, "a datagram socket is closed once, when nothing is pending on it");
     }
 
-    #[expect(clippy::expect_used, reason = "a UdpId is made by bind only and dies in close")]
+    #[expect(clippy::expect_used, reason = "a UdpId is issued by bind only, and valid until close")]
     fn socket(&mut self, socket: UdpId) -> &mut Socket {
         self.sockets.get_mut(&socket.0).expect("the socket is open")
     }

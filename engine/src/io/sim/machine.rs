@@ -102,7 +102,7 @@ impl Machine {
         by_count.or(by_names).map(|(_, end)| end)
     }
 
-    #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+    #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
     fn handle(&self, file: FileId) -> &Handle {
         self.handles.get(&file.0).expect("the file is open")
     }

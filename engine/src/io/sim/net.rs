@@ -228,7 +228,7 @@ impl Net {
     }
 
     pub(super) fn accept(&mut self, waiting: Waiting, listener: ListenerId) {
-        #[expect(clippy::expect_used, reason = "a ListenerId is made by listen only")]
+        #[expect(clippy::expect_used, reason = "a ListenerId is issued by listen only")]
         let listener = self.listeners.get_mut(&listener.0).expect("the listener is open");
         assert!(listener.driver == waiting.driver, "a listener belongs to the driver that adopted it");
         listener.accepts.push_back(waiting);
@@ -253,7 +253,7 @@ impl Net {
         done
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made by connect only and dies in close")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by connect only, and valid until close")]
     pub(super) fn conn(&mut self, conn: ConnId) -> &mut Conn {
         self.conns.get_mut(&conn.0).expect("the connection is open")
     }

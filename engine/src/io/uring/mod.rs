@@ -54,7 +54,7 @@ const EAGER_READ_BYTES_MIN: usize = 256 << 10;
 /// One shard's driver over its own ring. Create it on the thread that uses it, because the ring has a single issuer.
 pub struct UringDriver {
     common: Common,
-    /// Dropped first, after [`Drop`] has drained the ops.
+    /// Declared before the ops and buffers that the kernel uses, so that it is dropped before them.
     queue: Queue,
     ring_ops: Slots<RingOp>,
     /// A free list, to avoid an allocation per op.
@@ -210,7 +210,8 @@ impl UringDriver {
     fn start_disk(&mut self, token: Token, op: Op) {
         let uses_ring = |file: &FileId| match route::of(&op, &self.files) {
             Route::Ring => true,
-            // A hung disk has no free thread, and must not take the ring's workers from the other disks.
+            // Without a free thread, the write goes to the ring. With several log directories it waits instead, because
+            // a hung disk would occupy the kernel workers that the other disks need.
             Route::ThreadIfFree => {
                 !self.disk_client.serves_several_dirs() && !self.disk_client.has_free_thread(self.files.pool_id(*file))
             }

@@ -111,8 +111,8 @@ impl Queue {
         let _ = unsafe { self.ring.submitter().enter(queued as u32, 1, flags.bits(), Some(&args)) };
     }
 
-    /// Waits until the ring has completions. Deferred task work would not end this wait, so such kernels' rings do not
-    /// defer it.
+    /// Waits until the ring has completions. Deferred task work would not end this wait, so DEFER_TASKRUN is off on
+    /// kernels without NO_IOWAIT.
     fn poll(&self, limit: Option<Duration>) {
         let mut ring = libc::pollfd { fd: self.ring.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let limit = limit.map(|limit| libc::timespec {

@@ -4,8 +4,8 @@
 //!   would hand them to a kernel worker, one set per shard. The thread pools are shared, and bounded per log directory.
 //! * **Synchronous writes of up to 1 MiB** that need a flush or convert preallocated extents: the kernel finishes those
 //!   in a worker on the core that took the disk's interrupt. If that core is busy, the worker waits for a scheduler
-//!   tick: 4 ms instead of 0.3 ms per group flush. A blocking call does the same work in its own thread. Once no thread
-//!   is free, the queue depth hides that wait.
+//!   tick: 4 ms instead of 0.3 ms per group commit. A blocking call does the same work in its own thread. Once no
+//!   thread is free, the queue depth hides that wait.
 
 use crate::io::Op;
 use crate::io::kernel::files::Files;

@@ -15,10 +15,10 @@ pub(crate) struct Client {
     pub(crate) read_bytes: u64,
     pub(crate) quic: quic::Client,
     request: Bytes,
-    wires: Vec<Wire>,
+    channels: Vec<Channel>,
 }
 
-struct Wire {
+struct Channel {
     id: StreamId,
     unsent: [Bytes; 1],
     awaited_bytes: usize,
@@ -32,14 +32,14 @@ impl Client {
         let mut request = vec![0; load.request_bytes];
         request[..4].copy_from_slice(&(load.request_bytes as u32 - 4).to_be_bytes());
         request[4..8].copy_from_slice(&(load.response_bytes as u32).to_be_bytes());
-        Client { load, read_bytes: 0, quic, request: request.into(), wires: Vec::new() }
+        Client { load, read_bytes: 0, quic, request: request.into(), channels: Vec::new() }
     }
 
     pub(crate) fn turn(&mut self, now: Instant, send: &mut impl FnMut(&[u8])) {
         if self.quic.handle_events(now) {
             assert_eq!(self.quic.lost, None, "the connection is lost");
-            if self.quic.is_connected && self.wires.is_empty() {
-                self.open_wires();
+            if self.quic.is_connected && self.channels.is_empty() {
+                self.open_channels();
             }
             self.read_and_send();
         }
@@ -47,30 +47,30 @@ impl Client {
     }
 
     /// The idle streams have the lowest ids, because a stream's first byte opens all lower ones.
-    fn open_wires(&mut self) {
+    fn open_channels(&mut self) {
         let ids = std::iter::from_fn(|| self.quic.connection.streams().open(Dir::Bi));
-        let busy = ids.skip(self.load.idle_wires).take(self.load.wires);
-        self.wires = busy.map(|id| Wire { id, unsent: [Bytes::new()], awaited_bytes: 0 }).collect();
+        let busy = ids.skip(self.load.idle_channels).take(self.load.channels);
+        self.channels = busy.map(|id| Channel { id, unsent: [Bytes::new()], awaited_bytes: 0 }).collect();
     }
 
     pub(crate) fn read_and_send(&mut self) {
-        for wire in &mut self.wires {
-            let mut stream = self.quic.connection.recv_stream(wire.id);
+        for channel in &mut self.channels {
+            let mut stream = self.quic.connection.recv_stream(channel.id);
             let mut chunks = stream.read(true).unwrap();
             while let Ok(Some(chunk)) = chunks.next(usize::MAX) {
-                wire.awaited_bytes -= chunk.bytes.len();
+                channel.awaited_bytes -= chunk.bytes.len();
                 self.read_bytes += chunk.bytes.len() as u64;
             }
             drop(chunks);
             loop {
-                if wire.unsent[0].is_empty() {
-                    if wire.awaited_bytes.div_ceil(self.load.response_bytes) >= self.load.depth {
+                if channel.unsent[0].is_empty() {
+                    if channel.awaited_bytes.div_ceil(self.load.response_bytes) >= self.load.depth {
                         break;
                     }
-                    wire.unsent = [self.request.clone()];
-                    wire.awaited_bytes += self.load.response_bytes;
+                    channel.unsent = [self.request.clone()];
+                    channel.awaited_bytes += self.load.response_bytes;
                 }
-                if self.quic.connection.send_stream(wire.id).write_chunks(&mut wire.unsent).is_err() {
+                if self.quic.connection.send_stream(channel.id).write_chunks(&mut channel.unsent).is_err() {
                     break;
                 }
             }

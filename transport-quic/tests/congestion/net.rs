@@ -19,15 +19,15 @@ pub(crate) const FRAME_BYTES_MAX: usize = 256 << 10;
 pub(crate) struct Load {
     pub(crate) request_bytes: usize,
     pub(crate) response_bytes: usize,
-    /// Requests in flight on each busy wire.
+    /// Requests in flight on each busy channel.
     pub(crate) depth: usize,
-    pub(crate) wires: usize,
-    pub(crate) idle_wires: usize,
+    pub(crate) channels: usize,
+    pub(crate) idle_channels: usize,
 }
 
 /// Saturates the path towards the server.
 pub(crate) const PRODUCE: Load =
-    Load { request_bytes: FRAME_BYTES_MAX, response_bytes: 8, depth: 48, wires: 1, idle_wires: 0 };
+    Load { request_bytes: FRAME_BYTES_MAX, response_bytes: 8, depth: 48, channels: 1, idle_channels: 0 };
 /// Saturates the path towards the client.
 pub(crate) const FETCH: Load = Load { request_bytes: 8, response_bytes: FRAME_BYTES_MAX, ..PRODUCE };
 

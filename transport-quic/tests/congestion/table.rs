@@ -27,7 +27,7 @@ const HEAD: &str = "| loss | produce, 1 stream | produce, 8 streams | fetch, 1 s
 #[test]
 fn random_loss_leaves_the_link_full() {
     let writes = std::env::var("RINGLOG_WRITE_DOCS").is_ok_and(|value| value == "1");
-    let several = |load| Load { wires: 8, idle_wires: 56, depth: 6, ..load };
+    let several = |load| Load { channels: 8, idle_channels: 56, depth: 6, ..load };
     let columns = [(Rate, PRODUCE), (Rate, several(PRODUCE)), (Rate, FETCH), (Rate, several(FETCH)), (Cubic, FETCH)];
     let (mut table, mut seeds, mut is_met) = (HEAD.to_owned(), 1.., true);
     for (row, percent) in [0.0, 0.1, 1.0, 2.0].into_iter().enumerate() {

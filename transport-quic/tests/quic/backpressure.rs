@@ -18,19 +18,19 @@ fn a_client_that_does_not_read_holds_bounded_memory() {
     world.echoes = true;
     let (stalled, other) = (world.connect(), world.connect());
     world.clients[stalled].is_stalled = true;
-    let (wire, quick) = (world.clients[stalled].open(), world.clients[other].open());
+    let (channel, quick) = (world.clients[stalled].open(), world.clients[other].open());
     for _ in 0..80 {
-        world.clients[stalled].send(wire, &framed(&[1; 200_000]));
+        world.clients[stalled].send(channel, &framed(&[1; 200_000]));
     }
     world.run_ms(5000);
-    assert!(world.clients[stalled].unsent(wire) > 0, "what it does not read it cannot ask for");
+    assert!(world.clients[stalled].unsent(channel) > 0, "what it does not read it cannot ask for");
     for round in 1..=10 {
         world.clients[other].send(quick, &framed(&[2; 100_000]));
         world.run_until(|world| world.clients[other].stream_state(quick).bytes.len() == round * 100_004);
     }
     assert!(world.shards[0].spent_max < 4 << 20, "{} bytes", world.shards[0].spent_max);
     world.clients[stalled].is_stalled = false;
-    world.run_until(|world| world.clients[stalled].stream_state(wire).bytes.len() == 80 * 200_004);
+    world.run_until(|world| world.clients[stalled].stream_state(channel).bytes.len() == 80 * 200_004);
 }
 
 #[test]
@@ -39,8 +39,8 @@ fn clients_that_do_not_read_are_evicted_under_memory_pressure() {
     let clients: Vec<usize> = (0..4).map(|_| world.connect()).collect();
     for client in &clients[..3] {
         world.clients[*client].is_stalled = true;
-        let wire = world.clients[*client].open();
-        world.clients[*client].send(wire, &framed(b"a lot, please"));
+        let channel = world.clients[*client].open();
+        world.clients[*client].send(channel, &framed(b"a lot, please"));
     }
     world.run_until(|world| world.frames().len() == 3);
     for (conn, seq, _) in world.frames() {
@@ -48,20 +48,21 @@ fn clients_that_do_not_read_are_evicted_under_memory_pressure() {
     }
     world.echoes = true;
     world.run_ms(STALLED_MS / 2);
-    let wire = world.clients[clients[3]].open();
-    world.clients[clients[3]].send(wire, &framed(b"may I"));
-    world.run_until(|world| !world.clients[clients[3]].stream_state(wire).bytes.is_empty());
+    let channel = world.clients[clients[3]].open();
+    world.clients[clients[3]].send(channel, &framed(b"may I"));
+    world.run_until(|world| !world.clients[clients[3]].stream_state(channel).bytes.is_empty());
     let ended = world.log().into_iter().filter(|line| line.contains("memory is short")).count();
     assert!(ended >= 1, "{:?}", world.log());
 }
 
 #[test]
 fn reading_pauses_at_the_in_flight_limit() {
-    let (mut world, client, wire) = World::new(Limits { requests_in_flight_max: 10, ..Limits::default() }).connected();
+    let (mut world, client, channel) =
+        World::new(Limits { requests_in_flight_max: 10, ..Limits::default() }).connected();
     let frames: Vec<u8> = (0..100).flat_map(|_| framed(&[1; 100_000])).collect();
-    world.clients[client].send(wire, &frames);
+    world.clients[client].send(channel, &frames);
     world.run_ms(5000);
-    assert!(world.frames().len() < 13 && world.clients[client].unsent(wire) > 0, "{} frames", world.frames().len());
+    assert!(world.frames().len() < 13 && world.clients[client].unsent(channel) > 0, "{} frames", world.frames().len());
     let mut responded = 0;
     while responded < 100 {
         for (conn, seq, _) in world.frames().split_off(responded) {
@@ -70,18 +71,18 @@ fn reading_pauses_at_the_in_flight_limit() {
         }
         world.run_ms(50);
     }
-    assert_eq!(world.clients[client].stream_state(wire).bytes.len(), 500);
+    assert_eq!(world.clients[client].stream_state(channel).bytes.len(), 500);
 }
 
 #[test]
-fn connections_share_half_the_memory_for_unread_bytes_whatever_their_wires() {
+fn connections_share_half_the_memory_for_unread_bytes_whatever_their_channels() {
     let mut world = World::new(Limits { requests_in_flight_max: 1, budget_bytes: 6 << 20, ..Limits::default() });
     let (_, client) = (world.connect(), world.connect());
-    let wires: Vec<_> = (0..64).map(|_| world.clients[client].open()).collect();
+    let channels: Vec<_> = (0..64).map(|_| world.clients[client].open()).collect();
     let frames = framed(&[1; 10_000]).repeat(300);
-    world.clients[client].send(wires[63], &frames);
+    world.clients[client].send(channels[63], &frames);
     world.run_ms(2000);
-    let taken_bytes = frames.len() - world.clients[client].unsent(wires[63]);
+    let taken_bytes = frames.len() - world.clients[client].unsent(channels[63]);
     assert!((1 << 20..3 << 19).contains(&taken_bytes), "{taken_bytes} bytes");
 }
 
@@ -90,8 +91,8 @@ fn barely_started_frames_hold_little_memory() {
     let mut world = World::new(Limits::default());
     let client = world.connect();
     for _ in 0..64 {
-        let wire = world.clients[client].open();
-        world.clients[client].send(wire, &[&(90i32 << 20).to_be_bytes()[..], &[1; 2000]].concat());
+        let channel = world.clients[client].open();
+        world.clients[client].send(channel, &[&(90i32 << 20).to_be_bytes()[..], &[1; 2000]].concat());
     }
     assert!(world.clients[client].connection.streams().open(quinn_proto::Dir::Bi).is_none(), "these are all");
     world.run_ms(1000);
@@ -100,9 +101,9 @@ fn barely_started_frames_hold_little_memory() {
 
 #[test]
 fn large_frames_are_received_in_place() {
-    let (mut world, client, wire) = World::new(Limits::default()).connected();
+    let (mut world, client, channel) = World::new(Limits::default()).connected();
     let body: Vec<u8> = (0..500_000).map(|at: usize| (at * 7 + at / 251) as u8).collect();
-    world.clients[client].send(wire, &framed(&body));
+    world.clients[client].send(channel, &framed(&body));
     world.place_at = Some(100);
     world.run_until(|world| !world.shards[0].placed.is_empty());
     let (conn, seq, head, rest): &(_, _, _, Buf) = &world.shards[0].placed[0];
@@ -143,8 +144,8 @@ fn a_flood_of_initial_packets_does_not_block_other_clients() {
     let begin = world.now;
     let client = world.connect();
     assert!(world.now.since(begin).as_millis() < 1000);
-    let wire = world.clients[client].open();
-    world.request(client, wire, b"question");
+    let channel = world.clients[client].open();
+    world.request(client, channel, b"question");
 }
 
 #[test]
@@ -166,17 +167,17 @@ fn aborted_handshakes_count_until_their_memory_is_freed() {
 }
 
 #[test]
-fn wires_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
+fn channels_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
     let mut world = World::new(Limits { budget_bytes: 4 << 20, ..Limits::default() });
     let (client, begin) = (world.connect(), world.now);
-    let wires: Vec<_> = (0..12).map(|_| world.clients[client].open()).collect();
+    let channels: Vec<_> = (0..12).map(|_| world.clients[client].open()).collect();
     let frames = framed(&[1; 500_000]).repeat(2);
-    // Eight partial frames exhaust the budget, four more wires fill the window, and then the eight send their
+    // Eight partial frames exhaust the budget, four more channels fill the window, and then the eight send their
     // remainder.
-    for (wires, bytes) in
-        [(&wires[..8], &frames[..50_000]), (&wires[8..], &frames[..]), (&wires[..8], &frames[50_000..])]
+    for (channels, bytes) in
+        [(&channels[..8], &frames[..50_000]), (&channels[8..], &frames[..]), (&channels[..8], &frames[50_000..])]
     {
-        wires.iter().for_each(|wire| world.clients[client].send(*wire, bytes));
+        channels.iter().for_each(|channel| world.clients[client].send(*channel, bytes));
         world.run_ms(300);
     }
     let mut responded = 0;
@@ -192,16 +193,16 @@ fn wires_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
 }
 
 #[test]
-fn a_small_response_does_not_wait_for_large_ones_on_other_wires() {
+fn a_small_response_does_not_wait_for_large_ones_on_other_channels() {
     let mut world = World::new(Limits::default());
     let client = world.connect();
-    let wires: Vec<_> = (0..30).map(|_| world.clients[client].open()).collect();
-    wires.iter().for_each(|wire| world.clients[client].send(*wire, &framed(b"?")));
+    let channels: Vec<_> = (0..30).map(|_| world.clients[client].open()).collect();
+    channels.iter().for_each(|channel| world.clients[client].send(*channel, &framed(b"?")));
     world.run_until(|world| world.frames().len() == 30);
     for (at, (conn, seq, _)) in world.frames().into_iter().enumerate() {
         world.reply(conn, seq, &vec![1; if at < 29 { 1 << 20 } else { 1 }]);
     }
-    world.run_until(|world| !world.clients[client].stream_state(wires[29]).bytes.is_empty());
-    let before: usize = wires.iter().map(|wire| world.clients[client].stream_state(*wire).bytes.len()).sum();
+    world.run_until(|world| !world.clients[client].stream_state(channels[29]).bytes.is_empty());
+    let before: usize = channels.iter().map(|channel| world.clients[client].stream_state(*channel).bytes.len()).sum();
     assert!(before < 2 << 20, "{before} bytes came before it");
 }

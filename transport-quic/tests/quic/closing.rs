@@ -1,4 +1,4 @@
-//! Closing wires and connections, and what each side observes. If this breaks, partial requests are processed, or
+//! Closing channels and connections, and what each side observes. If this breaks, partial requests are processed, or
 //! clients wait for responses that never come.
 
 use crate::world::client::{self, StreamState};
@@ -17,8 +17,8 @@ fn code(code: CloseCode) -> Option<u64> {
     Some(code as u64)
 }
 
-fn stream_state(world: &World, client: usize, wire: StreamId) -> &StreamState {
-    world.clients[client].stream_state(wire)
+fn stream_state(world: &World, client: usize, channel: StreamId) -> &StreamState {
+    world.clients[client].stream_state(channel)
 }
 
 fn reply_to(world: &mut World, request: &[u8], response: &[u8]) {
@@ -31,10 +31,10 @@ fn last(world: &World) -> String {
 }
 
 #[test]
-fn a_half_closed_wire_still_gets_its_responses() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &[framed(b"one"), framed(b"two")].concat());
-    world.clients[client].finish(wire);
+fn a_half_closed_channel_still_gets_its_responses() {
+    let (mut world, client, channel) = connected(Limits::default());
+    world.clients[client].send(channel, &[framed(b"one"), framed(b"two")].concat());
+    world.clients[client].finish(channel);
     world.run_until(|world| world.frames().len() == 2);
     world.run_ms(1000);
     assert_eq!(last(&world), "opened 40000", "its requests wait");
@@ -42,10 +42,10 @@ fn a_half_closed_wire_still_gets_its_responses() {
         world.reply(conn, seq, &frame);
     }
     world.run_ms(100);
-    let stream_state = stream_state(&world, client, wire);
+    let stream_state = stream_state(&world, client, channel);
     assert_eq!((&stream_state.bytes, stream_state.is_finished), (&[framed(b"one"), framed(b"two")].concat(), true));
     assert_eq!(last(&world), "closed 40000: the peer closed the connection");
-    assert_eq!(world.shards[0].transport.connection_count(), 1, "the connection stays for other wires");
+    assert_eq!(world.shards[0].transport.connection_count(), 1, "the connection stays for other channels");
 }
 
 #[test]
@@ -57,19 +57,19 @@ fn an_incomplete_or_invalid_frame_is_not_dispatched() {
         (&[0, 0, 0, 0, 1][..], false, CloseCode::FrameLength, "frame length 0 is not in"),
         (b"GET / HTTP/3", false, CloseCode::FrameLength, "the peer speaks HTTP"),
     ] {
-        let (mut world, client, wire) = connected(Limits::default());
-        world.clients[client].send(wire, &[&framed(b"whole")[..], bytes].concat());
+        let (mut world, client, channel) = connected(Limits::default());
+        world.clients[client].send(channel, &[&framed(b"whole")[..], bytes].concat());
         world.run_until(|world| !world.frames().is_empty());
         if ends_by_reset {
-            world.clients[client].reset(wire);
+            world.clients[client].reset(channel);
         } else {
-            world.clients[client].finish(wire);
+            world.clients[client].finish(channel);
         }
         world.run_ms(100);
         assert!(last(&world).contains(message), "{} is not {message}", last(&world));
         assert_eq!(world.frames().len(), 1, "{message}");
-        assert_eq!(stream_state(&world, client, wire).reset, code(expected_code), "{message}");
-        // Other wires are unaffected.
+        assert_eq!(stream_state(&world, client, channel).reset, code(expected_code), "{message}");
+        // Other channels are unaffected.
         let other = world.clients[client].open();
         world.request(client, other, b"fine");
         assert_eq!(world.shards[0].transport.connection_count(), 1);
@@ -77,9 +77,9 @@ fn an_incomplete_or_invalid_frame_is_not_dispatched() {
 }
 
 #[test]
-fn a_refused_request_closes_its_wire_after_earlier_responses() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &["fine", "bad", "late"].map(|text| framed(text.as_bytes())).concat());
+fn a_refused_request_closes_its_channel_after_earlier_responses() {
+    let (mut world, client, channel) = connected(Limits::default());
+    world.clients[client].send(channel, &["fine", "bad", "late"].map(|text| framed(text.as_bytes())).concat());
     world.run_until(|world| world.frames().len() == 3);
     let (conn, ..) = world.frames()[0];
     world.shards[0].transport.close(conn, 1, "it makes no sense".into());
@@ -87,7 +87,7 @@ fn a_refused_request_closes_its_wire_after_earlier_responses() {
     world.reply(conn, 0, b"answer");
     world.run_ms(100);
     assert_eq!(last(&world), "closed 40000: it makes no sense");
-    let stream_state = stream_state(&world, client, wire);
+    let stream_state = stream_state(&world, client, channel);
     assert_eq!((&stream_state.bytes, stream_state.is_finished), (&framed(b"answer"), true));
     assert_eq!(stream_state.stopped, code(CloseCode::RequestRefused));
     // A late response is ignored.
@@ -96,20 +96,20 @@ fn a_refused_request_closes_its_wire_after_earlier_responses() {
 }
 
 #[test]
-fn stop_sending_closes_the_wire() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.request(client, wire, b"question");
-    world.clients[client].connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
+fn stop_sending_closes_the_channel() {
+    let (mut world, client, channel) = connected(Limits::default());
+    world.request(client, channel, b"question");
+    world.clients[client].connection.recv_stream(channel).stop(VarInt::from_u32(0)).expect("it is open");
     world.run_ms(100);
     assert_eq!(last(&world), "closed 40000: the peer closed the connection");
     assert_eq!(world.shards[0].transport.used_bytes(), 0);
 }
 
 #[test]
-fn a_connection_ends_with_all_its_wires() {
-    let (mut world, client, wire) = connected(Limits::default());
+fn a_connection_ends_with_all_its_channels() {
+    let (mut world, client, channel) = connected(Limits::default());
     let other = world.clients[client].open();
-    world.clients[client].send(wire, &framed(b"question"));
+    world.clients[client].send(channel, &framed(b"question"));
     world.clients[client].send(other, &framed(b"unfinished")[..6]);
     world.run_until(|world| !world.frames().is_empty());
     let now = world.instant();
@@ -124,8 +124,8 @@ fn a_connection_ends_with_all_its_wires() {
 
 #[test]
 fn a_vanished_client_times_out() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.request(client, wire, b"question");
+    let (mut world, client, channel) = connected(Limits::default());
+    world.request(client, channel, b"question");
     world.clients.clear();
     world.run_ms(29_000);
     assert_eq!(world.log().len(), 1);
@@ -135,7 +135,7 @@ fn a_vanished_client_times_out() {
 }
 
 #[test]
-fn idle_and_slow_wires_time_out() {
+fn idle_and_slow_channels_time_out() {
     let (mut world, client, idle) = connected(Limits { idle_ms: Some(60_000), ..Limits::default() });
     let (slow, busy) = (world.clients[client].open(), world.clients[client].open());
     world.clients[client].send(idle, &framed(b"once"));
@@ -156,7 +156,7 @@ fn idle_and_slow_wires_time_out() {
 }
 
 #[test]
-fn a_connection_without_wires_is_idle_too() {
+fn a_connection_without_channels_is_idle_too() {
     let mut world = World::new(Limits { idle_ms: Some(60_000), ..Limits::default() });
     let client = world.connect();
     world.run_ms(59_000);
@@ -196,8 +196,8 @@ fn a_graceful_shutdown_completes_pending_requests() {
 
 #[test]
 fn close_all_closes_connections_at_once() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.request(client, wire, b"question");
+    let (mut world, client, channel) = connected(Limits::default());
+    world.request(client, channel, b"question");
     world.shards[0].transport.stop();
     world.shards[0].transport.close_all();
     world.run_ms(100);
@@ -206,18 +206,18 @@ fn close_all_closes_connections_at_once() {
 }
 
 #[test]
-fn each_wire_counts_against_the_connection_limit() {
+fn each_channel_counts_against_the_connection_limit() {
     let mut world = World::with(1, Limits::default(), Admission::new(9, 2, Default::default()));
     let client = world.connect();
-    let wires: Vec<_> = (0..3).map(|_| world.clients[client].open()).collect();
-    wires.iter().for_each(|wire| world.clients[client].send(*wire, &framed(b"x")));
+    let channels: Vec<_> = (0..3).map(|_| world.clients[client].open()).collect();
+    channels.iter().for_each(|channel| world.clients[client].send(*channel, &framed(b"x")));
     world.run_ms(100);
-    assert_eq!(world.frames().len(), 2, "the first wire has the place of its connection");
-    assert_eq!(stream_state(&world, client, wires[2]).reset, code(CloseCode::TooManyWires));
+    assert_eq!(world.frames().len(), 2, "the first channel has the place of its connection");
+    assert_eq!(stream_state(&world, client, channels[2]).reset, code(CloseCode::TooManyWires));
     assert!(last(&world).starts_with("refused 40000: 2 connections from this address"), "{}", last(&world));
     let (conn, seq, _) = world.frames().remove(0);
     world.reply(conn, seq, b"done");
-    wires.iter().for_each(|wire| world.clients[client].finish(*wire));
+    channels.iter().for_each(|channel| world.clients[client].finish(*channel));
     world.run_until(|world| world.log().iter().any(|line| line.starts_with("closed")));
     let another = world.clients[client].open();
     world.clients[client].send(another, &framed(b"now there is a place"));
@@ -239,16 +239,16 @@ fn an_unknown_alpn_is_rejected() {
 #[test]
 fn requests_that_arrive_with_a_close_are_dispatched() {
     for closes in [false, true] {
-        let (mut world, client, wire) = connected(Limits::default());
+        let (mut world, client, channel) = connected(Limits::default());
         world.run_ms(100);
         let now = world.instant();
         let client = &mut world.clients[client];
-        client.send(wire, &framed(b"no answer needed").repeat(5));
+        client.send(channel, &framed(b"no answer needed").repeat(5));
         let (from, to, packets) = (client.address, client.server, client.turn(now));
         if closes {
             client.connection.close(now, VarInt::from_u32(0), Default::default());
         } else {
-            client.connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
+            client.connection.recv_stream(channel).stop(VarInt::from_u32(0)).expect("it is open");
         }
         packets.into_iter().for_each(|bytes| world.send(crate::world::Packet { from, to, bytes }));
         world.run_ms(100);
@@ -257,12 +257,12 @@ fn requests_that_arrive_with_a_close_are_dispatched() {
 }
 
 #[test]
-fn a_half_closed_wire_times_out_during_a_long_poll() {
-    let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &framed(b"wait for days"));
-    world.clients[client].finish(wire);
+fn a_half_closed_channel_times_out_during_a_long_poll() {
+    let (mut world, client, channel) = connected(Limits::default());
+    world.clients[client].send(channel, &framed(b"wait for days"));
+    world.clients[client].finish(channel);
     world.run_ms(9_000);
     assert_eq!(last(&world), "opened 40000");
     world.run_ms(2_000);
-    assert_eq!(stream_state(&world, client, wire).reset, code(CloseCode::NoError));
+    assert_eq!(stream_state(&world, client, channel).reset, code(CloseCode::NoError));
 }

@@ -3,9 +3,9 @@
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod backpressure;
+mod channels;
 mod closing;
 mod conformance;
 mod network;
 mod sim;
-mod wires;
 mod world;

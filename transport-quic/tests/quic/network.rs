@@ -1,5 +1,5 @@
 //! Migration, steering and datagram faults. If this breaks, clients that change address lose their connections, or loss
-//! on one wire blocks the others.
+//! on one channel blocks the others.
 
 use crate::world::{Packet, SERVER, World, framed};
 use engine::io::sim::Rng;
@@ -11,29 +11,29 @@ use transport::{Admission, Limits};
 
 #[test]
 fn a_client_may_migrate_in_the_middle_of_a_request() {
-    let (mut world, client, wire) = World::with(3, Limits::default(), Admission::unlimited()).connected();
+    let (mut world, client, channel) = World::with(3, Limits::default(), Admission::unlimited()).connected();
     let frame = framed(&[7; 100_000]);
-    world.clients[client].send(wire, &frame[..50_000]);
+    world.clients[client].send(channel, &frame[..50_000]);
     world.run_ms(50);
     world.clients[client].address = SocketAddr::from(([192, 168, 3, 4], 555));
-    world.clients[client].send(wire, &frame[50_000..]);
+    world.clients[client].send(channel, &frame[50_000..]);
     world.run_until(|world| !world.frames().is_empty());
     let frames = world.frames();
     assert_eq!((frames.len(), &*frames[0].2), (1, &frame[4..]));
     world.reply(frames[0].0, 0, b"here you are");
     world.run_ms(1000);
-    assert_eq!(world.clients[client].stream_state(wire).bytes, framed(b"here you are"));
+    assert_eq!(world.clients[client].stream_state(channel).bytes, framed(b"here you are"));
     assert_eq!(world.log(), ["opened 40000"], "and nobody noticed");
 }
 
 #[test]
 fn per_ip_limits_follow_a_migrating_client() {
     let other = [192, 168, 3, 4];
-    let (mut world, client, wire) =
+    let (mut world, client, channel) =
         World::with(1, Limits::default(), Admission::new(9, 9, [(other.into(), 0)].into())).connected();
-    world.request(client, wire, b"question");
+    world.request(client, channel, b"question");
     world.clients[client].address = SocketAddr::from((other, 555));
-    world.clients[client].send(wire, &framed(b"question"));
+    world.clients[client].send(channel, &framed(b"question"));
     world.run_ms(1000);
     assert!(world.log()[1].contains("0 connections from this address"), "{:?}", world.log());
     assert_eq!(world.shards[0].transport.connection_count(), 0);
@@ -47,11 +47,11 @@ fn each_connection_stays_on_its_shard() {
         // First, datagrams are steered to their shard. Then they are spread by address, as without the BPF program.
         world.scatter = (round == 1).then_some(|packet: &Packet| usize::from(packet.from.port()));
         let clients: Vec<usize> = (0..16).map(|_| world.connect()).collect();
-        let wires: Vec<_> = clients.iter().map(|client| (*client, world.clients[*client].open())).collect();
-        wires.iter().for_each(|(client, wire)| world.clients[*client].send(*wire, &framed(b"question")));
+        let channels: Vec<_> = clients.iter().map(|client| (*client, world.clients[*client].open())).collect();
+        channels.iter().for_each(|(client, channel)| world.clients[*client].send(*channel, &framed(b"question")));
         world.run_ms(500);
-        for (client, wire) in wires {
-            assert_eq!(world.clients[client].stream_state(wire).bytes, framed(b"question"));
+        for (client, channel) in channels {
+            assert_eq!(world.clients[client].stream_state(channel).bytes, framed(b"question"));
         }
         let strays: usize = world.shards.iter().map(|shard| shard.strays).sum();
         assert_eq!(strays > 0, round == 1);
@@ -60,7 +60,7 @@ fn each_connection_stays_on_its_shard() {
 }
 
 #[test]
-fn a_lost_datagram_holds_up_its_own_wire_only() {
+fn a_lost_datagram_holds_up_its_own_channel_only() {
     let mut world = World::new(Limits::default());
     let client = world.connect();
     let (held_up, other) = (world.clients[client].open(), world.clients[client].open());
@@ -112,15 +112,15 @@ fn frames_survive_datagram_faults() {
         world.echoes = true;
         world.rule = Box::new(faulty_network(seed));
         let client = world.connect();
-        let wires: Vec<_> = (0..4).map(|_| world.clients[client].open()).collect();
+        let channels: Vec<_> = (0..4).map(|_| world.clients[client].open()).collect();
         let body: Vec<u8> = (0..60_000).map(|at: usize| (at * 7 + at / 251) as u8).collect();
-        wires.iter().for_each(|wire| world.clients[client].send(*wire, &framed(&body)));
+        channels.iter().for_each(|channel| world.clients[client].send(*channel, &framed(&body)));
         let has_all = |world: &World| {
-            wires.iter().all(|wire| world.clients[client].stream_state(*wire).bytes.len() >= body.len() + 4)
+            channels.iter().all(|channel| world.clients[client].stream_state(*channel).bytes.len() >= body.len() + 4)
         };
         world.run_until(has_all);
         assert!(
-            wires.iter().all(|wire| world.clients[client].stream_state(*wire).bytes == framed(&body)),
+            channels.iter().all(|channel| world.clients[client].stream_state(*channel).bytes == framed(&body)),
             "seed {seed}"
         );
     }

@@ -64,7 +64,7 @@ fn a_round_trip_over_simulated_sockets() {
     let config = client::config(&certificate, ALPN_CLIENT, None);
     let mut client = Client::new(config, client_address, address, instant(far.now()), 1);
     receive(&mut far, client_socket);
-    let (body, mut wire) = (vec![7; 300_000], None);
+    let (body, mut channel) = (vec![7; 300_000], None);
     for _ in 0..200_000 {
         serve(&mut near, &mut transport);
         let (now, mut dones) = (instant(far.now()), Vec::new());
@@ -75,22 +75,22 @@ fn a_round_trip_over_simulated_sockets() {
                 receive(&mut far, client_socket);
             }
         }
-        if client.is_connected && wire.is_none() {
-            wire = Some(client.open());
-            client.send(wire.expect("just opened"), &framed(&body));
+        if client.is_connected && channel.is_none() {
+            channel = Some(client.open());
+            client.send(channel.expect("just opened"), &framed(&body));
         }
         for bytes in client.turn(now) {
             let datagrams = Datagrams { peer: address, local: None, ecn: Ecn::NotCapable, each: bytes.len() };
             let (datagrams, bufs) = (Box::new(datagrams), vec![Slice::from(bytes)]);
             far.submit(Token::new(Owner::Node, 2), Op::UdpSend { socket: client_socket, datagrams, bufs });
         }
-        if wire.is_some_and(|wire| client.stream_state(wire).bytes.len() > body.len()) {
+        if channel.is_some_and(|channel| client.stream_state(channel).bytes.len() > body.len()) {
             break;
         }
         near.park(transport.next_deadline());
         far.park(client.deadline().map(|at| Mono(0) + at.saturating_duration_since(begin)));
     }
-    assert_eq!(client.stream_state(wire.expect("it connected")).bytes, framed(&body));
+    assert_eq!(client.stream_state(channel.expect("it connected")).bytes, framed(&body));
 
     transport.stop();
     transport.close_all();

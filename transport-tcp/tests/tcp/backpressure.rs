@@ -33,7 +33,7 @@ fn an_exhausted_budget_pauses_all_connections_until_responses_are_sent() {
 }
 
 #[test]
-fn a_connection_is_read_within_its_reserve_while_the_budget_is_spent() {
+fn a_connection_is_read_within_its_reserve_while_the_budget_is_exhausted() {
     let mut world = World::new(Limits { budget_bytes: 10_000, ..Limits::default() });
     let (client, follower) = (world.connect(), world.connect());
     world.send(client, &framed(&[1; 12_000]));

@@ -5,6 +5,6 @@ mod closing;
 mod conformance;
 mod migration;
 mod order;
-mod placement;
 mod sim;
 mod world;
+mod zero_copy;

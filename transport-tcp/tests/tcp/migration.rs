@@ -82,16 +82,16 @@ fn migration_waits_for_pending_responses() {
 }
 
 #[test]
-fn migration_waits_for_a_placed_frame() {
+fn migration_waits_for_a_zero_copy_frame() {
     let (mut world, other, _) = shards();
-    world.place_at = Some(70);
+    world.zero_copy_from = Some(70);
     let a = world.connect();
     let frame = framed(&vec![7; 100_000]);
     world.send(a, &frame[..60_000]);
     start_migration(&mut world, a);
     assert!(world.transport.poll_migration().is_none());
     world.send(a, &frame[60_000..]);
-    assert_eq!(world.placed.len(), 1);
+    assert_eq!(world.zero_copy_frames.len(), 1);
     world.reply(a, 0, b"done");
     world.run();
     finish_migration(&mut world, other, a);

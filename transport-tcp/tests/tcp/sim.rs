@@ -15,7 +15,7 @@ struct Echo {
     transport: TcpTransport,
     open: usize,
     /// The number of frames received in place.
-    placed: usize,
+    zero_copy_frames: usize,
 }
 
 impl Echo {
@@ -34,7 +34,7 @@ impl Echo {
                 }
                 Event::Placed { conn, seq, head, rest } => {
                     let prefix = Slice::from(((head.len() + rest.len()) as i32).to_be_bytes().to_vec());
-                    self.placed += 1;
+                    self.zero_copy_frames += 1;
                     self.transport.reply(conn, seq, vec![prefix, head, rest.freeze()]);
                 }
                 Event::Closed { .. } => self.open -= 1,
@@ -68,7 +68,7 @@ fn echoes_whatever_the_network_does() {
         let limits = Limits { budget_bytes: 512 << 10, idle_ms: None, ..Limits::default() };
         let mut transport = TcpTransport::new(limits, Arc::new(Admission::unlimited()));
         transport.listen(listener);
-        let mut echo = Echo { io: Io::new(Box::new(driver)), transport, open: 0, placed: 0 };
+        let mut echo = Echo { io: Io::new(Box::new(driver)), transport, open: 0, zero_copy_frames: 0 };
         let peers: Vec<SimPeer> = (0..4).map(|_| world.connect(listener).expect("it listens")).collect();
         let sent = stream(seed);
         peers.iter().for_each(|peer| peer.write(&sent));
@@ -81,7 +81,7 @@ fn echoes_whatever_the_network_does() {
             }
         }
         assert!(got.iter().all(|got| *got == sent), "seed {seed}");
-        assert!(echo.placed > 0, "seed {seed}");
+        assert!(echo.zero_copy_frames > 0, "seed {seed}");
         // One peer closes, one resets, and the shutdown closes the other two.
         peers[0].close();
         peers[1].reset();

@@ -1,4 +1,4 @@
-//! Decoding at every chunk size, placement, and the memory that a partial frame may hold.
+//! Decoding at every chunk size, zero-copy receives, and the memory that a partial frame may hold.
 
 use super::*;
 use crate::limits::{GROWTH_FACTOR, LARGE_BUFFER_BYTES, LARGE_FRAME_BYTES_MIN, STAGED_BYTES_MAX};
@@ -13,7 +13,7 @@ fn frame(len: usize) -> Vec<u8> {
 
 /// Feeds `bytes` in chunks of at most `chunk_bytes` bytes. Returns the frames and the peak memory held.
 fn feed(bytes: &[u8], chunk_bytes: usize) -> (Vec<Slice>, usize) {
-    let (completed, held) = feed_placing(bytes, chunk_bytes, |_| None);
+    let (completed, held) = feed_zero_copy(bytes, chunk_bytes, |_| None);
     let frame = |complete| match complete {
         ReceivedFrame::Frame(frame) => frame,
         ReceivedFrame::Placed { .. } => panic!("nothing was placed"),
@@ -21,8 +21,12 @@ fn feed(bytes: &[u8], chunk_bytes: usize) -> (Vec<Slice>, usize) {
     (completed.into_iter().map(frame).collect(), held)
 }
 
-/// As `feed`, and places each large frame at the position that `at` returns for its length.
-fn feed_placing(bytes: &[u8], chunk_bytes: usize, at: impl Fn(usize) -> Option<usize>) -> (Vec<ReceivedFrame>, usize) {
+/// As `feed`, and receives each large frame in place from the position that `at` returns for its length.
+fn feed_zero_copy(
+    bytes: &[u8],
+    chunk_bytes: usize,
+    at: impl Fn(usize) -> Option<usize>,
+) -> (Vec<ReceivedFrame>, usize) {
     feed_with(bytes, chunk_bytes, false, at)
 }
 
@@ -86,12 +90,12 @@ fn pushed_bytes_decode_like_received_ones() {
 }
 
 #[test]
-fn placed_frames_are_intact_at_any_chunk_size() {
+fn zero_copy_frames_are_intact_at_any_chunk_size() {
     let lens = [7, 40_000, 100_000, 3, 300_000, LARGE_BUFFER_BYTES, LARGE_BUFFER_BYTES + 1, 5];
     let bytes: Vec<u8> = lens.iter().flat_map(|len| frame(*len)).collect();
     for chunk_bytes in [4093, LARGE_FRAME_BYTES_MIN + PREFIX_BYTES + 11, 64 << 10, bytes.len()] {
         for at in [0, 57, LARGE_FRAME_BYTES_MIN] {
-            let (completed, _) = feed_placing(&bytes, chunk_bytes, |_| Some(at));
+            let (completed, _) = feed_zero_copy(&bytes, chunk_bytes, |_| Some(at));
             let mut got = Vec::new();
             for (complete, len) in completed.iter().zip(lens) {
                 got.extend((len as i32).to_be_bytes());
@@ -106,8 +110,12 @@ fn placed_frames_are_intact_at_any_chunk_size() {
             }
             assert!(got == bytes, "in pieces of {chunk_bytes}, placed from {at} on");
             assert_eq!(completed.len(), lens.len());
-            let placed = completed.iter().filter(|complete| matches!(complete, ReceivedFrame::Placed { .. })).count();
-            assert!(chunk_bytes == bytes.len() || placed >= 3, "{placed} placed in pieces of {chunk_bytes}");
+            let zero_copy_count =
+                completed.iter().filter(|complete| matches!(complete, ReceivedFrame::Placed { .. })).count();
+            assert!(
+                chunk_bytes == bytes.len() || zero_copy_count >= 3,
+                "{zero_copy_count} placed in pieces of {chunk_bytes}"
+            );
         }
     }
 }
@@ -150,7 +158,7 @@ fn memory_follows_received_bytes_not_the_declared_length() {
 }
 
 #[test]
-fn a_confined_receive_ends_with_the_frame() {
+fn a_receive_on_an_exhausted_budget_ends_with_the_frame() {
     let (mut inbound, mut frames) = (Inbound::new(MAX), Vec::new());
     let mut buf = Buf::with_capacity(100);
     buf.extend_from_slice(&frame(300)[..50]);

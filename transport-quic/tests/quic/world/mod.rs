@@ -40,7 +40,7 @@ pub struct Shard {
     /// Frames that were received in place: head and remainder.
     pub placed: Vec<(ConnId, u64, Slice, Buf)>,
     pub log: Vec<String>,
-    /// The peak memory of its wires, in bytes.
+    /// The peak memory of its channels, in bytes.
     pub spent_max: usize,
     /// Datagrams that came from other shards.
     pub strays: usize,
@@ -134,17 +134,17 @@ impl World {
         number
     }
 
-    /// This world with a new client that is connected and has opened a wire.
+    /// This world with a new client that is connected and has opened a channel.
     pub fn connected(mut self) -> (World, usize, StreamId) {
         let client = self.connect();
-        let wire = self.clients[client].open();
-        (self, client, wire)
+        let channel = self.clients[client].open();
+        (self, client, channel)
     }
 
     /// Sends a request, and waits until a shard has dispatched it.
-    pub fn request(&mut self, client: usize, wire: StreamId, body: &[u8]) {
+    pub fn request(&mut self, client: usize, channel: StreamId, body: &[u8]) {
         let before = self.frames().len();
-        self.clients[client].send(wire, &framed(body));
+        self.clients[client].send(channel, &framed(body));
         self.run_until(|world| world.frames().len() == before + 1);
     }
 
@@ -300,13 +300,13 @@ impl Shard {
     }
 }
 
-/// Groups frames by wire.
-pub fn by_wire(frames: &[(ConnId, u64, Slice)]) -> HashMap<ConnId, Vec<Vec<u8>>> {
-    let mut wires: HashMap<ConnId, Vec<Vec<u8>>> = HashMap::new();
+/// Groups frames by channel.
+pub fn by_channel(frames: &[(ConnId, u64, Slice)]) -> HashMap<ConnId, Vec<Vec<u8>>> {
+    let mut channels: HashMap<ConnId, Vec<Vec<u8>>> = HashMap::new();
     for (conn, seq, frame) in frames {
-        let wire = wires.entry(*conn).or_default();
-        assert_eq!(wire.len() as u64, *seq, "frames are counted without gaps");
-        wire.push(frame.to_vec());
+        let channel = channels.entry(*conn).or_default();
+        assert_eq!(channel.len() as u64, *seq, "frames are counted without gaps");
+        channel.push(frame.to_vec());
     }
-    wires
+    channels
 }

@@ -43,9 +43,9 @@ pub struct World {
     pub conns: HashMap<u32, ConnId>,
     pub frames: Vec<(ConnId, u64, Slice)>,
     /// Frames that were received in place: head and remainder.
-    pub placed: Vec<(ConnId, u64, Slice, Buf)>,
-    /// The position at which large frames are placed, if they are.
-    pub place_at: Option<usize>,
+    pub zero_copy_frames: Vec<(ConnId, u64, Slice, Buf)>,
+    /// The position from which large frames are received in place, if they are.
+    pub zero_copy_from: Option<usize>,
     pub log: Vec<String>,
     accepts: VecDeque<Token>,
     waiting: VecDeque<u32>,
@@ -80,8 +80,8 @@ impl World {
             peers: BTreeMap::new(),
             conns: HashMap::new(),
             frames: Vec::new(),
-            placed: Vec::new(),
-            place_at: None,
+            zero_copy_frames: Vec::new(),
+            zero_copy_from: None,
             log: Vec::new(),
             accepts: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -141,7 +141,7 @@ impl World {
     /// Runs turns until nothing makes progress.
     pub fn run(&mut self) {
         loop {
-            self.place_large();
+            self.receive_large_frames_in_place();
             while let Some((token, op)) = self.transport.poll_op() {
                 match op {
                     Op::Accept { .. } => self.accepts.push_back(token),
@@ -158,9 +158,9 @@ impl World {
         }
     }
 
-    fn place_large(&mut self) {
+    fn receive_large_frames_in_place(&mut self) {
         while let Some(conn) = self.transport.poll_large_frame() {
-            if let (Some(at), Some((_, len))) = (self.place_at, self.transport.peek_large_frame(conn)) {
+            if let (Some(at), Some((_, len))) = (self.zero_copy_from, self.transport.peek_large_frame(conn)) {
                 self.transport.receive_into(conn, at, Buf::with_capacity(len - at));
             }
         }
@@ -173,7 +173,7 @@ impl World {
                 self.log.push(format!("opened {}", peer.port()));
             }
             Event::Frame { conn, seq, frame } => self.frames.push((conn, seq, frame)),
-            Event::Placed { conn, seq, head, rest } => self.placed.push((conn, seq, head, rest)),
+            Event::Placed { conn, seq, head, rest } => self.zero_copy_frames.push((conn, seq, head, rest)),
             Event::Closed { peer, reason, .. } => self.log.push(format!("closed {}: {reason}", peer.port())),
             Event::Refused { peer, reason } => self.log.push(format!("refused {}: {reason}", peer.port())),
             Event::AcceptFailed(error) => self.log.push(format!("accept failed: {error}")),

@@ -18,7 +18,7 @@ struct File {
     is_write_through: bool,
     /// Its file system is known to honour RWF_DSYNC. It is checked on the first write, because most files are only
     /// read.
-    syncs_writes: OnceCell<bool>,
+    supports_dsync: OnceCell<bool>,
 }
 
 /// The open files of one driver.
@@ -30,8 +30,8 @@ impl Files {
     }
 
     pub(in crate::io) fn insert(&mut self, descriptor: OwnedFd, pool_id: PoolId, is_direct: bool) -> FileId {
-        let (descriptor, syncs_writes) = (Arc::new(descriptor), OnceCell::new());
-        FileId(self.0.insert(File { descriptor, pool_id, is_direct, is_write_through: false, syncs_writes }))
+        let (descriptor, supports_dsync) = (Arc::new(descriptor), OnceCell::new());
+        FileId(self.0.insert(File { descriptor, pool_id, is_direct, is_write_through: false, supports_dsync }))
     }
 
     pub(in crate::io) fn pool_id(&self, file: FileId) -> PoolId {
@@ -57,10 +57,10 @@ impl Files {
         self.file(file).descriptor.as_raw_fd()
     }
 
-    /// Whether a single write can also flush. Otherwise it needs a separate fdatasync.
-    pub(in crate::io) fn syncs_writes(&self, file: FileId) -> bool {
-        let File { descriptor, syncs_writes, .. } = self.file(file);
-        *syncs_writes.get_or_init(|| fs::syncs_writes(descriptor.as_raw_fd()))
+    /// Whether RWF_DSYNC makes a write durable. Otherwise it needs a separate fdatasync.
+    pub(in crate::io) fn supports_dsync(&self, file: FileId) -> bool {
+        let File { descriptor, supports_dsync, .. } = self.file(file);
+        *supports_dsync.get_or_init(|| fs::supports_dsync(descriptor.as_raw_fd()))
     }
 
     /// The descriptor, for another thread.
@@ -70,12 +70,12 @@ impl Files {
 
     /// Forgets the file. It closes with the last reference to its descriptor.
     pub(in crate::io) fn take(&mut self, file: FileId) -> Arc<OwnedFd> {
-        #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+        #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
         self.0.remove(file.0).expect("the file is open").descriptor
     }
 
     fn file(&self, file: FileId) -> &File {
-        #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
+        #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
         self.0.get(file.0).expect("the file is open")
     }
 }

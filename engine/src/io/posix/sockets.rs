@@ -28,7 +28,7 @@ struct Receiving {
     token: Token,
     into: RecvInto,
     /// Bytes received so far.
-    got: usize,
+    received: usize,
 }
 
 struct Sending {
@@ -62,7 +62,7 @@ impl Sockets {
     }
 
     pub(super) fn accept(&mut self, listener: ListenerId, token: Token, op: Op) {
-        #[expect(clippy::expect_used, reason = "a ListenerId is made by adopt only and never dies")]
+        #[expect(clippy::expect_used, reason = "a ListenerId is issued by adopt only, and stays valid")]
         self.listeners.get_mut(listener.0).expect("the listener is open").waiting.push_back((token, op));
     }
 
@@ -117,7 +117,7 @@ impl Sockets {
         out.push(OpCompletion { token, result, op });
     }
 
-    #[expect(clippy::expect_used, reason = "a ConnId is made by accept or connect and dies in close")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by accept or connect, and valid until close")]
     fn conn(&mut self, conn: ConnId) -> &mut Conn {
         self.conns.get_mut(conn.0).expect("the connection is open")
     }
@@ -129,7 +129,7 @@ impl Sockets {
     pub(super) fn recv(&mut self, conn: ConnId, token: Token, into: RecvInto) {
         let state = self.conn(conn);
         assert!(state.recv.is_none(), "one receive at a time on a connection");
-        state.recv = Some(Receiving { token, into, got: 0 });
+        state.recv = Some(Receiving { token, into, received: 0 });
     }
 
     pub(super) fn send(&mut self, conn: ConnId, token: Token, bufs: Vec<Slice>) {
@@ -166,7 +166,7 @@ impl Sockets {
     }
 
     /// Removes a connection, which has no pending op.
-    #[expect(clippy::expect_used, reason = "a ConnId is made by accept or adopt_conn and dies here")]
+    #[expect(clippy::expect_used, reason = "a ConnId is issued by accept or adopt_conn, and removed only here")]
     pub(super) fn take(&mut self, conn: ConnId) -> OwnedFd {
         let state = self.conns.remove(conn.0).expect("a connection is closed once");
         let idle = state.recv.is_none() && state.send.is_none();
@@ -231,22 +231,22 @@ fn try_recv(fd: RawFd, receiving: &mut Receiving, spare: &mut Option<Buf>) -> io
     match &mut receiving.into {
         RecvInto::Any => {
             let mut buf = spare.take().unwrap_or_else(|| Buf::with_capacity(RECV_BUFFER_BYTES));
-            let got = retry_on_eintr(|| socket::recv(fd, &mut buf));
-            match got {
+            let received = retry_on_eintr(|| socket::recv(fd, &mut buf));
+            match received {
                 Ok(0) | Err(_) => *spare = Some(buf),
                 Ok(_) => receiving.into = RecvInto::Buf(buf),
             }
-            got.map(count)
+            received.map(count)
         }
         RecvInto::Buf(buf) => retry_on_eintr(|| socket::recv(fd, buf)).map(count),
         RecvInto::Fill(buf) => {
             while buf.spare_len() > 0 {
                 match retry_on_eintr(|| socket::recv(fd, buf))? {
                     0 => break,
-                    got => receiving.got += got,
+                    received => receiving.received += received,
                 }
             }
-            Ok(count(receiving.got))
+            Ok(count(receiving.received))
         }
     }
 }

@@ -60,7 +60,7 @@ pub fn remote_log_start(state: &[u8]) -> i64 {
     crate::partition::remote::stored_log_start(state)
 }
 
-/// The contents that a log directory's probe file stands for if it is missing or corrupt.
+/// The contents that a log directory's probe file stands for if it is missing or short.
 pub fn first_probe_contents() -> Vec<u8> {
     crate::cluster::probe_files::first_contents()
 }

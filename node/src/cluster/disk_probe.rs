@@ -20,13 +20,13 @@ const FILE_BYTES_MAX: u64 = 4 << 10;
 /// Release 0.3 overwrites so many bytes at the start of the file, where the envelope has its magic.
 const OVERWRITTEN_BYTES: usize = 8;
 
-/// The contents of the last probe in `dir`, or nothing after a read error.
+/// The contents of the last probe in `dir`, or nothing if they cannot be read.
 ///
-/// No crash removes or corrupts a file that a probe has written: it fits in one sector. So a directory without a valid
-/// one is at its first generation.
+/// No crash removes or shortens a file that a probe has written. So a directory without a whole one is at its first
+/// generation.
 pub(crate) async fn read(io: &Io, dir: &Path) -> Vec<u8> {
     match log::read_whole(io, &dir.join(FILE), FILE_BYTES_MAX).await {
-        Ok(file) => decode(&file).unwrap_or_else(first_probe_contents),
+        Ok(file) => decode(&file),
         Err(error) if error.kind() == io::ErrorKind::NotFound => first_probe_contents(),
         Err(_) => Vec::new(),
     }
@@ -68,11 +68,16 @@ pub(crate) async fn probe_journal(io: &Io, prefix: &Path) {
     let _ = write(io, path.into(), &io.wall().0.to_be_bytes(), None).await;
 }
 
-fn decode(file: &[u8]) -> Option<Vec<u8>> {
-    let mut repaired = log::seal_copy(&[]);
+fn decode(file: &[u8]) -> Vec<u8> {
+    let mut repaired = log::seal_copy(&first_probe_contents());
+    if file.len() < repaired.len() {
+        return first_probe_contents();
+    }
+
+    // A wrong checksum says nothing about the directory's age.
     repaired.truncate(OVERWRITTEN_BYTES);
-    repaired.extend_from_slice(file.get(OVERWRITTEN_BYTES..)?);
-    log::open_copy(&repaired).ok().map(<[u8]>::to_vec)
+    repaired.extend_from_slice(&file[OVERWRITTEN_BYTES..]);
+    log::open_copy(&repaired).map(<[u8]>::to_vec).unwrap_or_default()
 }
 
 /// `parent` is flushed concurrently, so that the probe still measures the latency of one flush.
@@ -118,10 +123,20 @@ mod tests {
     fn a_probe_of_release_0_3_leaves_the_generation_readable() {
         let mut file = log::seal_copy(b"generation 7");
         file[..OVERWRITTEN_BYTES].copy_from_slice(&1_800_000_000_000_i64.to_be_bytes());
-        assert_eq!(decode(&file), Some(b"generation 7".to_vec()));
+        assert_eq!(decode(&file), b"generation 7");
+    }
 
+    #[test]
+    fn a_short_file_is_the_first_generation_and_a_corrupt_one_is_unknown() {
+        let file = log::seal_copy(b"generation 7");
         for length in 0..file.len() {
-            assert_eq!(decode(&file[..length]), None, "{length} bytes");
+            assert_eq!(decode(&file[..length]), first_probe_contents(), "{length} bytes");
+        }
+
+        for position in OVERWRITTEN_BYTES..file.len() {
+            let mut corrupt = file.clone();
+            corrupt[position] ^= 1;
+            assert_eq!(decode(&corrupt), b"", "byte {position}");
         }
     }
 }

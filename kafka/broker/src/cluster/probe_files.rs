@@ -18,7 +18,7 @@ pub(crate) struct ProbeFiles(Vec<File>);
 
 #[derive(Debug)]
 struct File {
-    /// What was read at startup. `None` after a read error, which must not make the original look like a copy.
+    /// What was read at startup. `None` if that failed, which must not make the original look like a copy.
     found: Option<Generation>,
     /// What the latest probe writes.
     written: Option<Generation>,
@@ -66,7 +66,7 @@ impl ProbeFiles {
     }
 }
 
-/// The contents that a missing or corrupt probe file stands for.
+/// The contents that a missing or short probe file stands for.
 pub(crate) fn first_contents() -> Vec<u8> {
     FIRST.encode()
 }

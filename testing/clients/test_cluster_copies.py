@@ -248,6 +248,21 @@ def test_a_snapshot_from_a_brokers_first_start_waits_for_the_original(tmp_path):
         assert cluster.read("single") == {0: VALUES}
 
 
+@pytest.mark.parametrize("given", ["file", pytest.param("data", marks=pytest.mark.full)])
+def test_a_node_that_was_handed_back_is_no_old_copy(tmp_path, given):
+    with Cluster([Node(tmp_path, 9, "controller"), Node(tmp_path, 3, "broker")], LONG_SESSIONS) as cluster:
+        node = cluster.start()[3]
+        create(cluster, "single", [3])
+        await_later_generation(node.data)
+        node.stop()
+        ours("hand-back", *([node.file] if given == "file" else ["--data", node.data]))
+        assert not (node.data / ".ringlog").exists()
+
+        node.start().ready()
+        assert "stays offline" not in node.said()
+        assert cluster.read("single") == {0: VALUES}
+
+
 @pytest.mark.parametrize("probe", [
     "missing", *(pytest.param(it, marks=pytest.mark.full) for it in ("intact", "torn", "of release 0.3"))])
 def test_an_old_copy_of_one_data_disk_stops_only_its_own_partitions(tmp_path, probe):

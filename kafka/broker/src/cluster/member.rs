@@ -163,10 +163,18 @@ impl Member {
             previous_broker_epoch: previous.unwrap_or(-1),
         };
 
+        // A hand-back removes the probe files. It leaves the last broker epoch, or -1 if it had no settings file.
+        let last_epoch = image.broker(broker_id).map(|last| last.broker_epoch);
+        let generations = match self.past.kafka_epoch {
+            Some(epoch) if epoch == -1 || Some(epoch) == last_epoch => {
+                self.probe_files.found_after_first(&cluster.directory_ids)
+            }
+            _ => self.probe_files.found(&cluster.directory_ids),
+        };
         let history = History {
             is_outdated: self.is_outdated(image, cluster),
             incarnations: self.past.incarnations.clone(),
-            generations: self.probe_files.found(&cluster.directory_ids),
+            generations,
         };
         let encode = move |writer: &mut protocol::Writer, version| history.encode(&request, writer, version);
         Call { encode: Box::new(encode), ..Call::of(BrokerRegistrationRequest::default()) }

@@ -60,6 +60,13 @@ impl ProbeFiles {
         Generations(ids.iter().zip(&self.0).filter_map(|(id, file)| Some((*id, file.found?))).collect_map())
     }
 
+    /// As [`ProbeFiles::found`], without the directories that have no generation yet.
+    pub(crate) fn found_after_first(&self, ids: &[Uuid]) -> Generations {
+        let mut found = self.found(ids);
+        found.0.retain(|_, generation| *generation != FIRST);
+        found
+    }
+
     /// For a heartbeat.
     pub(crate) fn flushed(&self, ids: &[Uuid]) -> Generations {
         Generations(ids.iter().zip(&self.0).filter_map(|(id, file)| Some((*id, file.flushed?))).collect_map())

@@ -1,11 +1,8 @@
 """`ringlog transactions`, and `kafka-transactions` beside Kafka 4.3.1's own tool on the same broker. If this breaks, an operator
 cannot free consumers that wait behind a hanging transaction, or aborts one that was sound."""
 import json
-import os
-import pty
 import shlex
 import struct
-import subprocess
 import time
 
 import pytest
@@ -158,19 +155,6 @@ def test_a_sound_transaction_is_not_torn_without_force(lax, name):
     assert cells(applet(lax, "describe-producers", *where[:4]))[0][5] == "0"
     own(lax, "abort", *where, "--force")
     assert cells(applet(lax, "describe-producers", *where[:4]))[0][5] == "None"
-    producer.abort_transaction(30)
-
-
-def test_kafkas_abort_prompts_before_it_tears_a_sound_transaction(lax, name):
-    producer = begin(lax, name, name, [0])
-    where = ("--topic", name, "--partition", 0)
-    words = command("kafka-transactions", "--bootstrap-server", lax.address, "abort", *where, "--start-offset", 0)
-    for reply, code, start_offset in [(b"no\n", 1, "0"), (b"yes\n", 0, "None")]:
-        screen, terminal = pty.openpty()
-        with open(screen, "rb"), open(terminal):
-            os.write(screen, reply)
-            assert subprocess.run(words, stdin=terminal, stderr=terminal, timeout=60, check=False).returncode == code
-        assert cells(applet(lax, "describe-producers", *where))[0][5] == start_offset
     producer.abort_transaction(30)
 
 

@@ -228,14 +228,14 @@ fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
     write_marker(&mut cluster.connect(io)?, &place, marker, io)
 }
 
-/// Checks with the coordinators first. Without a terminal it only warns, because scripts rely on Kafka's tool, which always writes.
+/// Checks with the coordinators first. It only warns, because scripts rely on Kafka's tool, which always writes.
 fn write_marker(client: &mut Client, place: &TopicPartition, marker: Marker, io: &mut Io<'_>) -> Outcome {
     let producer = ProducerState { producer_id: marker.producer_id, ..ProducerState::default() };
     let warning = match hanging::owner(client, &Open { place: place.clone(), producer }) {
         Ok(None) => None,
         Ok(Some(owner)) => Some(format!(
             "the transaction does not hang: broker {} knows it as `{}` ({}). This aborts it in {place} alone, and its other \
-             partitions may still commit; forceTerminateTransaction aborts it in all of them",
+             partitions may still commit; forceTerminateTransaction aborts a transaction in all of them",
             owner.coordinator,
             escaped(&owner.id),
             escaped(&owner.state)
@@ -243,11 +243,7 @@ fn write_marker(client: &mut Client, place: &TopicPartition, marker: Marker, io:
         Err(failure) => Some(failure.message),
     };
     if let Some(warning) = warning {
-        match io.confirm(&warning)? {
-            Some(true) => {}
-            Some(false) => return Err(Failure::failed("not confirmed; nothing was aborted")),
-            None => io.notice(warning),
-        }
+        io.notice(warning);
     }
     Ok(partitions::abort(client, place, marker)?)
 }

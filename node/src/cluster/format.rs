@@ -94,7 +94,7 @@ impl BootstrapArgs {
             self.ignore_levels(io);
             return Ok(());
         }
-        let levels = self.levels.levels(io)?;
+        let levels = self.levels.levels(io);
         let (running, past) =
             join::probe_controllers_with_progress(cluster, &config.security.to_controllers, io).unzip();
         if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {

@@ -93,7 +93,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         let keys = "log.dirs, controller.quorum.bootstrap.servers and advertised.listeners";
         io.notice(format!("this node will be a separate single-node cluster. To join another, check {keys}"));
     }
-    let levels = standalone_levels(&args.bootstrap, &config, io)?;
+    let levels = standalone_levels(&args.bootstrap, &config, io);
     for dir in &config.data_dirs {
         let stored = identity::stored(dir).map_err(failed)?;
         let shown = dir.display();
@@ -127,24 +127,20 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 /// The chosen feature levels, if a standalone broker can begin with them.
-fn standalone_levels(
-    args: &BootstrapArgs,
-    config: &Config,
-    io: &mut Io<'_>,
-) -> Result<Vec<(&'static str, i16)>, Failure> {
+fn standalone_levels(args: &BootstrapArgs, config: &Config, io: &mut Io<'_>) -> Vec<(&'static str, i16)> {
     if config.data_dirs.iter().any(|dir| has_more(dir)) {
         args.ignore_levels(io);
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    let levels = args.levels.levels(io)?;
+    let levels = args.levels.levels(io);
     if levels.first().is_some_and(|(_, metadata)| !kafka_bootstrap::suits_private_log(*metadata)) {
         io.notice(
             "a standalone broker cannot begin below release 4.3, so it gets the default feature levels. For older ones, \
              create a cluster of one node with `ringlog format`",
         );
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    Ok(levels)
+    levels
 }
 
 /// Whether the directory has more than a new file system does.

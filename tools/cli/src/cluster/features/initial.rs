@@ -9,7 +9,10 @@ use std::collections::BTreeMap;
 /// It is recorded with the voters, not with the other features.
 const KRAFT: &str = "kraft.version";
 
-/// The feature levels of a new cluster. They are validated only where they apply, so that a script can always run again.
+/// From this level of `metadata.version` on, brokers register the ids of their log directories.
+const DIRECTORIES_SINCE: i16 = 17;
+
+/// The feature levels of a new cluster.
 #[derive(Clone, Debug, Args)]
 pub struct InitialLevelArgs {
     /// A new cluster gets the feature levels of this Kafka release: 3.9, or 4.0-IV1 [default: 4.3].
@@ -27,7 +30,20 @@ impl InitialLevelArgs {
     }
 
     /// The levels as Kafka's formatter stores them: `metadata.version` first, and none at 0. Empty if none was chosen.
-    pub fn levels(&self, io: &mut Io<'_>) -> Result<Vec<(&'static str, i16)>, Failure> {
+    ///
+    /// An invalid choice gets a notice and the defaults, because release 0.3 accepted any value.
+    pub fn levels(&self, io: &mut Io<'_>) -> Vec<(&'static str, i16)> {
+        let levels = self.resolve(io).unwrap_or_else(|failure| {
+            io.notice(format!("{}. The cluster gets the default feature levels", failure.message));
+            Vec::new()
+        });
+        if levels.first().is_some_and(|(_, metadata)| *metadata < DIRECTORIES_SINCE) {
+            io.notice("below release 3.7-IV2, the cluster cannot tell a replaced or unmounted disk from the original");
+        }
+        levels
+    }
+
+    fn resolve(&self, io: &mut Io<'_>) -> Result<Vec<(&'static str, i16)>, Failure> {
         if !self.is_given() {
             return Ok(Vec::new());
         }
@@ -61,8 +77,9 @@ impl InitialLevelArgs {
 
         match chosen.into_keys().next() {
             None => Ok(all),
-            Some(name) => Err(Failure::usage(format!("--feature: Kafka has no feature `{name}`"))
-                .hint("`kafka-features version-mapping` lists them; set others with `kafka-features upgrade` later")),
+            Some(name) => Err(Failure::usage(format!(
+                "--feature: Kafka has no feature `{name}`; set others with `kafka-features upgrade` later"
+            ))),
         }
     }
 
@@ -73,8 +90,7 @@ impl InitialLevelArgs {
                 Err(Failure::usage(format!("give --release-version or --feature {METADATA}, not both")))
             }
             (None, Some(level)) if levels::name(level).is_some() => Ok(level),
-            (None, Some(level)) => Err(Failure::usage(format!("--feature {METADATA}={level}: there is no such level"))
-                .hint("name a release instead, as in --release-version 4.0")),
+            (None, Some(level)) => Err(Failure::usage(format!("--feature {METADATA}={level}: there is no such level"))),
             (release, None) => levels::of_release(release.unwrap_or(levels::DEFAULT))
                 .map_err(|why| Failure::usage(format!("--release-version: {why}"))),
         }
@@ -85,25 +101,34 @@ impl InitialLevelArgs {
 mod tests {
     use super::*;
 
-    fn resolve(release: Option<&str>, features: &[&str]) -> Result<Vec<(&'static str, i16)>, String> {
+    /// The levels, and the notices.
+    fn resolve(release: Option<&str>, features: &[&str]) -> (Vec<(&'static str, i16)>, String) {
         let feature = features.iter().map(|it| (*it).to_owned()).collect();
         let args = InitialLevelArgs { release_version: release.map(str::to_owned), feature };
-        args.levels(&mut Io::unwatched(&mut Vec::<u8>::new(), &mut Vec::<u8>::new())).map_err(|failure| failure.message)
+        let mut notices = Vec::new();
+        let levels = args.levels(&mut Io::unwatched(&mut Vec::<u8>::new(), &mut notices));
+        (levels, String::from_utf8(notices).unwrap())
     }
 
     #[test]
     fn features_override_the_levels_of_the_release() {
-        assert!(resolve(None, &[]).unwrap().is_empty());
-        assert_eq!(resolve(Some("3.9"), &["kraft.version=1"]).unwrap(), [(METADATA, 21)]);
-        assert_eq!(resolve(None, &["metadata.version=22"]).unwrap(), [(METADATA, 22), ("group.version", 1)]);
+        assert!(resolve(None, &[]).0.is_empty());
+        assert_eq!(resolve(Some("3.9"), &["kraft.version=1"]).0, [(METADATA, 21)]);
+        assert_eq!(resolve(None, &["metadata.version=22"]).0, [(METADATA, 22), ("group.version", 1)]);
         assert_eq!(
-            resolve(Some("4.0"), &["group.version=0", "share.version=1"]).unwrap(),
+            resolve(Some("4.0"), &["group.version=0", "share.version=1"]).0,
             [(METADATA, 25), ("transaction.version", 2), ("share.version", 1)]
         );
     }
 
     #[test]
-    fn each_invalid_choice_has_its_reason() {
+    fn a_release_without_directory_ids_gets_a_notice() {
+        assert!(resolve(Some("3.6"), &[]).1.contains("unmounted disk"));
+        assert_eq!(resolve(Some("3.7"), &[]).1, "");
+    }
+
+    #[test]
+    fn an_invalid_choice_gets_its_reason_and_the_defaults() {
         for (release, features, reason) in [
             (Some("2.8"), &[][..], "there is no release"),
             (None, &["group.version"][..], "expected a name and a number"),
@@ -114,8 +139,8 @@ mod tests {
             (Some("4.0"), &["metadata.version=25"][..], "not both"),
             (Some("3.9"), &["eligible.leader.replicas.version=1"][..], "needs release 4.0-IV1"),
         ] {
-            let message = resolve(release, features).unwrap_err();
-            assert!(message.contains(reason), "{message}");
+            let (levels, notices) = resolve(release, features);
+            assert!(levels.is_empty() && notices.contains(reason), "{notices}");
         }
     }
 }

@@ -255,7 +255,7 @@ def test_a_node_that_was_handed_back_is_no_old_copy(tmp_path, given):
         create(cluster, "single", [3])
         await_later_generation(node.data)
         node.stop()
-        ours("hand-back", *([node.file] if given == "file" else ["--data", node.data]))
+        ours("hand-back", node.file if given == "file" else node.data)
         assert not (node.data / ".ringlog").exists()
 
         node.start().ready()

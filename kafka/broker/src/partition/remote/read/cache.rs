@@ -16,8 +16,8 @@ pub(super) const WINDOW_MAX: usize = 128;
 /// How many adjacent blocks share a request. A store spends about three times the CPU per byte on single blocks.
 pub(super) const RUN_BLOCKS: usize = 16;
 
-/// The most downloads in flight.
-const DOWNLOADS_MAX: usize = 128;
+/// The most downloads in flight. One reader's window leaves room for the misses of others.
+const DOWNLOADS_MAX: usize = 2 * WINDOW_MAX;
 
 /// The most blocks that wait for a download. Further misses are not recorded, and their clients fetch again.
 pub(super) const QUEUED_MAX: usize = 1_024;

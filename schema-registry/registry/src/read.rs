@@ -73,10 +73,15 @@ pub(crate) fn schema(view: &View<'_>, id: SchemaId, context: &str, shape: Shape)
     }
 }
 
-/// The requested context, if it has the id and no other one is a better match. Only then does a lookup need no catch-up.
+/// The requested context, if it has the id, and under the requested subject if one is named. Only then does a lookup need no catch-up:
+/// otherwise a newer state may have a better match in another context.
 pub(crate) fn known_context<'a>(view: &View<'a>, id: SchemaId) -> Option<&'a str> {
     let requested = requested_context(view);
-    (holders(view, id, requested).next().is_some() && context_of(view, id) == requested).then_some(requested)
+    let name = subject::split(view.query.text("subject").unwrap_or_default()).1;
+    let is_match = |version: &Version| {
+        name.is_empty() || matches!(id, SchemaId::Guid(_)) || subject::split(&version.subject).1 == name
+    };
+    (holders(view, id, requested).any(is_match) && context_of(view, id) == requested).then_some(requested)
 }
 
 /// The context that the parameter `subject` names.

@@ -345,3 +345,12 @@ fn an_id_in_two_contexts_is_that_of_the_requested_subject() {
         ],
     );
 }
+
+#[test]
+fn a_lagging_node_catches_up_before_it_serves_the_id_of_another_subject() {
+    let cluster = Cluster::default();
+    let (lagging, other) = (cluster.node(), cluster.node());
+    check(&lagging, &[("POST /subjects/s/versions", record(&["us"]), id(1))]);
+    check(&other, &[("POST /subjects/:.eu:t/versions", record(&["eu"]), id(1))]);
+    check(&lagging, &[("GET /schemas/ids/1?subject=t", NONE, Ok(record(&["eu"])))]);
+}

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+#[doc(hidden)]
+pub use crate::compat::in_log_dirs::*;
+
 /// A log directory, by its index in `log.dirs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DirId(pub u16);
@@ -26,7 +29,7 @@ pub struct Volume {
 }
 
 /// The partitions that a DescribeLogDirs request selects, by topic. `None` selects all.
-pub type Wanted = Option<Arc<BTreeMap<String, BTreeSet<i32>>>>;
+pub type PartitionFilter = Option<Arc<BTreeMap<String, BTreeSet<i32>>>>;
 
 /// A replica in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +65,7 @@ pub struct Observed {
 
 /// The preferred log directory of a partition that does not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DirWish {
+pub struct PreferredLogDir {
     /// Its topic.
     pub topic: Arc<str>,
     /// Its partition.

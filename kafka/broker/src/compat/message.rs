@@ -5,7 +5,7 @@ use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
-use crate::log_dirs::{DirWish, Replica, Wanted};
+use crate::log_dirs::{PartitionFilter, PreferredLogDir, Replica};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{AskPart, PartTicket, TellPart};
 use crate::serve::cluster::streams_topics::StreamsTopics;
@@ -49,9 +49,9 @@ pub enum Message<C: Chunk> {
     TxnAsk { ticket: PartTicket, ask: TxnAsk },
     TxnTell { ticket: PartTicket, tell: TxnTell },
     ShareState(crate::serve::share_state::StateMessage),
-    DirsAsk { gather: u64, wanted: Wanted },
+    DirsAsk { gather: u64, wanted: PartitionFilter },
     DirsTell { gather: u64, replicas: Vec<Replica> },
-    DirWish(DirWish),
+    DirWish(PreferredLogDir),
     Unwatch { gather: u64 },
     Image(Arc<MetadataImage>),
     ImageApplied { version: i64 },

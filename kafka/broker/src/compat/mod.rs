@@ -25,6 +25,10 @@ impl<S: Storage> crate::Broker<S> {
     }
 }
 
+pub(crate) mod in_log_dirs {
+    pub use crate::log_dirs::{PartitionFilter as Wanted, PreferredLogDir as DirWish};
+}
+
 pub(crate) mod in_root {
     pub use super::host::{Effect, Input};
     pub use super::message::Message;

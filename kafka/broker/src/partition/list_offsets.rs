@@ -249,8 +249,8 @@ fn offset_without_reading<S: Storage>(
         }
         LATEST | FROZEN_END => at(partition.readable_end(params.read_committed), leader_epoch),
         EARLIEST if partition.may_restore_start() => at(offsets.log_start_before_loss(), -1),
-        EARLIEST_LOCAL if partition.visible_local_start() < offsets.local_start() => {
-            at(partition.visible_local_start(), -1)
+        EARLIEST_LOCAL if partition.client_visible_local_start() < offsets.local_start() => {
+            at(partition.client_visible_local_start(), -1)
         }
         EARLIEST => at(offsets.log_start(), epoch_at(store, partition, offsets.log_start())),
         EARLIEST_LOCAL => at(offsets.local_start(), epoch_at(store, partition, offsets.local_start())),

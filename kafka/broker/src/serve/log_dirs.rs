@@ -3,7 +3,7 @@
 
 use crate::io::Origin;
 use crate::limits::DIR_WISHES_MAX;
-use crate::log_dirs::{DirId, DirWish, Replica, Volume};
+use crate::log_dirs::{DirId, PreferredLogDir, Replica, Volume};
 use crate::request::Header;
 use rustc_hash::FxHashMap;
 use std::collections::HashMap;
@@ -35,7 +35,7 @@ impl LogDirs {
         if self.preferred_dirs.is_empty() { None } else { self.preferred_dirs.remove(&(Arc::clone(topic), partition)) }
     }
 
-    pub(super) fn set_preferred_dir(&mut self, preference: DirWish) {
+    pub(super) fn set_preferred_dir(&mut self, preference: PreferredLogDir) {
         let key = (preference.topic, preference.partition);
         // A preference is only a hint, so those beyond the limit are dropped.
         if self.preferred_dirs.len() < DIR_WISHES_MAX || self.preferred_dirs.contains_key(&key) {

@@ -14,7 +14,7 @@ use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
-use crate::log_dirs::{DirWish, Replica, Wanted};
+use crate::log_dirs::{PartitionFilter, PreferredLogDir, Replica};
 use crate::metadata::MetadataImage;
 use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
 use crate::request::Request;
@@ -60,11 +60,11 @@ pub enum ShardMessage<C: Chunk> {
     ShareState(StateMessage),
 
     /// Lists the receiver's replicas of the `wanted` partitions, for DescribeLogDirs.
-    ListReplicas { request_id: u64, wanted: Wanted },
+    ListReplicas { request_id: u64, wanted: PartitionFilter },
     /// The result of `ListReplicas`.
     ReplicasListed { request_id: u64, replicas: Vec<Replica> },
     /// The log directory that AlterReplicaLogDirs has chosen for a partition that does not exist yet.
-    PreferredDir(DirWish),
+    PreferredDir(PreferredLogDir),
 
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),

@@ -204,7 +204,7 @@ impl<S: Storage> Partitions<S> {
 
         // Local retention may have overtaken the read, and taken the aborted transactions with it. The records are still in the
         // log, so the result is empty, and the next fetch finds them in the bucket.
-        let from = partition.skip_lost(Offset(params.offset));
+        let from = partition.skip_tier_gap(Offset(params.offset));
         let is_in_tiered_log =
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();
         match read {

@@ -39,7 +39,7 @@ pub(super) fn read_records<S: Storage>(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     // A tiered log may have lost records between its remote and its local part. The read starts after them.
-    let from = partition.skip_lost(offset);
+    let from = partition.skip_tier_gap(offset);
 
     // A follower copies only the local log. An observer is no follower here: it copies the remote tier too.
     if params.is_from_follower() && offsets.is_remote(from) {
@@ -66,7 +66,7 @@ pub(super) fn read_records<S: Storage>(
         return Ok(LogRead::Done(result));
     }
     // Offsets in lost local segments are below the local start too, but they are not read from the bucket.
-    if from < offsets.local_start() && from < partition.visible_local_start() {
+    if from < offsets.local_start() && from < partition.client_visible_local_start() {
         return Ok(LogRead::Remote(range, result));
     }
     read_range(store, partition, params, range, result)
@@ -159,7 +159,7 @@ fn result_without_records<S: Storage>(
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
     let publishes_early = marks::planted!("broker: publish the high watermark early");
     // To a follower of a tiered log, the last stable offset field reports how far the log is uploaded.
-    let stable = if is_follower { partition.stable_offset_for_followers() } else { partition.last_stable_offset() };
+    let stable = if is_follower { partition.tiered_end_for_followers() } else { partition.last_stable_offset() };
     FetchResult {
         code: ErrorCode::None,
         high_watermark: if publishes_early { offsets.log_end().0 } else { high_watermark },

@@ -1,6 +1,6 @@
 //! DescribeLogDirs and AlterReplicaLogDirs for the replicas of one shard.
 
-use crate::log_dirs::{DirId, Replica, Wanted};
+use crate::log_dirs::{DirId, PartitionFilter, Replica};
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::{LogLocation, Storage};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 impl<S: Storage> Partitions<S> {
     /// The directory and size of each requested replica, and of its future replica while it is being moved.
-    pub(crate) fn describe_log_dirs(&self, requested: &Wanted) -> Vec<Replica> {
+    pub(crate) fn describe_log_dirs(&self, requested: &PartitionFilter) -> Vec<Replica> {
         let mut replicas = Vec::new();
         for (key, partition) in self.table.iter() {
             let is_requested = requested.as_ref().is_none_or(|topics| {

@@ -54,7 +54,7 @@ impl<S: Storage> Partitions<S> {
             Health::Healthy
         };
         if health != Health::Healthy {
-            self.repairs.record_unusable(key);
+            self.repairs.track_unusable_log(key);
         }
 
         // A clean shutdown says nothing about a log without fsync, because a crash may have preceded it.

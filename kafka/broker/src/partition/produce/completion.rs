@@ -113,7 +113,7 @@ impl<S: Storage> Partitions<S> {
         }
 
         self.degrade(key, Health::Unwritable);
-        self.repairs.record_unusable(key);
+        self.repairs.track_unusable_log(key);
         // The retry fails the blocked appends.
         self.retry_blocked_appends_of(now, key);
     }

@@ -55,7 +55,7 @@ impl<S: Storage> Partitions<S> {
             let mut tiers = PartitionTiers::default();
             (tiers.topic, tiers.partition) = (partition.name.to_string(), key.index);
             tiers.local_bytes = self.store.size_bytes(partition.log);
-            tiers.local_start = partition.visible_local_start().0;
+            tiers.local_start = partition.client_visible_local_start().0;
             if let Some(summary) = remote.summary() {
                 (tiers.remote_bytes, tiers.set_aside_bytes) = (summary.size_bytes, summary.set_aside_bytes);
                 tiers.tiered_end = (!summary.offsets.is_empty()).then_some(summary.offsets.end);

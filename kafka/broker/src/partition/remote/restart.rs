@@ -69,7 +69,7 @@ pub(in crate::partition) fn initial_snapshot(store: &impl Storage, log: LogId) -
 
 impl<S: Storage> Partitions<S> {
     /// A follower's next records are only in the bucket, because its leader's local log begins at `leader_local_start`.
-    pub(in crate::partition) fn find_follower_start(&mut self, key: PartitionKey, leader_local_start: Offset) {
+    pub(in crate::partition) fn restart_from_remote_tier(&mut self, key: PartitionKey, leader_local_start: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let (position, is_empty) = (partition.log_position(), partition.offsets.is_empty());
         let has_local_records = partition.offsets.local_start() < position.log_end;
@@ -97,11 +97,14 @@ impl<S: Storage> Partitions<S> {
     /// Returns whether that has begun. It is abandoned if a record is appended first.
     pub(in crate::partition) fn adopt_manifest(&mut self, key: PartitionKey, resumed: Resumed) -> bool {
         let Some(partition) = self.table.get_mut(&key) else { return false };
-        if partition.check_leader(-1).is_err() || !partition.offsets.is_empty() || partition.is_restarting() {
+        if partition.check_leader(-1).is_err()
+            || !partition.offsets.is_empty()
+            || partition.is_restarting_at_tiered_offset()
+        {
             return false;
         }
         let lowest = Offset(partition.offsets.log_end().0 + 1);
-        partition.begin_restart(&mut self.store, resumed, lowest).is_ok() && partition.is_restarting()
+        partition.begin_restart(&mut self.store, resumed, lowest).is_ok() && partition.is_restarting_at_tiered_offset()
     }
 
     pub(super) fn handle_follower_start(
@@ -173,7 +176,7 @@ impl<S: Storage> Partitions<S> {
 
 impl<C> Partition<C> {
     /// Whether the local log is about to be replaced.
-    pub(in crate::partition) fn is_restarting(&self) -> bool {
+    pub(in crate::partition) fn is_restarting_at_tiered_offset(&self) -> bool {
         self.tiered().is_some_and(|remote| matches!(remote.restart, Restart::Saving(_) | Restart::Truncating))
     }
 

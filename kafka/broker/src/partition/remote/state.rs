@@ -123,19 +123,19 @@ impl<C> Partition<C> {
 
     /// Whether a truncation has lowered the log start offset, and the state file still has the old one. After a crash that would
     /// delete any records that were appended meanwhile.
-    pub(in crate::partition) fn has_outdated_state_file(&self) -> bool {
+    pub(in crate::partition) fn has_outdated_remote_state(&self) -> bool {
         self.tiered().is_some_and(|remote| remote.durable_log_start > self.offsets.log_start())
     }
 
     /// The first offset from `offset` on that is not among the records that were given up between the two tiers.
     #[inline]
-    pub(in crate::partition) fn skip_lost(&self, offset: Offset) -> Offset {
+    pub(in crate::partition) fn skip_tier_gap(&self, offset: Offset) -> Offset {
         let lost = self.remote.as_ref().and_then(|remote| remote.lost.as_ref());
         lost.filter(|lost| lost.contains(&offset)).map_or(offset, |lost| lost.end)
     }
 
     /// The local log start offset that clients see. The offsets from there on are not read from the bucket.
-    pub(in crate::partition) fn visible_local_start(&self) -> Offset {
+    pub(in crate::partition) fn client_visible_local_start(&self) -> Offset {
         let Some(remote) = self.tiered() else { return self.visible_log_start() };
         let start = remote.lost.as_ref().map_or(self.offsets.local_start_before_loss(), |lost| lost.start);
         start.max(self.offsets.log_start())

@@ -283,11 +283,11 @@ impl<C> Partition<C> {
     /// The field `LastStableOffset` of a response to a follower. Only stable records are uploaded, so the tiered end is a lower
     /// bound of that offset.
     #[inline]
-    pub(in crate::partition) fn stable_offset_for_followers(&self) -> Offset {
+    pub(in crate::partition) fn tiered_end_for_followers(&self) -> Offset {
         self.tiered().map_or(Offset::MAX, |remote| remote.file.verified_end).min(self.last_stable_offset())
     }
 
-    /// A follower has got [`Partition::stable_offset_for_followers`] from its leader.
+    /// A follower has got [`Partition::tiered_end_for_followers`] from its leader.
     #[inline]
     pub(in crate::partition) fn record_leader_tiered_end(&mut self, tiered_end: Offset) {
         if let Some(remote) = self.tiered_mut() {
@@ -298,7 +298,7 @@ impl<C> Partition<C> {
     /// Whether a manifest that was read since this replica opened has all records below the local log.
     pub(in crate::partition) fn is_remote_tier_confirmed(&self) -> bool {
         self.tiered().is_none_or(|remote| {
-            let end = self.skip_lost(remote.confirmed_end.max(self.offsets.log_start()));
+            let end = self.skip_tier_gap(remote.confirmed_end.max(self.offsets.log_start()));
             remote.is_log_start_known() && end >= self.offsets.local_start()
         })
     }
@@ -306,7 +306,7 @@ impl<C> Partition<C> {
     /// Every offset below this one is deleted, in the bucket, or given up.
     pub(super) fn remote_end(&self) -> Offset {
         let verified_end = self.tiered().map_or(Offset(0), |remote| remote.file.verified_end);
-        self.skip_lost(verified_end.max(self.offsets.log_start()))
+        self.skip_tier_gap(verified_end.max(self.offsets.log_start()))
     }
 }
 

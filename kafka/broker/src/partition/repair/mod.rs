@@ -133,7 +133,7 @@ pub(super) struct ShardRepairs {
 
 impl ShardRepairs {
     /// Lists a log that is unwritable or has failed to load, for [`Partitions::has_unusable_sole_replica`].
-    pub(super) fn record_unusable(&mut self, key: PartitionKey) {
+    pub(super) fn track_unusable_log(&mut self, key: PartitionKey) {
         self.unusable.insert(key);
     }
 

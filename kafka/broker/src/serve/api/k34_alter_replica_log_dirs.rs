@@ -17,7 +17,7 @@
 //! replica, the last is used, and both get a result.
 
 use crate::config::cordon;
-use crate::log_dirs::{DirId, DirWish};
+use crate::log_dirs::{DirId, PreferredLogDir};
 use crate::metadata::MetadataImage;
 use crate::partition::request::{PartitionRequest, PartitionResponse};
 use crate::request::{Disconnect, Request};
@@ -52,7 +52,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
                     let located = found.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index));
                     if located == Err(ErrorCode::UnknownTopicOrPartition) {
                         // Every shard remembers it, because the partition has no owner yet.
-                        let preference = DirWish { topic: Arc::clone(&name), partition: index, dir };
+                        let preference = PreferredLogDir { topic: Arc::clone(&name), partition: index, dir };
                         broker.broadcast(|| ShardMessage::PreferredDir(preference.clone()));
                         broker.log_dirs.set_preferred_dir(preference);
                     }

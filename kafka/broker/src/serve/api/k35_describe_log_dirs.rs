@@ -9,7 +9,7 @@
 //! lists its own replicas; clients query them all.
 
 use crate::config::cordon;
-use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
+use crate::log_dirs::{LogDir, PartitionFilter, Replica, Volume};
 use crate::request::{Disconnect, Request};
 use crate::serve::host::Effect;
 use crate::serve::log_dirs::PendingDescribe;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Requests the replicas from every shard, and the volumes' sizes from the host.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeLogDirsRequest::decode)?;
-    let wanted: Wanted = body.topics.map(|topics| {
+    let wanted: PartitionFilter = body.topics.map(|topics| {
         let mut wanted: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for topic in topics {
             wanted.entry(topic.topic.to_string()).or_default().extend(topic.partitions);

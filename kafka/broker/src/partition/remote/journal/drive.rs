@@ -121,7 +121,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.journaled_partition(read) else {
             return self.handle_backup_read(Err(ReadFault::OffsetOutOfRange));
         };
-        let (log, Offset(from)) = (partition.log, partition.skip_lost(Offset(read.offsets.start)));
+        let (log, Offset(from)) = (partition.log, partition.skip_tier_gap(Offset(read.offsets.start)));
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
 
         let found = if from < range.upto { self.store.read(log, range) } else { StoreRead::End };

@@ -286,7 +286,7 @@ impl<C> Partition<C> {
         let is_enabled = remote.config().is_enabled;
         let is_usable = self.leader().is_ok()
             && self.status.health() <= Health::Damaged
-            && !self.is_restarting()
+            && !self.is_restarting_at_tiered_offset()
             && !self.may_restore_start()
             && (remote.is_log_start_known() || !is_enabled);
         Term { leader_epoch: self.metadata.leader_epoch(), is_enabled, is_usable }

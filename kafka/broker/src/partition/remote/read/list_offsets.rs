@@ -200,7 +200,7 @@ impl<S: Storage> Partitions<S> {
 impl<C> Partition<C> {
     /// The offset from which a search in storage misses no record. Storage deletes segments before it reports that.
     pub(in crate::partition) fn searchable_local_start(&self, store: &impl Storage) -> Offset {
-        let start = self.visible_local_start();
+        let start = self.client_visible_local_start();
         if self.tiered().is_none() || start < self.offsets.local_start() {
             return start;
         }

@@ -80,7 +80,7 @@ impl<S: Storage> Partitions<S> {
         mut result: FetchResult<S::Chunk>,
     ) -> RemoteRead<S::Chunk> {
         let partition = &self.table[&key];
-        let Offset(local_start) = partition.visible_local_start();
+        let Offset(local_start) = partition.client_visible_local_start();
         let remote_range = ReadRange { upto: range.upto.min(local_start), ..range };
 
         match self.remote_reads.cache.read(key, remote_range, self.now_ms) {
@@ -135,7 +135,8 @@ impl<S: Storage> Partitions<S> {
 
         for run in into_runs(downloads) {
             let (key, offsets) = (run[0].key, Vec::from_iter(run.iter().map(|download| download.offset)));
-            let local_start = self.table.get(&key).map_or(Offset(0), |partition| partition.visible_local_start());
+            let local_start =
+                self.table.get(&key).map_or(Offset(0), |partition| partition.client_visible_local_start());
             let operation = |min_sequence| match offsets.len() {
                 1 => Operation::Read { offset: offsets[0], min_sequence },
                 _ => Operation::ReadRun { offsets, min_sequence },

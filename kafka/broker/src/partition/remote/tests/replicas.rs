@@ -44,9 +44,9 @@ fn a_reassignment_removes_no_replica_until_the_manifest_reaches_the_local_log() 
 #[test]
 fn a_leader_reports_its_tiered_end_in_place_of_the_last_stable_offset() {
     let mut rig = Rig::new();
-    assert_eq!(rig.partition().stable_offset_for_followers(), Offset(0));
+    assert_eq!(rig.partition().tiered_end_for_followers(), Offset(0));
     assert!(rig.world.brokers[0].partitions.accept_summary(rig.key, manifest(0, 4).unwrap()));
-    assert_eq!(rig.partition().stable_offset_for_followers(), Offset(4));
+    assert_eq!(rig.partition().tiered_end_for_followers(), Offset(4));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_follower_whose_bucket_lacks_the_leaders_manifest_reports_it() {
     let mut rig = Rig::new();
     rig.assign([2, 1], &[]);
     let broker = &mut rig.world.brokers[0];
-    broker.partitions.find_follower_start(rig.key, Offset(100));
+    broker.partitions.restart_from_remote_tier(rig.key, Offset(100));
 
     let (ticket, _) = std::iter::from_fn(|| broker.poll_remote_request())
         .find(|(_, request)| matches!(request, Request::Partition(_, Operation::FindFollowerStart { .. })))
@@ -73,7 +73,7 @@ fn a_follower_that_local_retention_has_overtaken_restarts_at_once_at_the_tiered_
 
     // No time passes between the attempts.
     for offset in [100, 200] {
-        partitions.find_follower_start(rig.key, Offset(offset - 10));
+        partitions.restart_from_remote_tier(rig.key, Offset(offset - 10));
         let (ticket, _) = std::iter::from_fn(|| partitions.poll_remote_request())
             .find(|(_, it)| matches!(it, Request::Partition(_, Operation::FindFollowerStart { at_least: None })))
             .unwrap();
@@ -82,7 +82,7 @@ fn a_follower_that_local_retention_has_overtaken_restarts_at_once_at_the_tiered_
 
         // The test store never makes the state file durable, so the restart is ended here.
         let partition = partitions.table.get_mut(&rig.key).unwrap();
-        assert!(partition.is_restarting());
+        assert!(partition.is_restarting_at_tiered_offset());
         partition.reload_remote_state(&mut partitions.store);
     }
 }

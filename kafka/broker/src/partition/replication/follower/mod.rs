@@ -76,7 +76,7 @@ impl<S: Storage> Partitions<S> {
             return None;
         }
         // After a truncation, a tiered replica appends nothing until its lower log start offset is durable.
-        if partition.has_outdated_state_file() || !timer.is_due(follower.backoff_until_ms()) {
+        if partition.has_outdated_remote_state() || !timer.is_due(follower.backoff_until_ms()) {
             return None;
         }
 
@@ -176,7 +176,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_leader_local_start(&mut self, key: PartitionKey, request: &FetchPartition, start: Offset) {
         if self.is_current_fetch(&key, request) {
             // The log restarts at an offset whose state is in the bucket, as with Kafka's `TierStateMachine`.
-            self.find_follower_start(key, start);
+            self.restart_from_remote_tier(key, start);
         }
     }
 

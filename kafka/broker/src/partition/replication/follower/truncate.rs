@@ -153,7 +153,7 @@ impl<S: Storage> Partitions<S> {
         partition.status.finish_truncation(log_end);
         // A tiered log is truncated fully after OFFSET_MOVED_TO_TIERED_STORAGE, and those errors have built up a backoff. If the
         // follower waited it out, the leader's local retention could pass the new log end offset again.
-        if partition.is_restarting()
+        if partition.is_restarting_at_tiered_offset()
             && let Some(follower) = partition.status.as_follower_mut()
         {
             follower.cancel_backoff();

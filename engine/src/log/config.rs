@@ -99,7 +99,7 @@ pub struct LogLimits {
     pub spare_rate_min: u64,
     /// The size to which the journal of a log directory may grow, up to 256 MiB; 0 creates none.
     pub journal_bytes: u64,
-    /// The journal is created after this many small group flushes.
+    /// The journal is created after this many small group commits.
     pub journal_flushes_min: u32,
     /// Flushes batches that await acknowledgement as part of their write, instead of with a separate fsync after it.
     pub synced_writes: bool,

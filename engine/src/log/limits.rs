@@ -80,7 +80,7 @@ pub(crate) const CREATE_CONCURRENCY: usize = 32;
 pub(crate) const CREATE_CONCURRENCY_MIN: usize = 2;
 
 /// How many new logs are flushed concurrently in the background, over all shards, after the journal has taken their
-/// first batches. Group flushes queue behind these flushes.
+/// first batches. Group commits queue behind these flushes.
 pub(crate) const CREATE_FLUSH_CONCURRENCY: usize = 8;
 
 /// Bytes of one zero-write that prepares a journal.
@@ -116,11 +116,11 @@ pub(crate) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 /// The most journal blocks in flight.
 pub(crate) const JOURNAL_IN_FLIGHT: usize = 3;
 
-/// How long group flushes wait for a full journal before they bypass it, in milliseconds.
+/// How long group commits wait for a full journal before they bypass it, in milliseconds.
 pub(crate) const JOURNAL_FULL_MS: u64 = 1000;
 
 /// The limit of write-backs in flight on one device: from the number while they keep up, to the number when producers
-/// are about to wait for them. The maximum leaves some of a log directory's I/O threads to group flushes.
+/// are about to wait for them. The maximum leaves some of a log directory's I/O threads to group commits.
 pub(crate) const WRITE_BACKS: std::ops::RangeInclusive<usize> = 2..=32;
 
 /// With this many bytes overdue for a flush on one device, logs without durability wait.

@@ -41,8 +41,8 @@
 //!
 //! A *native* log was written entirely by Ringlog, and an *adopted* one was created by Kafka. A segment is *sealed*
 //! once it is rolled, flushed, trimmed to its batches, and has an index file. An *unwritable* log refuses appends after
-//! an I/O error or corruption. *Direct* reads and writes use `O_DIRECT`. A *group flush* makes batches durable on this
-//! disk, as in a database's group commit; it has nothing to do with the high watermark. *The set* is the [`LogSet`].
+//! an I/O error or corruption. *Direct* reads and writes use `O_DIRECT`. A *group commit* makes batches durable on this
+//! disk, as in a database; it has nothing to do with the high watermark. *The set* is the [`LogSet`].
 
 mod damage;
 mod limits;

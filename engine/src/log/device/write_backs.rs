@@ -1,6 +1,6 @@
 //! Limits the write-backs in flight on one device, and grants them to the waiting shards round-robin.
 //!
-//! Group flushes queue behind write-backs on the disk, so only two run as long as that keeps up. The limit rises with
+//! Group commits queue behind write-backs on the disk, so only two run as long as that keeps up. The limit rises with
 //! the most urgent backlog.
 
 use crate::log::limits::WRITE_BACKS;

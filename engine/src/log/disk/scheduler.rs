@@ -1,8 +1,8 @@
-//! Makes background I/O in a log directory yield to group flushes, the writes and flushes that acknowledgements wait
+//! Makes background I/O in a log directory yield to group commits, the writes and flushes that acknowledgements wait
 //! for.
 //!
-//! A device cannot take back a request, so a group flush waits for whatever was submitted before it. While there are
-//! group flushes, background work therefore goes in small slices, and pauses for a group flush in flight. Two rules
+//! A device cannot take back a request, so a group commit waits for whatever was submitted before it. While there are
+//! group commits, background work therefore goes in small slices, and pauses for a group commit in flight. Two rules
 //! keep it from starving: a pause is bounded, and every flushed byte earns it credit, so that followers and compaction
 //! keep up with a saturating producer.
 //!
@@ -15,7 +15,7 @@ use crate::time::Mono;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// After this long without a group flush, background work has the disk to itself.
+/// After this long without a group commit, background work has the disk to itself.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest pause.
@@ -30,7 +30,7 @@ const CREDIT_PER_BYTE: usize = 3;
 /// Bounds the burst of a task that starts after a long time without background work.
 const CREDIT_BYTES_MAX: usize = 2 << 20;
 
-/// A slice grows with the group flush latency: on an IOPS-bound disk, small slices would only cost more of
+/// A slice grows with the group commit latency: on an IOPS-bound disk, small slices would only cost more of
 /// them.
 const SLICE_BYTES_PER_US: usize = 128;
 
@@ -59,9 +59,9 @@ pub(crate) struct DiskScheduler(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     flushes_in_flight: usize,
-    /// The end of the last group flush, plus [`IDLE_AFTER`].
+    /// The end of the last group commit, plus [`IDLE_AFTER`].
     idle_at: Mono,
-    /// The moving average of the group flushes' latency.
+    /// The moving average of the group commits' latency.
     flush_latency: Duration,
     /// Indexed by [`Background`].
     credit_bytes: [usize; 2],
@@ -69,7 +69,7 @@ struct State {
     paused_until: [Mono; 2],
 }
 
-/// A group flush in flight.
+/// A group commit in flight.
 #[derive(Debug)]
 #[must_use = "background work yields until the flush is ended"]
 pub(crate) struct InFlight {
@@ -78,12 +78,12 @@ pub(crate) struct InFlight {
 }
 
 impl DiskScheduler {
-    pub(crate) fn begin_group_flush(&self, now: Mono) -> InFlight {
+    pub(crate) fn begin_group_commit(&self, now: Mono) -> InFlight {
         lock(&self.0).flushes_in_flight += 1;
         InFlight { scheduler: self.clone(), began: now }
     }
 
-    /// The moving average of the group flushes' latency.
+    /// The moving average of the group commits' latency.
     pub(crate) fn flush_latency(&self) -> Duration {
         lock(&self.0).flush_latency
     }
@@ -100,7 +100,7 @@ impl DiskScheduler {
 }
 
 impl InFlight {
-    /// The group flush has written `bytes`. Returns its latency.
+    /// The group commit has written `bytes`. Returns its latency.
     pub(crate) fn end(self, now: Mono, bytes: usize) -> Duration {
         let (mut state, latency) = (lock(&self.scheduler.0), now.since(self.began));
         assert!(state.flushes_in_flight > 0, "a flush ends once");
@@ -124,7 +124,7 @@ impl State {
     fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
         let yields =
             self.flushes_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
-        // A group flush in flight is half done on average. A small operation is less in its way, and pauses for less.
+        // A group commit in flight is half done on average. A small operation is less in its way, and pauses for less.
         let share = wanted_bytes.min(kind.slice_bytes_min()) as f64 / kind.slice_bytes_min() as f64;
         if yields { (self.flush_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }
     }
@@ -148,17 +148,17 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// The pause in microseconds and the slice that maintenance gets between back-to-back group flushes.
+    /// The pause in microseconds and the slice that maintenance gets between back-to-back group commits.
     fn between_flushes(flush_us: u64, flush_bytes: usize, wanted_bytes: usize) -> (u128, usize) {
         let (scheduler, mut now, mut last) = (DiskScheduler::default(), Mono(0), (0, 0));
         for _ in 0..200 {
-            let group_flush = scheduler.begin_group_flush(now);
+            let group_commit = scheduler.begin_group_commit(now);
             let mut state = lock(&scheduler.0);
             let pause = state.pause(Background::Maintenance, wanted_bytes);
             last = (pause.as_nanos().div_ceil(1000), state.take_slice(now, Background::Maintenance, wanted_bytes));
             drop(state);
             now = now + Duration::from_micros(flush_us);
-            group_flush.end(now, flush_bytes);
+            group_commit.end(now, flush_bytes);
         }
         last
     }
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn an_idle_disk_is_not_throttled() {
         let scheduler = DiskScheduler::default();
-        scheduler.begin_group_flush(Mono(0)).end(Mono(1000), 0);
+        scheduler.begin_group_commit(Mono(0)).end(Mono(1000), 0);
         let mut state = lock(&scheduler.0);
         assert_eq!(state.pause(Background::CatchUp, MIB), Duration::ZERO);
         assert_eq!(state.take_slice(Mono(1000), Background::CatchUp, MIB), MIB / 2);

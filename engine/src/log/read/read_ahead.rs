@@ -145,7 +145,7 @@ impl DiskReader {
             Some(extent) => (extent, true),
             None => {
                 let direct = self.file(batch.log, segment, Route::Direct).await?;
-                // The permit is held while yielding to group flushes. Otherwise many readers together would keep the
+                // The permit is held while yielding to group commits. Otherwise many readers together would keep the
                 // disk busy.
                 let _read_permit = self.read_permits.acquire().await;
                 let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
@@ -183,7 +183,7 @@ impl DiskReader {
 
     async fn read_page_cache(&self, segment: &PlannedSegment, batch: Location, len: usize) -> Option<Extent> {
         let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
-        // It usually costs no disk I/O, so it does not pause for group flushes.
+        // It usually costs no disk I/O, so it does not pause for group commits.
         let _read_permit = self.read_permits.acquire().await;
         let (extent, is_intact) = self.read_extent(&file, segment, batch.position, len).await.ok()?;
         is_intact.then_some(extent)

@@ -5,7 +5,7 @@
 //!
 //! | To follow | Read |
 //! |---|---|
-//! | A produce | `append`, `pump`, `group_flush`, then `write` or `journal` |
+//! | A produce | `append`, `pump`, `group_commit`, then `write` or `journal` |
 //! | A fetch | `read` |
 //! | A follower | `append_follower`, `truncate`, `truncate_fully` |
 //! | A segment's life | `create`, `preallocate`, `write_back`, `seal`, `retention` |
@@ -21,7 +21,7 @@ mod dirs;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod failure;
-mod group_flush;
+mod group_commit;
 mod idle;
 mod jobs;
 mod journal;

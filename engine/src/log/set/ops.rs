@@ -65,13 +65,13 @@ pub(super) struct PendingOps {
 }
 
 impl PendingOps {
-    /// `group_flush` is present if an acknowledgement waits for the operation. It times this local write or flush.
-    pub(super) fn submit(&mut self, io: &Io, purpose: LogOp, group_flush: Option<InFlight>, op: Op) {
+    /// `group_commit` is present if an acknowledgement waits for the operation. It times this local write or flush.
+    pub(super) fn submit(&mut self, io: &Io, purpose: LogOp, group_commit: Option<InFlight>, op: Op) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[slot] = Some((purpose, group_flush));
+        self.slots[slot] = Some((purpose, group_commit));
         io.submit(Token::new(Owner::Log, slot as u64), op);
     }
 
@@ -81,7 +81,7 @@ impl PendingOps {
 
     fn complete(&mut self, token: Token, result: &io::Result<u32>) -> (LogOp, Option<InFlight>) {
         let slot = token.payload() as usize;
-        let Some((purpose, group_flush)) = self.slots.get_mut(slot).and_then(Option::take) else {
+        let Some((purpose, group_commit)) = self.slots.get_mut(slot).and_then(Option::take) else {
             panic!("op {slot} of the log set completed twice")
         };
         self.free.push(slot);
@@ -99,16 +99,16 @@ impl PendingOps {
                 self.work.journal_bytes += u64::from(*bytes);
             }
         }
-        (purpose, group_flush)
+        (purpose, group_commit)
     }
 }
 
 impl LogSet {
     /// Handles a completion of `Owner::Log`. Call [`LogSet::pump`] next, and then poll for the resulting events.
     pub fn handle(&mut self, done: OpCompletion) {
-        let (purpose, group_flush) = self.ops.complete(done.token, &done.result);
+        let (purpose, group_commit) = self.ops.complete(done.token, &done.result);
         let bytes = done.result.as_ref().map_or(0, |bytes| *bytes as usize);
-        let latency = group_flush.map(|group_flush| group_flush.end(self.io.now(), bytes));
+        let latency = group_commit.map(|group_commit| group_commit.end(self.io.now(), bytes));
         if let Some(latency) = latency {
             self.stats.latency.record(latency);
         }

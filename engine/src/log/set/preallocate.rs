@@ -1,7 +1,7 @@
 //! Preallocates space beyond a segment's end, and releases it: when the log is idle, and on a full disk before any
 //! producer is refused.
 //!
-//! With preallocated space, a group flush need not change the file's length, and a write-back cannot find the disk
+//! With preallocated space, a group commit need not change the file's length, and a write-back cannot find the disk
 //! full.
 
 use super::LogSet;

@@ -3,7 +3,7 @@
 //! Each [`SegmentWriter`] decides which bytes to write next. This module submits that I/O, and handles its completions.
 //! `index` is the index of a writer in its log.
 //!
-//! A *group flush* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
+//! A *group commit* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
 //! durable on this disk.
 
 use super::LogSet;
@@ -29,7 +29,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 impl LogSet {
-    /// Plans the log's next group flush, and submits the I/O that each of its writers is ready for.
+    /// Plans the log's next group commit, and submits the I/O that each of its writers is ready for.
     pub(super) fn write_appended(&mut self, log: &mut Log) {
         // The chunks of the tail cache grow with the append rate.
         if log.writers.back().is_some_and(|writer| writer.unrouted_bytes() > 0) {
@@ -40,7 +40,7 @@ impl LogSet {
         }
 
         self.allocate_segment(log);
-        self.plan_group_flush(log);
+        self.plan_group_commit(log);
         for index in 0..log.writers.len() {
             self.close_if_wrong_mode(log, index);
             if let Some(file) = self.file_or_open(log, index) {
@@ -79,7 +79,7 @@ impl LogSet {
     fn submit_writes(&mut self, log: &mut Log, index: usize, file: FileId) {
         let (id, base, options) = (log.id, log.writers[index].base, self.write_options(log, index));
         while let Some(plan) = log.writers[index].next_write(&options) {
-            let group_flush = self.begin_group_flush(log, index);
+            let group_commit = self.begin_group_commit(log, index);
 
             // A vectored write takes only so many buffers, so it may end before the plan does.
             let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
@@ -97,7 +97,7 @@ impl LogSet {
                 true => Op::WriteSynced { file, at: start, bufs },
                 false => Op::WriteV { file, at: start, bufs },
             };
-            self.ops.submit(&self.io, LogOp::Write { id, base, range: start..end }, group_flush, op);
+            self.ops.submit(&self.io, LogOp::Write { id, base, range: start..end }, group_commit, op);
         }
     }
 
@@ -143,14 +143,14 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return writer.end_sync(Some(upto));
         }
-        let group_flush = self.begin_group_flush(log, index);
-        self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, group_flush, Op::SyncData { file });
+        let group_commit = self.begin_group_commit(log, index);
+        self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, group_commit, Op::SyncData { file });
     }
 
     /// If an acknowledgement waits for the writer's next operation, makes background I/O on that disk yield to it.
-    fn begin_group_flush(&self, log: &Log, index: usize) -> Option<InFlight> {
+    fn begin_group_commit(&self, log: &Log, index: usize) -> Option<InFlight> {
         let is_awaited = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
-        is_awaited.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_group_flush(self.now))
+        is_awaited.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_group_commit(self.now))
     }
 
     /// The write of the bytes `range` to the segment at `base` has completed.
@@ -207,7 +207,7 @@ impl LogSet {
         }
     }
 
-    /// Advances the durable offset over the batches whose group flushes have completed. Only [`Durability::Fsync`]
+    /// Advances the durable offset over the batches whose group commits have completed. Only [`Durability::Fsync`]
     /// waits for the fsync; with the other settings, written batches are durable. The caller acknowledges them when it
     /// gets the event.
     pub(super) fn publish_durable_offset(&mut self, log: &mut Log) {

@@ -157,7 +157,7 @@ impl LogSet {
             return false;
         }
 
-        // The closer any resource is to running out, the more write-backs may compete with group flushes.
+        // The closer any resource is to running out, the more write-backs may compete with group commits.
         let urgencies = [
             journal.pins.summary().oldest.map(|oldest| journal.status.urgency(oldest)),
             memory_urgency,

@@ -129,7 +129,7 @@ pub(crate) struct LogWriteBack {
     pub(crate) overdue_bytes: u64,
 }
 
-/// The log's recent write load, which sizes its buffers and times its group flushes.
+/// The log's recent write load, which sizes its buffers and times its group commits.
 pub(crate) struct Activity {
     /// The time of the last append or lease.
     pub(crate) last_used: Mono,

@@ -2,7 +2,7 @@
 //!
 //! 1. An append copies the batch into the log's `tail_cache`, after `space` has decided whether the segment is rolled.
 //! 2. `policy` chooses, from the size of the pending batches and the log's `rate`, how they become durable.
-//! 3. Large group flushes go to the segment file, as its `writer` plans. Small ones go to the `journal`, which shares
+//! 3. Large group commits go to the segment file, as its `writer` plans. Small ones go to the `journal`, which shares
 //!    one flush among all logs of a log directory, and are written back to the segment later.
 //! 4. The writer derives the log's durable offset from the completions.
 //!

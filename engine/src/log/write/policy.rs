@@ -1,14 +1,14 @@
 //! The flush policy: how and when a log's appended batches become durable. It is a pure function of the load.
 //!
-//! A *group flush* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
+//! A *group commit* is the write, and the fsync if the topic's `durability` requires one, that makes a group of batches
 //! durable so that they can be acknowledged.
 //!
-//! A group flush in the journal shares its fsync with every log in the directory, but its bytes are written twice. One
-//! in the segment file writes them once, and pays for an fsync of its own. So small group flushes go to the journal and
+//! A group commit in the journal shares its fsync with every log in the directory, but its bytes are written twice. One
+//! in the segment file writes them once, and pays for an fsync of its own. So small group commits go to the journal and
 //! large ones to their segment.
 //!
 //! A log accumulates batches while the limit on bytes in flight to the journal is reached. A saturated disk therefore
-//! makes group flushes larger, which moves them out of the journal and frees bandwidth.
+//! makes group commits larger, which moves them out of the journal and frees bandwidth.
 
 use crate::log::config::Durability;
 use crate::log::limits::BLOCK_BYTES;
@@ -22,13 +22,13 @@ const LINGER_MAX: Duration = Duration::from_millis(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushPolicy {
-    /// A group flush of this size bypasses the journal. One of twice this size starts without any wait.
+    /// A group commit of this size bypasses the journal. One of twice this size starts without any wait.
     pub journal_bypass_bytes: u64,
-    /// A log that is appended to this fast bypasses the journal, whatever the size of its group flushes.
+    /// A log that is appended to this fast bypasses the journal, whatever the size of its group commits.
     pub hot_bytes_per_s: u64,
     /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
     pub overlap_bytes: u64,
-    /// The most bytes in flight to the journal. A shard that has none in flight may always add one group flush.
+    /// The most bytes in flight to the journal. A shard that has none in flight may always add one group commit.
     pub journal_in_flight_bytes_max: u64,
     /// Journaled batches are written back to their segment in units of this size. Batches in the page cache are flushed
     /// in units of twice this size.
@@ -50,13 +50,13 @@ impl Default for FlushPolicy {
     }
 }
 
-/// The state of one log, from which the policy plans its next group flush.
+/// The state of one log, from which the policy plans its next group commit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) durability: Durability,
     /// The appended bytes that were submitted neither to the segment file nor to the journal.
     pub(crate) unsubmitted_bytes: u64,
-    /// An earlier group flush has not completed.
+    /// An earlier group commit has not completed.
     pub(crate) is_flushing: bool,
     pub(crate) bytes_per_s: u64,
     pub(crate) journal: JournalAccess,
@@ -92,10 +92,10 @@ pub(crate) enum Plan {
     Wait(Wait),
 }
 
-/// What a postponed group flush waits for.
+/// What a postponed group commit waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// The log's group flush in flight.
+    /// The log's group commit in flight.
     Flush,
     /// The producer's next batches, until this time.
     Batches(Mono),
@@ -122,7 +122,7 @@ impl FlushPolicy {
             };
         }
 
-        // A log has one small group flush in flight to its segment at a time, so that later batches share the next
+        // A log has one small group commit in flight to its segment at a time, so that later batches share the next
         // flush.
         let bypasses_journal = load.unsubmitted_bytes >= self.journal_bypass_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
@@ -138,8 +138,8 @@ impl FlushPolicy {
         }
     }
 
-    /// Whether a log that has `unacknowledged_bytes` at the end of a group flush should [linger](Linger). Only a group
-    /// flush that bypasses the journal is worth a wait.
+    /// Whether a log that has `unacknowledged_bytes` at the end of a group commit should [linger](Linger). Only a group
+    /// commit that bypasses the journal is worth a wait.
     pub(crate) fn should_linger(&self, unacknowledged_bytes: u64, bytes_per_s: u64) -> bool {
         unacknowledged_bytes >= self.journal_bypass_bytes || bytes_per_s >= self.hot_bytes_per_s
     }
@@ -150,7 +150,8 @@ impl FlushPolicy {
     }
 }
 
-/// A short wait after a group flush for the batches that its acknowledgements will trigger. The default waits for none.
+/// A short wait after a group commit for the batches that its acknowledgements will trigger. The default waits for
+/// none.
 ///
 /// A producer with five requests in flight sends the first alone, and four arrive during its flush. Without a wait, the
 /// two groups alternate forever and cost two flushes per five requests. Waiting once merges them. A producer with one
@@ -162,7 +163,7 @@ pub(crate) struct Linger {
 }
 
 impl Linger {
-    /// A group flush has ended after `latency`. `unacknowledged_batches` were in it, or have arrived since.
+    /// A group commit has ended after `latency`. `unacknowledged_batches` were in it, or have arrived since.
     pub(crate) fn after_flush(now: Mono, latency: Duration, unacknowledged_batches: usize) -> Linger {
         Linger { expected_batches: unacknowledged_batches, deadline: now + (latency / 2).min(LINGER_MAX) }
     }

@@ -23,7 +23,7 @@ impl Growth {
         let preallocates_all = config.preallocate && segment_bytes.saturating_sub(reserved) <= self.free_bytes / 2;
         let step = if preallocates_all { segment_bytes } else { self.step(appended) };
 
-        // Growing early keeps the allocation out of the way of group flushes.
+        // Growing early keeps the allocation out of the way of group commits.
         let is_due = preallocates_all || appended + step / 4 > reserved;
         let length = (appended + step).min(segment_bytes).max(appended).next_multiple_of(BLOCK_BYTES);
         (is_due && length > reserved).then_some(length)

@@ -1,20 +1,20 @@
-//! Metrics of the write path: the flush policy's decisions, and the latency of group flushes.
+//! Metrics of the write path: the flush policy's decisions, and the latency of group commits.
 
 use super::policy::{Plan, Wait};
 use crate::histogram::LatencyHistogram;
 
 /// The counters of one `LogSet` since its creation. A log is planned again at every append and completion, so one
-/// group flush may count several waits.
+/// group commit may count several waits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushStats {
-    /// Group flushes that went to the journal.
+    /// Group commits that went to the journal.
     pub journaled: u64,
-    /// Group flushes that were written to their segment.
+    /// Group commits that were written to their segment.
     pub to_segment: u64,
-    /// Group flushes that were written to the page cache.
+    /// Group commits that were written to the page cache.
     pub cached: u64,
-    /// Waits for the log's previous group flush.
+    /// Waits for the log's previous group commit.
     pub flush_waits: u64,
     /// Waits for a producer's next batches.
     pub batch_waits: u64,
@@ -24,7 +24,7 @@ pub struct FlushStats {
     pub journal_waits: u64,
     /// Waits for the page cache to be written back.
     pub write_back_waits: u64,
-    /// Group flushes that the journal refused or lost, and that were written to their segment instead.
+    /// Group commits that the journal refused or lost, and that were written to their segment instead.
     pub journal_refusals: u64,
     /// Write-backs from the journal or the page cache.
     pub write_backs: u64,

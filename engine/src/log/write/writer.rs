@@ -38,7 +38,7 @@ const PARALLEL_WRITE_BYTES_MIN: u64 = 64 << 10;
 
 /// Tracks a segment from its first append until it is sealed.
 ///
-/// For each group flush, the caller routes the appended bytes with [`Self::route_to_segment`] or
+/// For each group commit, the caller routes the appended bytes with [`Self::route_to_segment`] or
 /// [`Self::record_journal_submitted`]. It then issues what [`Self::next_write`] and [`Self::needs_sync`] require,
 /// reports the completions, and reads the result from [`Self::advance_durable`].
 pub(crate) struct SegmentWriter {
@@ -136,7 +136,7 @@ pub(crate) struct WritePlan {
     pub(crate) range: Range<u64>,
     /// Write a block of zeros after the range, so that recovery cannot mistake a recycled file's old bytes for a batch.
     pub(crate) zero_terminator: bool,
-    /// Flush as part of the write, because a group flush is waiting for it.
+    /// Flush as part of the write, because a group commit is waiting for it.
     pub(crate) synced: bool,
 }
 
@@ -147,7 +147,7 @@ pub(crate) struct WriteOptions {
     pub(crate) direct: bool,
     pub(crate) bytes_max: u64,
     pub(crate) in_flight_max: usize,
-    /// Combine a group flush's write and flush into one operation.
+    /// Combine a group commit's write and flush into one operation.
     pub(crate) synced: bool,
 }
 
@@ -340,7 +340,7 @@ impl SegmentWriter {
         matches!(self.resizing, Resizing::AwaitsShrink | Resizing::Shrinking)
     }
 
-    /// Whether a group flush or a write-back has bytes that are not submitted yet.
+    /// Whether a group commit or a write-back has bytes that are not submitted yet.
     pub(crate) fn wants_write(&self) -> bool {
         self.submitted < self.segment_routed_upto.max(self.write_back_upto)
     }

@@ -258,7 +258,7 @@ impl Relocation {
         let mut check = copy.check.take().unwrap_or_else(from_start);
         check.grow(bytes, end);
 
-        // Producers may be waiting for the last step, so it does not yield to their group flushes.
+        // Producers may be waiting for the last step, so it does not yield to their group commits.
         let yields = check.left() > RELOCATE_BYTES as u64;
         let (source, target) = (cx.runtime.scheduler(log.name.data_dir()), cx.runtime.scheduler(&self.to));
         let (from, to) = (names::segment(&log.name.dir, base), names::segment(&self.future_dir, base));
@@ -267,7 +267,7 @@ impl Relocation {
             let _permit = semaphore.acquire().await;
             let mut bytes = RELOCATE_BYTES;
             if yields {
-                // The source sets the size: there the log's own group flushes earn the credit that lets the copy catch
+                // The source sets the size: there the log's own group commits earn the credit that lets the copy catch
                 // up.
                 bytes = source.admit(&io, Background::Maintenance, bytes).await;
                 target.admit(&io, Background::Maintenance, bytes).await;

@@ -89,7 +89,7 @@ impl LogSet {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }
 
-    /// A group flush went to its segment file only because there is no journal. After enough of those, one is created.
+    /// A group commit went to its segment file only because there is no journal. After enough of those, one is created.
     pub(in crate::log::set) fn count_small_flush(&mut self, index: usize) {
         let (dir, now) = (&self.dirs[index], self.now);
         if dir.journal.status.phase != Phase::Absent {
@@ -134,7 +134,7 @@ impl LogSet {
             (Step::Write(at, block, records), JournalFile::Open(file)) => {
                 let op = Op::WriteSynced { file: file.id, at, bufs: vec![records.encode_block(block)] };
                 let purpose = LogOp::JournalWrite { dir: index, sequence: block.sequence, _file: Rc::clone(file) };
-                self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_group_flush(self.now)), op);
+                self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_group_commit(self.now)), op);
             }
             (Step::Grow { location, file_bytes, from, to }, JournalFile::Open(file)) => {
                 let (io, is_closing) = (self.io.clone(), Rc::clone(&self.is_closing));

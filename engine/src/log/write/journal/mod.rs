@@ -1,4 +1,4 @@
-//! The write-ahead journal of a log directory. Small group flushes of all its logs, on all shards, become durable in
+//! The write-ahead journal of a log directory. Small group commits of all its logs, on all shards, become durable in
 //! one write, and are written back to their segments later.
 //!
 //! `shared` is the state machine that all shards drive, and `status` is what it exchanges with them. `queue` holds the

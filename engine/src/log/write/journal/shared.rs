@@ -40,7 +40,7 @@ pub(crate) struct Journal {
 }
 
 enum State {
-    /// There is no file yet. It is created after `flushes_left` more small group flushes, and not before `retry_at`.
+    /// There is no file yet. It is created after `flushes_left` more small group commits, and not before `retry_at`.
     Absent {
         file_bytes: u64,
         flushes_left: u32,
@@ -106,7 +106,7 @@ struct MemberState {
 }
 
 impl Journal {
-    /// A journal whose file is created after `flushes_min` small group flushes, and grows to at most `file_bytes`.
+    /// A journal whose file is created after `flushes_min` small group commits, and grows to at most `file_bytes`.
     /// `None` disables it.
     pub(crate) fn new(file_bytes: Option<u64>, flushes_min: u32, policy: FlushPolicy) -> Journal {
         let absent = |file_bytes| State::Absent { file_bytes, flushes_left: flushes_min, retry_at: Mono(0) };
@@ -172,7 +172,7 @@ impl Journal {
         }
     }
 
-    /// Counts a group flush that a journal would have taken. If it returns a size, the caller creates the file.
+    /// Counts a group commit that a journal would have taken. If it returns a size, the caller creates the file.
     pub(crate) fn count_small_flush(&mut self, now: Mono) -> Option<u64> {
         let State::Absent { file_bytes, flushes_left, retry_at } = &mut self.state else { return None };
         *flushes_left = flushes_left.saturating_sub(1);

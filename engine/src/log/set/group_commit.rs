@@ -10,9 +10,9 @@ use crate::log::write::writer::{CreationState, SegmentWriter};
 use std::time::Duration;
 
 impl LogSet {
-    /// Routes the batches that were appended since the last group flush to the journal or to their segment file, or
+    /// Routes the batches that were appended since the last group commit to the journal or to their segment file, or
     /// lets them wait.
-    pub(super) fn plan_group_flush(&mut self, log: &mut Log) {
+    pub(super) fn plan_group_commit(&mut self, log: &mut Log) {
         // Only the active segment of an online log has a choice. Anything else has to reach its file soon.
         let may_choose = log.status.is_online() && !self.is_closing.get();
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
@@ -46,7 +46,7 @@ impl LogSet {
             Plan::Wait(Wait::Flush | Wait::Allocation) => {}
         }
 
-        // A journal is created on demand, once enough group flushes would have used one.
+        // A journal is created on demand, once enough group commits would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
         if plan == Plan::Segment && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
             self.count_small_flush(log.dir.log_dir);
@@ -79,7 +79,7 @@ impl LogSet {
         }
     }
 
-    /// A group flush has completed, and is about to be acknowledged. On a busy log, the next group flush
+    /// A group commit has completed, and is about to be acknowledged. On a busy log, the next group commit
     /// [lingers](Linger) for the batches that producers send in response.
     pub(super) fn linger_after_flush(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
         let Some(log) = self.logs.get_any_mut(id) else { return };

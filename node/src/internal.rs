@@ -9,7 +9,7 @@ pub use crate::disk_reads::{DiskReadQueue, MAX_WAIT_MS};
 pub use crate::lifecycle::Lifecycle;
 pub use crate::mailboxes::{Mailboxes, mesh};
 pub use crate::reconfig::{MainThreadTask, Reconfigurer};
-pub use crate::request_kinds::{is_produce, is_serialized, may_overtake};
+pub use crate::request_kinds::{is_one_at_a_time, is_produce, may_overtake};
 pub use crate::version::init as init_version;
 
 use crate::budget::RemoteBudget;

@@ -216,7 +216,7 @@ mod tests {
 
         let admitted = |port: u16, host: u8| {
             let (ip, local) = (IpAddr::from([10, 0, 0, host]), SocketAddr::from(([10, 0, 0, 9], port)));
-            (0..99).take_while(|_| admission.enter_at(ip, Some(local)).is_ok()).count()
+            (0..99).take_while(|_| admission.admit(ip, Some(local)).is_ok()).count()
         };
         assert_eq!([admitted(1, 1), admitted(1, 2)], [2, 1]);
         assert_eq!([admitted(2, 1), admitted(2, 3)], [9, 1], "only descriptors bound it: 11 per address, 13 in all");

@@ -461,7 +461,7 @@ where
     tracing::error!("a partition is offline until a restart can read it; its files are unchanged: {error}");
     let store = broker.store_mut();
     store.count_log(found.name.data_dir());
-    let log = store.logs.adopt(log::RecoveredLog::unreadable(found), log::LogConfig::unknown());
+    let log = store.logs.add_recovered(log::RecoveredLog::unreadable(found), log::LogConfig::unknown());
     broker.adopt_unreadable(log, &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
 }
 
@@ -491,7 +491,7 @@ fn adopt<R>(
     store.count_log(&dir);
     // The log gets its topic's configuration from the metadata before any append, but perhaps after the first retention
     // check. Until then, and if no metadata names it, nothing is deleted from it.
-    let log = store.logs.adopt(recovered, log::LogConfig::unknown());
+    let log = store.logs.add_recovered(recovered, log::LogConfig::unknown());
     if missing_start.is_some() {
         store.logs.set_missing_start(log, missing_start);
     }

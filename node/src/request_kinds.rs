@@ -7,7 +7,7 @@ use protocol::ApiKey;
 ///
 /// ListOffsets must wait for an earlier Fetch. Otherwise its response, which arrives later, could carry an older high
 /// watermark. The Java consumer then computes a negative lag, and Kafka Streams can stall the task.
-pub fn is_serialized(frame: &[u8]) -> bool {
+pub fn is_one_at_a_time(frame: &[u8]) -> bool {
     use ApiKey::*;
     const KEYS: u128 = {
         let keys = [

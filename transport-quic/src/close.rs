@@ -15,13 +15,16 @@ pub enum CloseCode {
     FrameCut = 2,
     /// An error for which a Kafka broker would close a TCP connection.
     RequestRefused = 3,
-    /// More channels than the server allows.
+    /// Too many streams: a connection limit, such as `max.connections`, counts each stream as one connection.
     TooManyWires = 4,
     /// The server is shutting down.
     GoingAway = 5,
 }
 
 impl CloseCode {
+    /// The peer has opened more streams than the connection limits allow.
+    pub const TOO_MANY_STREAMS: CloseCode = CloseCode::TooManyWires;
+
     /// The code that the peer gets for `reason`.
     pub fn of(reason: &CloseReason) -> CloseCode {
         match reason {
@@ -31,7 +34,7 @@ impl CloseCode {
             CloseReason::Slow { .. } | CloseReason::Requested(_) | CloseReason::Tls(_) | CloseReason::Io(_) => {
                 CloseCode::RequestRefused
             }
-            CloseReason::TooMany { .. } | CloseReason::TooManyFromIp { .. } => CloseCode::TooManyWires,
+            CloseReason::TooMany { .. } | CloseReason::TooManyFromIp { .. } => CloseCode::TOO_MANY_STREAMS,
             CloseReason::Stopping => CloseCode::GoingAway,
         }
     }

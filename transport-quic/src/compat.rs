@@ -1,13 +1,39 @@
 //! The names of release 0.3 that have been replaced, and the frame codec of release 0.1 as a wrapper around
 //! [`transport::inbound`]. The binary uses none of them.
 
-use crate::{ForwardedDatagrams, QuicTransport};
+use crate::refusals::Refusals;
+use crate::{ForwardedDatagrams, QuicDialer, QuicTransport};
+use engine::io::OpCompletion;
+use engine::shard::Io;
 use engine::time::Mono;
+use std::net::SocketAddr;
 
 pub use crate::{DialEvent as Dialed, DialTarget as Callee, ForwardedDatagrams as Stray};
 
 #[deprecated(note = "use `ClientCrypto`")]
 pub type Greeting = crate::ClientCrypto;
+
+impl QuicDialer {
+    #[doc(hidden)]
+    #[deprecated(note = "use `disconnect`")]
+    pub fn hang_up(&mut self, connection: u64) {
+        self.disconnect(connection);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_received_at`")]
+    pub fn heard(&self, connection: u64) -> Option<Mono> {
+        self.last_received_at(connection)
+    }
+}
+
+impl Refusals {
+    #[doc(hidden)]
+    #[deprecated(note = "use `filter_completion`")]
+    pub fn sift(&self, io: &Io, done: OpCompletion, refused: impl FnMut(SocketAddr)) -> Option<OpCompletion> {
+        self.filter_completion(io, done, refused)
+    }
+}
 
 impl QuicTransport {
     #[doc(hidden)]

@@ -34,7 +34,7 @@ pub struct DialTarget {
     pub address: SocketAddr,
     /// The host that its certificate must name.
     pub host: String,
-    /// The client certificate and the trusted CAs.
+    /// The client TLS configuration: its certificate and the trusted CAs.
     pub greeting: ClientCrypto,
     /// The keep-alive interval, in milliseconds. A dead peer process is noticed only by the ICMP reply to a packet.
     pub ping_ms: u64,
@@ -127,7 +127,8 @@ impl QuicDialer {
     /// Starts a connection with the id `connection`.
     pub fn connect(&mut self, connection: u64, target: DialTarget) -> io::Result<()> {
         let socket = self.sockets.socket_for(target.address).ok_or(io::ErrorKind::NetworkUnreachable)?;
-        let mut config = ClientConfig::new(target.greeting);
+        let client_tls = target.greeting;
+        let mut config = ClientConfig::new(client_tls);
         config.transport_config(Arc::new(tuning::link(target.address.ip(), self.congestion, target.ping_ms)));
         config.initial_dst_cid_provider(Arc::clone(&self.initial_ids));
         let started = self.endpoint.connect(self.clock.instant(self.now), config, target.address, &target.host);
@@ -150,7 +151,7 @@ impl QuicDialer {
     }
 
     /// Closes a connection and its channels. CONNECTION_CLOSE is sent once; if it is lost, the peer times out.
-    pub fn hang_up(&mut self, connection: u64) {
+    pub fn disconnect(&mut self, connection: u64) {
         let Some(mut connection) = self.connections.remove(&connection) else { return };
         let now = self.clock.instant(self.now);
         connection.quic.close(now, CloseCode::NoError.into(), Bytes::new());
@@ -159,7 +160,7 @@ impl QuicDialer {
     }
 
     /// When a connection last received a datagram.
-    pub fn heard(&self, connection: u64) -> Option<Mono> {
+    pub fn last_received_at(&self, connection: u64) -> Option<Mono> {
         self.connections.get(&connection).map(|connection| connection.last_received_at)
     }
 
@@ -201,12 +202,12 @@ impl QuicDialer {
                 arrived = Some((datagrams, BytesMut::from(bytes)));
             }
         });
-        let Some((Datagrams { peer, ecn, each, .. }, mut bytes)) = arrived else { return };
+        let Some((Datagrams { peer, ecn, each: segment_size, .. }, mut bytes)) = arrived else { return };
 
         let (instant, ecn) = (self.clock.instant(now), sockets::ecn_of(ecn));
         let mut connection: Option<&mut ClientConnection> = None;
         while !bytes.is_empty() {
-            let datagram = bytes.split_to(each.clamp(1, bytes.len()));
+            let datagram = bytes.split_to(segment_size.clamp(1, bytes.len()));
             self.packets.clear();
             let event = self.endpoint.handle(instant, peer, None, ecn, datagram, &mut self.packets);
             let Some(DatagramEvent::ConnectionEvent(handle, event)) = event else { continue };

@@ -140,8 +140,11 @@ impl ServerTransport for QuicTransport {
         let Some(refusals) = &self.refusals else { return self.handle_completion(done, now) };
 
         let mut peers = Vec::new();
-        let done =
-            refusals.sift_with(done, |peer| peers.push(peer), |token, op| self.sockets.ops.push_back((token, op)));
+        let done = refusals.filter_completion_with(
+            done,
+            |peer| peers.push(peer),
+            |token, op| self.sockets.ops.push_back((token, op)),
+        );
         peers.into_iter().for_each(|peer| self.refused(peer));
         if let Some(done) = done {
             self.handle_completion(done, now);

@@ -138,7 +138,7 @@ impl QuicLinks {
     /// Takes the completion of one of [its ops](QuicDialer::is_mine).
     pub fn handle(&mut self, done: OpCompletion, now: Mono) {
         // An ICMP "port unreachable" error fails the connections to that peer.
-        if let Some(done) = self.refusals.sift(&self.io, done, |peer| self.dialer.refused(peer)) {
+        if let Some(done) = self.refusals.filter_completion(&self.io, done, |peer| self.dialer.refused(peer)) {
             self.dialer.handle(done, now);
         }
     }
@@ -175,8 +175,8 @@ impl Dialer for QuicLinks {
         // A connection that has received nothing lately is probably dead, and would delay the new link.
         let is_unresponsive =
             |received_at: Mono| received_at.plus_millis(ping_ms(&dial.to) + UNRESPONSIVE_MS) < self.io.now();
-        if let Some((conn_id, _)) =
-            known.take_if(|(conn_id, is_up)| *is_up && self.dialer.heard(*conn_id).is_some_and(is_unresponsive))
+        if let Some((conn_id, _)) = known
+            .take_if(|(conn_id, is_up)| *is_up && self.dialer.last_received_at(*conn_id).is_some_and(is_unresponsive))
         {
             self.fail(conn_id, &io::Error::new(io::ErrorKind::TimedOut, "it has stopped responding"));
         }
@@ -333,7 +333,7 @@ impl QuicLinks {
         };
 
         if attempt.until.is_some_and(|until| until <= now) {
-            self.dialer.hang_up(conn_id);
+            self.dialer.disconnect(conn_id);
             attempt.failed(io::ErrorKind::TimedOut.into());
         }
         if matches!(attempt.probe, Probe::InFlight(until) if until <= now) {
@@ -412,7 +412,7 @@ impl QuicLinks {
     }
 
     fn remove(&mut self, conn_id: u64) -> Option<PeerConnection> {
-        self.dialer.hang_up(conn_id);
+        self.dialer.disconnect(conn_id);
         self.probes.close(LinkId(conn_id));
         self.connection_of.retain(|_, connection| *connection != conn_id);
         self.connections.remove(&conn_id)

@@ -27,11 +27,16 @@ impl Refusals {
     ///
     /// A queued error fails whichever op comes next, so such a send is resubmitted, and such a receive counts as
     /// interrupted.
-    pub fn sift(&self, io: &Io, done: OpCompletion, refused: impl FnMut(SocketAddr)) -> Option<OpCompletion> {
-        self.sift_with(done, refused, |token, op| io.submit(token, op))
+    pub fn filter_completion(
+        &self,
+        io: &Io,
+        done: OpCompletion,
+        refused: impl FnMut(SocketAddr),
+    ) -> Option<OpCompletion> {
+        self.filter_completion_with(done, refused, |token, op| io.submit(token, op))
     }
 
-    pub(crate) fn sift_with(
+    pub(crate) fn filter_completion_with(
         &self,
         mut done: OpCompletion,
         mut refused: impl FnMut(SocketAddr),

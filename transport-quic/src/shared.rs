@@ -40,13 +40,13 @@ impl Shared {
 
     /// Counts one more channel from `ip` on the listener at `local`, or returns the limit that it exceeds.
     pub(crate) fn admit(&mut self, ip: IpAddr, local: SocketAddr) -> Result<(), CloseReason> {
-        self.admission.enter_at(ip, Some(local))?;
+        self.admission.admit(ip, Some(local))?;
         self.admitted += 1;
         Ok(())
     }
 
     pub(crate) fn release_admission(&mut self, ip: IpAddr, local: SocketAddr) {
-        self.admission.leave_at(ip, Some(local), None);
+        self.admission.release(ip, Some(local), None);
         self.admitted -= 1;
     }
 }

@@ -200,8 +200,9 @@ impl Sockets {
             Some(EcnCodepoint::Ect1) => Ecn::Ect1,
             Some(EcnCodepoint::Ce) => Ecn::Congested,
         };
-        let each = transmit.segment_size.unwrap_or(transmit.size);
-        let datagrams = Box::new(Datagrams { peer: transmit.destination, local: transmit.src_ip, ecn, each });
+        let segment_size = transmit.segment_size.unwrap_or(transmit.size);
+        let datagrams =
+            Box::new(Datagrams { peer: transmit.destination, local: transmit.src_ip, ecn, each: segment_size });
         self.submit(OpKind::Send, index, datagrams, packets.into());
     }
 

@@ -116,7 +116,7 @@ impl Stream {
     /// Whether it would read if the budget allowed.
     pub(crate) fn wants_to_read(&self, shared: &Shared) -> bool {
         let accepts_requests = self.phase == Phase::Open && !shared.is_stopping;
-        accepts_requests && self.read_state == ReadState::Readable && self.channel.is_within(&shared.limits)
+        accepts_requests && self.read_state == ReadState::Readable && self.channel.can_read_request(&shared.limits)
     }
 
     /// Reads and dispatches requests as far as the limits allow. An error closes the channel; valid frames before it

@@ -338,12 +338,12 @@ impl ServerTransport for TcpTransport {
         TcpTransport::poll_migration(self)
     }
 
-    fn adopt(&mut self, socket: Socket, moving: MigrationState, now: Mono) -> Option<ConnId> {
-        TcpTransport::adopt(self, socket, moving, now)
+    fn adopt(&mut self, socket: Socket, migration: MigrationState, now: Mono) -> Option<ConnId> {
+        TcpTransport::adopt(self, socket, migration, now)
     }
 
-    fn abort_migration(&mut self, moving: &MigrationState) {
-        TcpTransport::abort_migration(self, moving);
+    fn abort_migration(&mut self, migration: &MigrationState) {
+        TcpTransport::abort_migration(self, migration);
     }
 }
 
@@ -417,7 +417,7 @@ impl TcpTransport {
             return self.refuse(socket);
         };
         // Count the connection against `max.connections` and the per-IP limits.
-        if let Err(reason) = self.admission.enter_at(peer.ip(), Some(local)) {
+        if let Err(reason) = self.admission.admit(peer.ip(), Some(local)) {
             self.events.push_back(Event::Refused { peer, reason });
             return self.refuse(socket);
         }

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use transport::channel::Channel;
 use transport::inbound::Inbound;
 use transport::pace::FrameTimeout;
-use transport::{Limits, MigrationState, Parcel};
+use transport::{Limits, MigrationState, OpaqueState};
 
 /// A connection without its socket, and without requests in flight.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Detached {
 
     pub(crate) fn into_migration_state(self) -> MigrationState {
         let (peer, local, is_established) = (self.peer, self.local, !self.is_handshaking());
-        MigrationState { peer, local, is_established, state: Parcel::new(NAMESPACE, self) }
+        MigrationState { peer, local, is_established, state: OpaqueState::new(NAMESPACE, self) }
     }
 
     /// The state of a connection that has no pending request and no unsent response.

@@ -193,11 +193,11 @@ impl Admission {
 
     /// Counts a new connection from `ip`, or returns the limit that it exceeds.
     pub fn enter(&self, ip: IpAddr) -> Result<(), CloseReason> {
-        self.enter_at(ip, None)
+        self.admit(ip, None)
     }
 
     /// As [`Admission::enter`], and also applies the limits of the listener at `local`.
-    pub fn enter_at(&self, ip: IpAddr, local: Option<SocketAddr>) -> Result<(), CloseReason> {
+    pub fn admit(&self, ip: IpAddr, local: Option<SocketAddr>) -> Result<(), CloseReason> {
         let mut counters = self.lock();
         let index = counters.listener_at(local);
         // A dual-stack socket reports IPv4 clients with IPv4-mapped addresses. Count both forms together.
@@ -217,11 +217,11 @@ impl Admission {
 
     /// Counts a closed connection. `shard` is the shard that it was assigned to, if any.
     pub fn leave(&self, ip: IpAddr, shard: Option<usize>) {
-        self.leave_at(ip, None, shard);
+        self.release(ip, None, shard);
     }
 
-    /// As [`Admission::leave`], for a connection from [`Admission::enter_at`]. Pass the same `local`.
-    pub fn leave_at(&self, ip: IpAddr, local: Option<SocketAddr>, shard: Option<usize>) {
+    /// As [`Admission::leave`], for a connection from [`Admission::admit`]. Pass the same `local`.
+    pub fn release(&self, ip: IpAddr, local: Option<SocketAddr>, shard: Option<usize>) {
         let mut counters = self.lock();
         counters.total -= 1;
         if let Some(index) = counters.listener_at(local) {
@@ -288,9 +288,9 @@ mod tests {
         admission.add_listener("SHARED".to_owned(), vec![shared]);
         admission.add_listener("OTHER".to_owned(), vec![other]);
         admission.set_reserve(Reserve { listener: "SHARED".to_owned(), addresses: [broker, blocked].into(), max: 5 });
-        let admitted = |ip, local| (0..9).take_while(|_| admission.enter_at(ip, Some(local)).is_ok()).count();
+        let admitted = |ip, local| (0..9).take_while(|_| admission.admit(ip, Some(local)).is_ok()).count();
 
-        assert!(admission.enter_at(broker, Some(shared)).is_ok());
+        assert!(admission.admit(broker, Some(shared)).is_ok());
         assert_eq!([admitted(client, shared), admitted(broker, other), admitted(blocked, shared)], [1, 0, 0]);
         assert!(matches!(admission.check_broker(broker, shared), Some(Ok(()))));
         assert_eq!(admitted(broker, shared), 3);

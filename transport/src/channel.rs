@@ -102,7 +102,7 @@ impl Channel {
     }
 
     /// Whether the per-channel limits allow reading another request.
-    pub fn is_within(&self, limits: &Limits) -> bool {
+    pub fn can_read_request(&self, limits: &Limits) -> bool {
         !self.is_muted
             && self.replies.len() < limits.requests_in_flight_max
             && self.replies.waiting_bytes() < limits.pending_bytes_max()

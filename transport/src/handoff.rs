@@ -8,26 +8,26 @@ use std::net::SocketAddr;
 
 /// A transport's private state, addressed to the same transport on another shard.
 #[derive(Debug)]
-pub struct Parcel {
+pub struct OpaqueState {
     /// The transport that sent it, and receives it.
     pub namespace: Namespace,
     content: Box<dyn Any + Send + Sync>,
 }
 
-impl Parcel {
+impl OpaqueState {
     /// Wraps `content`.
-    pub fn new(namespace: Namespace, content: impl Any + Send + Sync) -> Parcel {
-        Parcel { namespace, content: Box::new(content) }
+    pub fn new(namespace: Namespace, content: impl Any + Send + Sync) -> OpaqueState {
+        OpaqueState { namespace, content: Box::new(content) }
     }
 
     /// The content. Panics if it is not a `T`.
     pub fn open<T: Any>(self) -> T {
-        *self.content.downcast().unwrap_or_else(|_| panic!("a transport only receives its own parcels"))
+        *self.content.downcast().unwrap_or_else(|_| panic!("a transport only receives state of its own type"))
     }
 }
 
 /// Datagrams that are forwarded to the shard that owns their connection. Delivery is best effort.
-pub type ForwardedDatagrams = Parcel;
+pub type ForwardedDatagrams = OpaqueState;
 
 /// A connection that migrates to another shard.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct Migration {
     pub conn: Option<ConnId>,
     /// The socket, which the caller releases from the driver. No op is pending on it.
     pub socket: Socket,
-    /// The connection's state.
+    /// The transport's state of the connection, for the destination shard.
     pub moving: MigrationState,
 }
 
@@ -52,7 +52,7 @@ pub struct MigrationState {
     /// Whether its handshake is complete.
     pub is_established: bool,
     /// The transport's private state.
-    pub state: Parcel,
+    pub state: OpaqueState,
 }
 
 impl MigrationState {

@@ -40,7 +40,7 @@ pub use compat::in_root::*;
 pub use counters::TransportCounters;
 pub use dialer::{Destination, Dial, Dialer, LinkId, Sink};
 pub use event::{CloseReason, ConnId, Event};
-pub use handoff::{ForwardedDatagrams, Migration, MigrationState, Parcel};
+pub use handoff::{ForwardedDatagrams, Migration, MigrationState, OpaqueState};
 pub use limits::Limits;
 pub use namespace::Namespace;
 pub use plugin::{Binding, ListenContext, Listener, Plugin, Role};

@@ -153,12 +153,12 @@ pub trait ServerTransport {
     }
 
     /// Takes over a connection that migrated from another shard. `None` if it is closed instead.
-    fn adopt(&mut self, _socket: Socket, _moving: MigrationState, _now: Mono) -> Option<ConnId> {
+    fn adopt(&mut self, _socket: Socket, _migration: MigrationState, _now: Mono) -> Option<ConnId> {
         unreachable!("no connection leaves this transport");
     }
 
     /// Releases the connection count of a migrating connection whose socket was lost.
-    fn abort_migration(&mut self, _moving: &MigrationState) {}
+    fn abort_migration(&mut self, _migration: &MigrationState) {}
 
     /// The next datagrams that arrived on the wrong shard, and the shard that owns their connection.
     fn poll_misrouted(&mut self) -> Option<(usize, ForwardedDatagrams)> {

@@ -3,12 +3,24 @@
 
 use crate::internal::RetentionHold;
 use crate::log::{
-    Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogId, LogSet, ReadError, Shutdown, TimeHit,
-    VerbatimError,
+    Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogConfig, LogId, LogSet, ReadError, RecoveredLog,
+    Shutdown, TimeHit, VerbatimError,
 };
 use records::batch::BatchView;
 
 impl LogSet {
+    #[doc(hidden)]
+    #[deprecated(note = "use `add_recovered`")]
+    pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
+        self.add_recovered(recovered, config)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `segment_timestamps`")]
+    pub fn segment_times(&self, id: LogId) -> Vec<(i64, i64)> {
+        self.segment_timestamps(id)
+    }
+
     /// Sets the replication hold. The log counts as replicated unless `offset` is `i64::MAX`.
     #[doc(hidden)]
     #[deprecated(note = "use `mark_replicated` and `set_retention_hold`")]

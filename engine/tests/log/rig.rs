@@ -187,7 +187,7 @@ impl Rig {
         self.uids.insert(folder.clone(), log.uid);
         let behind = log.batches_after_snapshot.iter().map(|batch| batch.header.base_offset).collect();
         self.recovered.insert(folder.clone(), (log.snapshot.take(), behind));
-        let id = self.set().adopt(log, config.clone());
+        let id = self.set().add_recovered(log, config.clone());
         self.logs.insert(folder, id);
     }
 

@@ -132,7 +132,7 @@ impl Stream {
         self.plain.drain(..std::mem::take(&mut self.read));
         if let Err(error) = tls.receive(&mut room[..count], |plain| self.plain.extend_from_slice(plain)) {
             // The peer's log should say why, too.
-            let _ = self.socket.write_all(&tls.last_words());
+            let _ = self.socket.write_all(&tls.take_alert());
             return Err(refusal(error));
         }
         Ok(count)

@@ -82,7 +82,7 @@ pub(super) fn for_shards(
             frame_bytes_max: config.request_bytes_max,
             idle_ms: config.idle_ms,
             budget_bytes: budget.network_bytes,
-            is_large_ask: request_kinds::is_serialized,
+            is_large_ask: request_kinds::is_one_at_a_time,
             may_overtake: request_kinds::may_overtake,
             is_brief: request_kinds::is_produce,
             ..Limits::default()

@@ -107,7 +107,7 @@ pub(crate) mod in_root {
 
 pub(crate) mod in_boot {
     #[deprecated(note = "use `node::internal`")]
-    pub use crate::request_kinds::{is_produce as is_brief, is_serialized as is_large_ask, may_overtake};
+    pub use crate::request_kinds::{is_one_at_a_time as is_large_ask, is_produce as is_brief, may_overtake};
 }
 
 pub(crate) mod in_cluster {

@@ -46,7 +46,7 @@ where
             frame_bytes_max: FRAME_BYTES_MAX,
             budget_bytes: 4 * FRAME_BYTES_MAX,
             idle_ms: Some(IDLE_MS),
-            is_large_ask: crate::request_kinds::is_serialized,
+            is_large_ask: crate::request_kinds::is_one_at_a_time,
             ..Limits::default()
         };
         let admission = Arc::new(Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new()));

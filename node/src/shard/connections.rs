@@ -114,7 +114,7 @@ where
     pub(super) fn send_migrating_connections(&mut self) {
         loop {
             let migration = self.transports.values_mut().find_map(ServerTransport::poll_migration);
-            let Some(Migration { to, conn, socket, moving }) = migration else { break };
+            let Some(Migration { to, conn, socket, moving: transport_state }) = migration else { break };
             conn.into_iter().for_each(|conn| self.unidentified.forget(conn));
             let state = conn.and_then(|conn| self.broker.detach_connection(broker::ConnId(conn.0)));
 
@@ -124,9 +124,8 @@ where
             if conn.is_some() {
                 marks::reached!("node: a connection moved to another shard");
             }
-            if let Err(migrated) =
-                self.mailboxes.send_connection(shard_id(to), Box::new(MigratedConnection { socket, moving, state }))
-            {
+            let migrated = Box::new(MigratedConnection { socket, moving: transport_state, state });
+            if let Err(migrated) = self.mailboxes.send_connection(shard_id(to), migrated) {
                 self.close_migrating_connection(*migrated);
             }
         }
@@ -138,18 +137,19 @@ where
             return self.pending_connections.push(migrated);
         };
 
-        let MigratedConnection { socket, moving, state } = migrated;
-        let (peer, local, is_handshaking) = (moving.peer, moving.local, moving.is_handshaking());
+        let MigratedConnection { socket, moving: transport_state, state } = migrated;
+        let (peer, local, is_handshaking) =
+            (transport_state.peer, transport_state.local, transport_state.is_handshaking());
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
-                transport.abort_migration(&moving);
+                transport.abort_migration(&transport_state);
                 return tracing::error!(target: LOGGER, %peer, "a connection was lost between two shards: {error}");
             }
         };
 
         // A connection in its TLS handshake is announced later, by `Event::Opened`.
-        if let Some(conn) = transport.adopt(socket, moving, mono).filter(|_| !is_handshaking) {
+        if let Some(conn) = transport.adopt(socket, transport_state, mono).filter(|_| !is_handshaking) {
             self.await_identity(conn, peer, local, state.is_none());
             let conn = broker::ConnId(conn.0);
             let input = match state {

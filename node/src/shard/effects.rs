@@ -154,9 +154,9 @@ where
     }
 
     /// Has the main thread validate the keystores of a config change, because reading them blocks.
-    fn validate_keystores(&mut self, ticket: u64, values: broker::config::Values, named: Vec<String>) {
+    fn validate_keystores(&mut self, ticket: u64, values: broker::config::Values, changed_keys: Vec<String>) {
         let (io, inbox, (sender, receiver)) = (self.io.clone(), Rc::clone(&self.inbox), channel());
-        (self.to_main_thread)(MainThreadTask::TryStores { values, named, answer: sender });
+        (self.to_main_thread)(MainThreadTask::TryStores { values, named: changed_keys, answer: sender });
         self.io.spawn(async move {
             // The task is dropped if there is no main thread, as in the simulator. The change is then accepted.
             let result = reconfig::recv_from_thread(&io, receiver).await.unwrap_or(Ok(()));

@@ -18,7 +18,8 @@ where
     /// Includes this shard in the distribution of new connections, and lets connections migrate, if the driver supports
     /// it.
     pub fn enable_connection_migration(&mut self) {
-        if self.io.with_driver(|driver| driver.hands_over()) {
+        let supports_migration = self.io.with_driver(|driver| driver.hands_over());
+        if supports_migration {
             self.transports
                 .values_mut()
                 .for_each(|transport| transport.enable_migration(usize::from(self.mailboxes.shard_id().0)));

@@ -25,7 +25,8 @@ impl<R> EngineStore<R> {
         if new.dir == DirChoice::Offline {
             // The placeholder rejects appends, so no file at this path is touched.
             let name = LogName { dir: self.dirs[0].path.join(dir_name) };
-            let id = self.logs.adopt(RecoveredLog::hidden(name, new.topic_id, new.partition), new.config.clone());
+            let id =
+                self.logs.add_recovered(RecoveredLog::hidden(name, new.topic_id, new.partition), new.config.clone());
             self.offline_logs.insert(id);
             return id;
         }
@@ -78,7 +79,7 @@ impl<R> EngineStore<R> {
                  rejects writes. Restore the directory and restart; `ringlog verify` says what else can be done"
             );
         }
-        Some(self.logs.adopt(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone()))
+        Some(self.logs.add_recovered(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone()))
     }
 
     /// Finds a directory of this name that a crash left without a topic id, and counts a log there. Creating the log

@@ -94,7 +94,7 @@ impl<R> LogStorage<R> for EngineStore<R> {
     }
 
     fn segment_timestamps(&self, log: LogId) -> Vec<(i64, i64)> {
-        self.logs.segment_times(log)
+        self.logs.segment_timestamps(log)
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {

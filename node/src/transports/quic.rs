@@ -156,17 +156,18 @@ impl Quic {
             let mut to_brokers = None;
             if let Some((at, tls)) = brokers {
                 first.get_or_insert_with(|| tls.identity.clone());
-                let (handshake, greeting) =
+                let (handshake, client_tls) =
                     quic.of_nodes(config, &cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
                 match handshakes.get_mut(*at) {
                     Some(shared) => *shared = handshake,
                     None => handshakes.push(handshake),
                 }
-                to_brokers = Some(greeting);
+                to_brokers = Some(client_tls);
             }
-            let (handshake, greeting) = quic.of_nodes(config, &cluster.controller_listener_name, controllers, false)?;
+            let (handshake, client_tls) =
+                quic.of_nodes(config, &cluster.controller_listener_name, controllers, false)?;
             quic.links = Some(Linking {
-                greetings: (to_brokers, greeting),
+                greetings: (to_brokers, client_tls),
                 controller: Server::of_controller(handshake, congestion, &secret(&controllers.identity, "controller")),
                 congestion,
             });
@@ -202,11 +203,11 @@ impl Quic {
             Ok::<_, TlsError>(NodeTls { identity, trusted, checks_names })
         };
         let policy = Policy::read(Keys::of_listener(&config.statics, listener));
-        let (handshake, greeting) = (tls.server_with(serves_clients, &policy)?, tls.client_with(&policy)?);
+        let (handshake, client_tls) = (tls.server_with(serves_clients, &policy)?, tls.client_with(&policy)?);
         let server_policy = policy.clone();
         let server = move |stores: &Stores| with(stores)?.server_with(serves_clients, &server_policy);
         let client = move |stores: &Stores| with(stores)?.client_with(&policy);
-        Ok((self.renewable(listener, true, handshake, server), self.renewable(listener, true, greeting, client)))
+        Ok((self.renewable(listener, true, handshake, server), self.renewable(listener, true, client_tls, client)))
     }
 
     fn renewable<T: ?Sized + Send + Sync + 'static>(

@@ -120,7 +120,7 @@ impl Shard {
             if let Some((upto, state)) = log.snapshot.take() {
                 look.snapshots.insert((dir.clone(), upto), state);
             }
-            ids.push((dir, set.adopt(log, LogConfig { retention_ms: -1, ..LogConfig::default() })));
+            ids.push((dir, set.add_recovered(log, LogConfig { retention_ms: -1, ..LogConfig::default() })));
         }
         Shard { io: io.clone(), set, ids, damaged: Vec::new() }
     }

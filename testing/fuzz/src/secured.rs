@@ -180,7 +180,7 @@ pub fn records(data: &[u8]) {
         if session.receive(piece, |plain| panic!("{plain:?} came without a handshake")).is_err()
             || session.seal(&[b""]).is_err()
         {
-            session.last_words();
+            session.take_alert();
             return;
         }
     }

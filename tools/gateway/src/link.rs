@@ -367,7 +367,7 @@ fn why_refused(error: &ConnectionError) -> String {
         ConnectionError::ApplicationClosed(close) if close.error_code == VarInt::from(CloseCode::GoingAway) => {
             "it is shutting down".to_owned()
         }
-        ConnectionError::ApplicationClosed(close) if close.error_code == VarInt::from(CloseCode::TooManyWires) => {
+        ConnectionError::ApplicationClosed(close) if close.error_code == VarInt::from(CloseCode::TOO_MANY_STREAMS) => {
             "it has reached max.connections or max.connections.per.ip".to_owned()
         }
         ConnectionError::Reset => "it does not know the connection, as after a restart".to_owned(),

@@ -213,7 +213,7 @@ fn each_channel_counts_against_the_connection_limit() {
     channels.iter().for_each(|channel| world.clients[client].send(*channel, &framed(b"x")));
     world.run_ms(100);
     assert_eq!(world.frames().len(), 2, "the first channel has the place of its connection");
-    assert_eq!(stream_state(&world, client, channels[2]).reset, code(CloseCode::TooManyWires));
+    assert_eq!(stream_state(&world, client, channels[2]).reset, code(CloseCode::TOO_MANY_STREAMS));
     assert!(last(&world).starts_with("refused 40000: 2 connections from this address"), "{}", last(&world));
     let (conn, seq, _) = world.frames().remove(0);
     world.reply(conn, seq, b"done");

@@ -113,7 +113,7 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].take() else { return };
         self.budget.account(conn.channel.cost_bytes(), 0);
         self.zero_copy_count -= conn.channel.zero_copy_count();
-        self.admission.leave_at(conn.peer.ip(), Some(conn.local), self.own_shard);
+        self.admission.release(conn.peer.ip(), Some(conn.local), self.own_shard);
         self.free_slots.push(slot);
         self.prune_timers();
     }

@@ -35,18 +35,18 @@ impl TcpTransport {
     }
 
     /// Takes over a connection that migrated from another shard. `None` if it is closed instead, because of a shutdown.
-    pub fn adopt(&mut self, socket: Socket, moving: MigrationState, now: Mono) -> Option<ConnId> {
+    pub fn adopt(&mut self, socket: Socket, migration: MigrationState, now: Mono) -> Option<ConnId> {
         if self.is_stopping {
-            self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.own_shard);
+            self.admission.release(migration.peer.ip(), Some(migration.local), self.own_shard);
             self.refuse(socket);
             return None;
         }
-        Some(self.register(socket, moving.state.open(), now))
+        Some(self.register(socket, migration.state.open(), now))
     }
 
     /// Releases the connection count of a migrating connection whose socket was lost.
-    pub fn abort_migration(&mut self, moving: &MigrationState) {
-        self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.own_shard);
+    pub fn abort_migration(&mut self, migration: &MigrationState) {
+        self.admission.release(migration.peer.ip(), Some(migration.local), self.own_shard);
     }
 
     /// Takes the next step of a connection's migration.

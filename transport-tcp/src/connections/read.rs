@@ -134,7 +134,7 @@ impl TcpTransport {
 
         // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
         // Either way the timeout of its partial frame is paused, because the delay is not the peer's.
-        if !conn.channel.is_within(&self.limits) {
+        if !conn.channel.can_read_request(&self.limits) {
             return conn.channel.frame_timeout_mut().pause();
         }
         let is_reserved = conn.reserved_bytes > 0 && conn.channel.cost_bytes() < conn.reserved_bytes;
@@ -149,15 +149,15 @@ impl TcpTransport {
         let before = conn.channel.inbound.held_bytes();
         let copied_before = conn.channel.inbound.copied_bytes();
         conn.is_receiving_head =
-            conn.tls.is_none() && conn.channel.inbound.expects_large() && self.head_receives < HEAD_RECEIVES_MAX;
+            conn.tls.is_none() && conn.channel.inbound.expects_large_frame() && self.head_receives < HEAD_RECEIVES_MAX;
         self.head_receives += usize::from(conn.is_receiving_head);
         let into = match conn.tls {
             Some(_) if !is_budget_exhausted && conn.channel.inbound.awaited_bytes() >= TLS_RECEIVE_BYTES => {
                 RecvInto::Buf(Buf::with_capacity(TLS_RECEIVE_BYTES))
             }
             Some(_) => RecvInto::Any,
-            None if conn.is_receiving_head => conn.channel.inbound.target_head(),
-            None => conn.channel.inbound.target(is_budget_exhausted),
+            None if conn.is_receiving_head => conn.channel.inbound.head_receive_buffer(),
+            None => conn.channel.inbound.receive_buffer(is_budget_exhausted),
         };
 
         self.counters.record_copied(conn.channel.inbound.copied_bytes() - copied_before);

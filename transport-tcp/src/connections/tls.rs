@@ -67,7 +67,7 @@ impl TcpTransport {
 
         // Either the fatal alert that the TLS session has prepared, or one for a TLS client on a plaintext listener.
         conn.alert = match (&reason, &mut conn.tls) {
-            (CloseReason::Tls(_), Some(tls)) => tls.session.last_words(),
+            (CloseReason::Tls(_), Some(tls)) => tls.session.take_alert(),
             (CloseReason::FrameLength { guess: Sniffed::Tls, .. }, None) if conn.channel.all_completed() => {
                 PROTOCOL_VERSION_ALERT.to_vec()
             }
@@ -87,7 +87,7 @@ impl TcpTransport {
 pub(super) fn encrypt_next_send(conn: &mut Conn, spare_ciphertext: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
     let parts = conn.channel.next_send(SEND_BUFFERS_MAX, TLS_SEND_BYTES_SOFT);
     // The session may have TLS records of its own to send, such as handshake messages, even without a response.
-    let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
+    let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.wants_write()) else {
         return Ok(Vec::new());
     };
 

@@ -7,14 +7,17 @@ use crate::inbound::{Inbound, ReceivedFrame};
 use crate::pace::FrameTimeout;
 use crate::replies::{Replies, RequestOutcome};
 use crate::{Admission, Budget, CloseReason, ConnId, Limits, Namespace, TransportCounters};
+use engine::io::RecvInto;
 use engine::mem::Buf;
 use engine::time::Mono;
+use std::net::{IpAddr, SocketAddr};
 
 #[expect(deprecated, reason = "it exports the released trait")]
 pub(crate) mod in_root {
     pub use super::released_transport::Transport;
     pub use crate::{
-        ForwardedDatagrams as Stray, Migration as Leaving, MigrationState as Moving, TransportCounters as Tally,
+        ForwardedDatagrams as Stray, Migration as Leaving, MigrationState as Moving, OpaqueState as Parcel,
+        TransportCounters as Tally,
     };
 
     #[doc(hidden)]
@@ -65,6 +68,18 @@ pub(crate) mod in_limits {
 }
 
 impl Admission {
+    #[doc(hidden)]
+    #[deprecated(note = "use `admit`")]
+    pub fn enter_at(&self, ip: IpAddr, local: Option<SocketAddr>) -> Result<(), CloseReason> {
+        self.admit(ip, local)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `release`")]
+    pub fn leave_at(&self, ip: IpAddr, local: Option<SocketAddr>, shard: Option<usize>) {
+        self.release(ip, local, shard);
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `add_shard`")]
     pub fn deal_to(&self, shard: usize) {
@@ -158,6 +173,24 @@ impl ReceivedFrame {
 
 impl Inbound {
     #[doc(hidden)]
+    #[deprecated(note = "use `receive_buffer`")]
+    pub fn target(&mut self, is_budget_exhausted: bool) -> RecvInto {
+        self.receive_buffer(is_budget_exhausted)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `head_receive_buffer`")]
+    pub fn target_head(&mut self) -> RecvInto {
+        self.head_receive_buffer()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `expects_large_frame`")]
+    pub fn expects_large(&self) -> bool {
+        self.expects_large_frame()
+    }
+
+    #[doc(hidden)]
     #[deprecated(note = "use `copied_bytes`")]
     pub fn moved_bytes(&self) -> u64 {
         self.copied_bytes()
@@ -235,6 +268,12 @@ impl Replies {
 }
 
 impl Channel {
+    #[doc(hidden)]
+    #[deprecated(note = "use `can_read_request`")]
+    pub fn is_within(&self, limits: &Limits) -> bool {
+        self.can_read_request(limits)
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `complete_request`")]
     pub fn answer(&mut self, seq: u64, outcome: RequestOutcome) -> Option<String> {

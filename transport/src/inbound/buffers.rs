@@ -6,7 +6,8 @@ use engine::io::RecvInto;
 use engine::mem::Buf;
 
 impl Inbound {
-    /// The additional memory that the next receive needs, in bytes. `is_budget_exhausted` is as in [`Inbound::target`].
+    /// The additional memory that the next receive needs, in bytes. `is_budget_exhausted` is as in
+    /// [`Inbound::receive_buffer`].
     pub fn growth_bytes(&self, is_budget_exhausted: bool) -> usize {
         match &self.state {
             State::Staged { len, data } if is_budget_exhausted => staged_capacity(*len).saturating_sub(data.capacity()),
@@ -18,7 +19,7 @@ impl Inbound {
 
     /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if `is_budget_exhausted`.
     /// Call [`Inbound::received`] before calling this again.
-    pub fn target(&mut self, is_budget_exhausted: bool) -> RecvInto {
+    pub fn receive_buffer(&mut self, is_budget_exhausted: bool) -> RecvInto {
         match std::mem::replace(&mut self.state, IDLE) {
             State::Staged { len, data } if is_budget_exhausted => {
                 let buf = self.copy_to_new_buffer(&data, staged_capacity(len));

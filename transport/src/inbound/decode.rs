@@ -53,7 +53,7 @@ impl Inbound {
                 return Ok(());
             }
 
-            let mut buf = match self.target(true) {
+            let mut buf = match self.receive_buffer(true) {
                 RecvInto::Any => Buf::with_capacity(bytes.len()),
                 RecvInto::Buf(buf) | RecvInto::Fill(buf) => buf,
             };

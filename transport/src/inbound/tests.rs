@@ -39,7 +39,7 @@ fn feed_with(
     let (mut inbound, mut frames, mut held) = (Inbound::new(MAX), Vec::new(), 0);
     let mut rest = bytes;
     while !rest.is_empty() {
-        let mut buf = match inbound.target(is_budget_exhausted) {
+        let mut buf = match inbound.receive_buffer(is_budget_exhausted) {
             RecvInto::Any => Buf::with_capacity(chunk_bytes),
             RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf,
         };
@@ -132,7 +132,7 @@ fn small_frames_share_the_received_buffer() {
 fn held_after_trickle(arrived: usize) -> usize {
     let (mut inbound, mut frames) = (Inbound::new(MAX), Vec::new());
     for byte in [&(MAX as i32).to_be_bytes()[..], &vec![7; arrived]].concat() {
-        let mut buf = match inbound.target(false) {
+        let mut buf = match inbound.receive_buffer(false) {
             RecvInto::Any => Buf::with_capacity(1),
             RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf,
         };
@@ -164,8 +164,8 @@ fn a_receive_on_an_exhausted_budget_ends_with_the_frame() {
     buf.extend_from_slice(&frame(300)[..50]);
     inbound.received(buf, &mut frames).expect("the length is allowed");
     assert_eq!((inbound.growth_bytes(false), inbound.growth_bytes(true)), (0, 300 - inbound.held_bytes()));
-    assert!(matches!(inbound.target(false), RecvInto::Any));
-    assert!(matches!(inbound.target(true), RecvInto::Buf(buf) if buf.capacity() == 300 && buf.len() == 46));
+    assert!(matches!(inbound.receive_buffer(false), RecvInto::Any));
+    assert!(matches!(inbound.receive_buffer(true), RecvInto::Buf(buf) if buf.capacity() == 300 && buf.len() == 46));
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn a_large_frame_is_received_directly_into_its_buffer() {
     let mut buf = Buf::with_capacity(LARGE_FRAME_BYTES_MIN + PREFIX_BYTES);
     buf.extend_from_slice(&frame(1 << 20)[..LARGE_FRAME_BYTES_MIN + PREFIX_BYTES]);
     inbound.received(buf, &mut frames).expect("the length is allowed");
-    let RecvInto::Fill(buf) = inbound.target(false) else {
+    let RecvInto::Fill(buf) = inbound.receive_buffer(false) else {
         panic!("a large frame is received straight into its memory")
     };
     assert_eq!((buf.capacity(), buf.len()), (1 << 20, LARGE_FRAME_BYTES_MIN));

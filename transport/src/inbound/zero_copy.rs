@@ -7,14 +7,14 @@ use engine::mem::Buf;
 
 impl Inbound {
     /// Whether the next frame is probably large, so that only its head should be received first.
-    pub fn expects_large(&self) -> bool {
+    pub fn expects_large_frame(&self) -> bool {
         self.trusted_len > 0 && !self.has_partial_frame()
     }
 
-    /// As [`Inbound::target`] when a large frame is expected: a buffer for its head only. It costs a page while the
-    /// channel is idle.
-    pub fn target_head(&mut self) -> RecvInto {
-        assert!(self.expects_large(), "a head comes between two frames");
+    /// As [`Inbound::receive_buffer`] when a large frame is expected: a buffer for its head only. It costs a page while
+    /// the channel is idle.
+    pub fn head_receive_buffer(&mut self) -> RecvInto {
+        assert!(self.expects_large_frame(), "a head comes between two frames");
         RecvInto::Buf(Buf::with_capacity(PREFIX_BYTES + self.head_len))
     }
 

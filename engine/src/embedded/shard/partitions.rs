@@ -183,12 +183,12 @@ impl Partitions {
             OpenedLog::Recovered(log) => {
                 let damage = findings.iter().find(|finding| matches!(finding.kind, FindingKind::Damaged { .. }));
                 let status = damage.map_or(Status::Writable, |it| Status::ReadOnly { reason: it.reason.clone() });
-                (self.logs.adopt(*log, config), status)
+                (self.logs.add_recovered(*log, config), status)
             }
             OpenedLog::Unreadable { reason } => {
                 // The set leaves the files and the checkpoint of such a log as they are.
                 let log = RecoveredLog::hidden(location, spec.topic_id, spec.index);
-                (self.logs.adopt(log, config), Status::Unreadable { reason })
+                (self.logs.add_recovered(log, config), Status::Unreadable { reason })
             }
         };
 

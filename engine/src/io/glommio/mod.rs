@@ -310,7 +310,7 @@ impl KernelDriver for GlommioDriver {
     }
 
     /// Its streams belong to its executor.
-    fn hands_over(&self) -> bool {
+    fn supports_migration(&self) -> bool {
         false
     }
 

@@ -101,7 +101,7 @@ pub(in crate::io) trait KernelDriver {
         Ok(())
     }
     /// As [`Driver::hands_over`].
-    fn hands_over(&self) -> bool {
+    fn supports_migration(&self) -> bool {
         true
     }
     /// As [`Driver::release_conn`].
@@ -200,7 +200,7 @@ impl<D: KernelDriver> Driver for D {
     }
 
     fn hands_over(&self) -> bool {
-        KernelDriver::hands_over(self)
+        KernelDriver::supports_migration(self)
     }
 
     fn release_conn(&mut self, conn: ConnId) -> Option<DetachedConn> {

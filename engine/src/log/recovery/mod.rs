@@ -64,7 +64,7 @@ impl Repair {
     }
 }
 
-/// A recovered log, ready for [`LogSet::adopt`](super::LogSet::adopt).
+/// A recovered log, ready for [`LogSet::add_recovered`](super::LogSet::add_recovered).
 pub struct RecoveredLog {
     /// Its partition directory.
     pub name: LogName,

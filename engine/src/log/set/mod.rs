@@ -174,7 +174,7 @@ impl LogSet {
     }
 
     /// Adds a log that recovery has opened, whether Ringlog or Kafka created it.
-    pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
+    pub fn add_recovered(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
         let unverified_start = recovered.unverified_start;
         let log = recovered.into_log(self.logs.next_id(), self.limits.bound(config));
         if let Some(start) = unverified_start {
@@ -263,7 +263,7 @@ impl LogSet {
     }
 
     /// The base offset and largest timestamp (in milliseconds, or -1) of each segment, oldest first.
-    pub fn segment_times(&self, id: LogId) -> Vec<(i64, i64)> {
+    pub fn segment_timestamps(&self, id: LogId) -> Vec<(i64, i64)> {
         let segments = self.logs.get(id).into_iter().flat_map(|log| &log.segments);
         segments.map(|segment| (segment.base, segment.max_timestamp)).collect()
     }

@@ -97,7 +97,7 @@ pub type ServerSession = Session<UnbufferedServerConnection>;
 pub type ClientSession = Session<UnbufferedClientConnection>;
 
 /// Calling order: [`receive`](Session::receive) whatever arrives, and send what [`seal`](Session::seal) gives, which is to be called
-/// whenever [`has_words`](Session::has_words). After an error only [`last_words`](Session::last_words).
+/// whenever [`wants_write`](Session::wants_write). After an error only [`take_alert`](Session::take_alert).
 pub struct Session<S: Side> {
     layer: Layer<S>,
     /// The beginning of a record.
@@ -137,8 +137,8 @@ impl<S: Side> Session<S> {
         self.is_handshaking
     }
 
-    /// The protocol has something of its own to send.
-    pub fn has_words(&self) -> bool {
+    /// Whether TLS has records of its own to send, such as handshake messages.
+    pub fn wants_write(&self) -> bool {
         !self.words.is_empty()
     }
 
@@ -269,7 +269,7 @@ impl<S: Side> Session<S> {
     }
 
     /// The alert that tells the peer of an error.
-    pub fn last_words(&mut self) -> Vec<u8> {
+    pub fn take_alert(&mut self) -> Vec<u8> {
         match &mut self.layer {
             Layer::Rustls(side, _) => {
                 while side.wants_write()
@@ -452,7 +452,7 @@ mod tests {
             match (feed(&mut server, bytes, 1_000), expected) {
                 (Ok(plain), Ok(expected)) => assert_eq!(plain, expected, "case {at}"),
                 (Err(_), Err(alert)) => {
-                    let told = feed(&mut client, server.last_words(), 1_000).unwrap_err().to_string();
+                    let told = feed(&mut client, server.take_alert(), 1_000).unwrap_err().to_string();
                     assert!(told.contains(alert), "case {at}: {told}");
                 }
                 (got, _) => panic!("case {at}: {got:?}"),
@@ -477,7 +477,7 @@ mod tests {
         let mut sealed = client.seal(&[b"hello"]).unwrap();
         sealed[7] ^= 1;
         assert!(feed(&mut server, sealed, 100).is_err());
-        assert!(feed(&mut client, server.last_words(), 100).unwrap_err().to_string().contains("BadRecordMac"));
+        assert!(feed(&mut client, server.take_alert(), 100).unwrap_err().to_string().contains("BadRecordMac"));
         server.has_heard = false;
         assert_eq!(feed(&mut server, vec![0, 0, 0, 9], 100), Err(SessionError::NotTls));
     }

@@ -460,7 +460,7 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
         cold_bytes: setup.network_bytes / 4,
         limits: Limits {
             budget_bytes: setup.network_bytes,
-            is_large_ask: internal::is_serialized,
+            is_large_ask: internal::is_one_at_a_time,
             may_overtake: internal::may_overtake,
             is_brief: internal::is_produce,
             ..Limits::default()

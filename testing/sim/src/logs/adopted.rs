@@ -216,7 +216,7 @@ impl Run {
         let found = broker::RecoveredLog { log: broker::LogId(0), topic, topic_id, partition: 0, snapshot, batches };
         self.producers = recover_producers(&found, log.first_dirty(), 0)
             .map_err(|error| Violation::OutOfService { log: NAME.to_owned(), reason: error.to_string() })?;
-        let id = shard.set().adopt(log, self.config.clone());
+        let id = shard.set().add_recovered(log, self.config.clone());
         self.check(&mut shard, id)?;
         let mut has_compacted = false;
         for _ in 0..10 + self.rng.below(40) {

@@ -464,7 +464,7 @@ impl Run {
             if log.uid != model.uid && model.durable == 0 {
                 // Another log had the name before, and its deletion was undone: its owner removes it again.
                 model.deleting = true;
-                let id = shard.set().adopt(log, model.config.clone());
+                let id = shard.set().add_recovered(log, model.config.clone());
                 shard.set().delete(id);
                 self.ids.insert(name, id);
                 continue;
@@ -475,7 +475,7 @@ impl Run {
             model.check_recovered(offsets, &recovered, ended)?;
             model.settle(offsets);
             model.check_epochs(&log.epochs)?;
-            let id = shard.set().adopt(log, model.config.clone());
+            let id = shard.set().add_recovered(log, model.config.clone());
             self.ids.insert(name, id);
         }
         self.shard = Some(shard);

@@ -264,7 +264,7 @@ impl World {
             let offsets = LogOffsets { start: log.start, durable: log.end, end: log.end };
             model.check_recovered(offsets, &recovered, Ended::Crashed)?;
             model.settle(offsets);
-            let id = self.shard.set().adopt(log, model.config.clone());
+            let id = self.shard.set().add_recovered(log, model.config.clone());
             self.logs.insert(id, model);
         }
         if let Some(model) = models.values().find(|model| model.durable > 0) {

@@ -102,7 +102,7 @@ impl UnixTransport {
         self.accepted_count += 1;
         let (number, conn) = (self.accepted_count, NAMESPACE.conn_id(self.accepted_count));
         let admitted =
-            if self.is_stopping { Err(CloseReason::Stopping) } else { self.admission.enter_at(PEER.ip(), Some(local)) };
+            if self.is_stopping { Err(CloseReason::Stopping) } else { self.admission.admit(PEER.ip(), Some(local)) };
         if let Err(reason) = admitted {
             self.events.push_back(Event::Refused { peer: PEER, reason });
             return self.ops.push_back((token(number, OpKind::Close), Op::CloseConn { conn: socket }));
@@ -126,7 +126,7 @@ impl UnixTransport {
             }
 
             let may_receive =
-                conn.channel.is_within(&self.limits) && (has_room || conn.channel.inbound.has_partial_frame());
+                conn.channel.can_read_request(&self.limits) && (has_room || conn.channel.inbound.has_partial_frame());
             match conn.phase {
                 Phase::Open if self.is_stopping && conn.channel.all_completed() => {
                     conn.end(Phase::Flushing, CloseReason::Stopping, &mut self.events)
@@ -142,7 +142,7 @@ impl UnixTransport {
                 }
                 Phase::ShutDown if !conn.is_receiving && !conn.is_sending => {
                     submit(OpKind::Close, Op::CloseConn { conn: conn.socket });
-                    self.admission.leave_at(PEER.ip(), Some(conn.local), None);
+                    self.admission.release(PEER.ip(), Some(conn.local), None);
                     return false;
                 }
                 Phase::Open | Phase::ShuttingDown | Phase::ShutDown => {}

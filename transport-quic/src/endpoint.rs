@@ -235,7 +235,7 @@ impl ServerTransport for QuicTransport {
     fn receive_into(&mut self, conn: ConnId, at: usize, buffer: Buf) {
         assert!(
             self.peek_large_frame(conn).is_some_and(|(received, _)| at <= received.len()),
-            "placed as the front showed"
+            "a zero-copy receive must start within the bytes that `peek_large_frame` returned"
         );
         let Some(connection) = self.connections[slot_from_id(conn)].as_mut() else { return };
         let Some(stream) = connection.channel(conn) else { return };

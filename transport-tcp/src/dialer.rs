@@ -123,7 +123,9 @@ impl Link {
                     decoded = inbound.push(plain, &mut completed);
                 }
                 for complete in completed.drain(..) {
-                    let ReceivedFrame::Frame(frame) = complete else { unreachable!("no response is placed") };
+                    let ReceivedFrame::Frame(frame) = complete else {
+                        unreachable!("responses never use zero-copy receives")
+                    };
                     on_frame(frame);
                 }
             };

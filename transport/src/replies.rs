@@ -77,7 +77,7 @@ impl Replies {
 
         for seq in seqs {
             let Some((Slot::Pending, bytes)) = self.slots.pop_front() else {
-                panic!("request {seq} is answered exactly once")
+                panic!("request {seq} is not pending: it is unknown or already completed")
             };
             self.first += 1;
             self.waiting_bytes -= bytes;
@@ -89,7 +89,7 @@ impl Replies {
     fn complete(&mut self, seq: u64, completed: Slot) -> usize {
         let index = usize::try_from(seq.wrapping_sub(self.first)).unwrap_or(usize::MAX);
         let Some((slot @ Slot::Pending, bytes)) = self.slots.get_mut(index) else {
-            panic!("request {seq} is answered exactly once")
+            panic!("request {seq} is not pending: it is unknown or already completed")
         };
 
         *slot = completed;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "answered exactly once")]
+    #[should_panic(expected = "is not pending")]
     fn completing_a_request_twice_panics() {
         let mut replies = Replies::default();
         replies.register(1);

@@ -16,7 +16,7 @@ fn feed(bytes: &[u8], chunk_bytes: usize) -> (Vec<Slice>, usize) {
     let (completed, held) = feed_zero_copy(bytes, chunk_bytes, |_| None);
     let frame = |complete| match complete {
         ReceivedFrame::Frame(frame) => frame,
-        ReceivedFrame::Placed { .. } => panic!("nothing was placed"),
+        ReceivedFrame::Placed { .. } => panic!("unexpected zero-copy frame"),
     };
     (completed.into_iter().map(frame).collect(), held)
 }

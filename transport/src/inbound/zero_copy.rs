@@ -14,7 +14,7 @@ impl Inbound {
     /// As [`Inbound::receive_buffer`] when a large frame is expected: a buffer for its head only. It costs a page while
     /// the channel is idle.
     pub fn head_receive_buffer(&mut self) -> RecvInto {
-        assert!(self.expects_large_frame(), "a head comes between two frames");
+        assert!(self.expects_large_frame(), "a head receive requires that a large frame is expected next");
         RecvInto::Buf(Buf::with_capacity(PREFIX_BYTES + self.head_len))
     }
 

@@ -58,7 +58,7 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Outcome {
             (*free, *total) = (usable, all);
             0
         }),
-        other => unreachable!("{other:?} is not an op of the disk"),
+        other => unreachable!("{other:?} is not a disk operation"),
     };
     Outcome { result, opened, is_direct_io_rejected }
 }
@@ -97,7 +97,7 @@ pub(super) fn path_of(op: &Op) -> Option<&Path> {
 /// As [`perform`], for a write to a file of which [`supports_dsync`] is known to be true.
 pub(in crate::io) fn perform_dsync_write(op: &Op, fd: RawFd) -> Outcome {
     let (Op::WriteV { at, bufs, .. } | Op::WriteSynced { at, bufs, .. }) = op else {
-        unreachable!("{op:?} is no write")
+        unreachable!("{op:?} is not a write")
     };
     let flags = if matches!(op, Op::WriteSynced { .. }) { libc::RWF_DSYNC } else { 0 };
     let mut is_direct_io_rejected = false;

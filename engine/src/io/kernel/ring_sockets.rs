@@ -103,7 +103,7 @@ impl RingSockets {
                 let idle = self.udp.remove(socket.0).is_some_and(|udp| udp.pending == 0);
                 assert!(idle, "a datagram socket is closed once, when nothing is pending on it");
             }
-            other => unreachable!("{other:?} waits for a peer"),
+            other => unreachable!("{other:?} is not a synchronous socket operation"),
         }
         Ok(0)
     }
@@ -128,7 +128,7 @@ impl RingSockets {
                 udp.pending += 1;
                 udp.socket.as_raw_fd()
             }
-            other => unreachable!("{other:?} is no op that waits for a peer"),
+            other => unreachable!("{other:?} is not an asynchronous socket operation"),
         }
     }
 
@@ -166,7 +166,7 @@ impl RingSockets {
     #[expect(clippy::expect_used, reason = "a ConnId is removed only here")]
     pub(in crate::io) fn take(&mut self, conn: ConnId) -> OwnedFd {
         let state = self.conns.remove(conn.0).expect("a connection is closed once");
-        assert!(!state.receiving && !state.sending, "a connection is given up when nothing is pending on it");
+        assert!(!state.receiving && !state.sending, "cannot release a connection with pending operations");
         state.socket
     }
 

@@ -170,7 +170,7 @@ impl Sockets {
     pub(super) fn take(&mut self, conn: ConnId) -> OwnedFd {
         let state = self.conns.remove(conn.0).expect("a connection is closed once");
         let idle = state.recv.is_none() && state.send.is_none();
-        assert!(idle, "a connection is given up when nothing is pending on it");
+        assert!(idle, "cannot release a connection with pending operations");
         state.socket
     }
 

@@ -248,7 +248,7 @@ impl Machine {
                 let used = if capacity == u64::MAX { 0 } else { self.disk.used() };
                 (*free, *total) = (capacity.saturating_sub(used), capacity);
             }
-            other => unreachable!("{other:?} is no op of the disk"),
+            other => unreachable!("{other:?} is not a disk operation"),
         }
         Ok(0)
     }

@@ -315,7 +315,7 @@ impl Net {
     /// A connection changes its driver only when nothing is pending on it.
     pub(super) fn assert_idle(&mut self, conn: ConnId) {
         let conn = self.conn(conn);
-        assert!(conn.recv.is_none() && conn.send.is_none(), "a connection is given up when nothing is pending on it");
+        assert!(conn.recv.is_none() && conn.send.is_none(), "cannot release a connection with pending operations");
     }
 
     /// The node closes the socket. The peer can still read what was sent.

@@ -40,7 +40,7 @@ const PREFIX_BYTES: usize = 4;
 
 /// The frame decoder of one channel.
 ///
-/// Calling order: [`target`](Inbound::receive_buffer) for the next receive, then [`received`](Inbound::received) with
+/// Calling order: [`Inbound::receive_buffer`] for the next receive, then [`received`](Inbound::received) with
 /// its buffer. Bytes that are already in memory go to [`push`](Inbound::push) instead.
 #[derive(Debug)]
 pub struct Inbound {

@@ -103,11 +103,11 @@ pub struct Session<S: Side> {
     /// The beginning of a record.
     partial: Vec<u8>,
     /// What the protocol itself has to send.
-    words: Vec<u8>,
+    unsent: Vec<u8>,
     /// Of the peer's certificate, once the handshake is over.
     subject: Option<String>,
     is_handshaking: bool,
-    has_heard: bool,
+    has_received: bool,
     has_ended: bool,
 }
 
@@ -128,8 +128,8 @@ impl<S: Side> fmt::Debug for Session<S> {
 
 impl<S: Side> Session<S> {
     pub(super) fn new(side: S) -> Self {
-        let (layer, partial, words) = (Layer::Rustls(Box::new(side), Vec::new()), Vec::new(), Vec::new());
-        Session { layer, partial, words, subject: None, is_handshaking: true, has_heard: false, has_ended: false }
+        let (layer, partial, unsent) = (Layer::Rustls(Box::new(side), Vec::new()), Vec::new(), Vec::new());
+        Session { layer, partial, unsent, subject: None, is_handshaking: true, has_received: false, has_ended: false }
     }
 
     /// Nothing can be sealed yet.
@@ -139,7 +139,7 @@ impl<S: Side> Session<S> {
 
     /// Whether TLS has records of its own to send, such as handshake messages.
     pub fn wants_write(&self) -> bool {
-        !self.words.is_empty()
+        !self.unsent.is_empty()
     }
 
     /// The peer has said that nothing more comes.
@@ -160,7 +160,7 @@ impl<S: Side> Session<S> {
     /// Decrypts `bytes`, which it overwrites, and gives what is plain to `take`.
     pub fn receive(&mut self, mut bytes: &mut [u8], mut take: impl FnMut(&[u8])) -> Result<(), SessionError> {
         if let Some(first) = bytes.first()
-            && !std::mem::replace(&mut self.has_heard, true)
+            && !std::mem::replace(&mut self.has_received, true)
             && ![HANDSHAKE, ALERT].contains(first)
         {
             return Err(SessionError::NotTls);
@@ -197,8 +197,9 @@ impl<S: Side> Session<S> {
             }
             Layer::Broken => return Err(Error::DecryptError),
         };
-        let mut drive =
-            |records: &mut [u8]| drive(&mut **side, records, &mut self.words, &mut self.has_ended, take, |_, _| Ok(()));
+        let mut drive = |records: &mut [u8]| {
+            drive(&mut **side, records, &mut self.unsent, &mut self.has_ended, take, |_, _| Ok(()))
+        };
         if kept.is_empty() {
             let used = drive(record)?;
             *kept = record[used..].to_vec();
@@ -225,7 +226,9 @@ impl<S: Side> Session<S> {
     pub fn seal(&mut self, parts: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, SessionError> {
         let mut is_sealed = parts.iter().all(|part| part.as_ref().is_empty());
         match &mut self.layer {
-            Layer::Own(records) => is_sealed = records.seal(parts, &mut Out::behind(&mut self.words)).map(|()| true)?,
+            Layer::Own(records) => {
+                is_sealed = records.seal(parts, &mut Out::behind(&mut self.unsent)).map(|()| true)?;
+            }
             Layer::Rustls(side, kept) => {
                 let write = |mut traffic: WriteTraffic<'_, S::Data>, out: &mut Vec<u8>| {
                     let joined;
@@ -244,13 +247,13 @@ impl<S: Side> Session<S> {
                     is_sealed = true;
                     Ok(())
                 };
-                let used = drive(&mut **side, kept, &mut self.words, &mut self.has_ended, &mut |_| {}, write)?;
+                let used = drive(&mut **side, kept, &mut self.unsent, &mut self.has_ended, &mut |_| {}, write)?;
                 kept.drain(..used);
             }
             Layer::Broken => {}
         }
         if is_sealed {
-            Ok(std::mem::take(&mut self.words))
+            Ok(std::mem::take(&mut self.unsent))
         } else {
             Err(SessionError::Failed("nothing can be sent".to_owned()))
         }
@@ -262,8 +265,8 @@ impl<S: Side> Session<S> {
             *room = self.seal(parts)?;
             return Ok(room.len());
         };
-        let (mut out, words) = (Out { room, len: 0 }, std::mem::take(&mut self.words));
-        out.take(words.len()).copy_from_slice(&words);
+        let (mut out, unsent) = (Out { room, len: 0 }, std::mem::take(&mut self.unsent));
+        out.take(unsent.len()).copy_from_slice(&unsent);
         records.seal(parts, &mut out)?;
         Ok(out.len)
     }
@@ -275,13 +278,13 @@ impl<S: Side> Session<S> {
                 while side.wants_write()
                     && let Ok(ConnectionState::EncodeTlsData(mut data)) = side.process(&mut []).state
                 {
-                    append(&mut self.words, |room| data.encode(room));
+                    append(&mut self.unsent, |room| data.encode(room));
                 }
             }
-            Layer::Own(records) => records.seal_alert(&mut Out::behind(&mut self.words)),
+            Layer::Own(records) => records.seal_alert(&mut Out::behind(&mut self.unsent)),
             Layer::Broken => {}
         }
-        std::mem::take(&mut self.words)
+        std::mem::take(&mut self.unsent)
     }
 }
 
@@ -298,7 +301,7 @@ fn record_len(front: &[u8]) -> usize {
 fn drive<S: Side>(
     side: &mut S,
     records: &mut [u8],
-    words: &mut Vec<u8>,
+    unsent: &mut Vec<u8>,
     has_ended: &mut bool,
     take: &mut impl FnMut(&[u8]),
     write: impl FnOnce(WriteTraffic<'_, S::Data>, &mut Vec<u8>) -> Result<(), Error>,
@@ -314,10 +317,10 @@ fn drive<S: Side>(
                     take(record.payload);
                 }
             }
-            ConnectionState::EncodeTlsData(mut data) => append(words, |room| data.encode(room)),
+            ConnectionState::EncodeTlsData(mut data) => append(unsent, |room| data.encode(room)),
             ConnectionState::TransmitTlsData(data) => data.done(),
             ConnectionState::PeerClosed => *has_ended = true,
-            ConnectionState::WriteTraffic(traffic) => return write(traffic, words).map(|()| used),
+            ConnectionState::WriteTraffic(traffic) => return write(traffic, unsent).map(|()| used),
             _ => return Ok(used),
         }
     }
@@ -478,7 +481,7 @@ mod tests {
         sealed[7] ^= 1;
         assert!(feed(&mut server, sealed, 100).is_err());
         assert!(feed(&mut client, server.take_alert(), 100).unwrap_err().to_string().contains("BadRecordMac"));
-        server.has_heard = false;
+        server.has_received = false;
         assert_eq!(feed(&mut server, vec![0, 0, 0, 9], 100), Err(SessionError::NotTls));
     }
 }

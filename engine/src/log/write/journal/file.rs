@@ -127,7 +127,7 @@ pub(crate) async fn create(
 }
 
 /// Grows the ring from `sizes.start` to `sizes.end` bytes, by durably zeroing the added part of each region. Group
-/// flushes then overwrite existing blocks, which needs no flush of the file system's metadata.
+/// commits then overwrite existing blocks, which needs no flush of the file system's metadata.
 pub(crate) async fn grow(
     io: &Io,
     scheduler: &DiskScheduler,

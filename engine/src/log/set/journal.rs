@@ -346,5 +346,5 @@ fn record_header(log: &Log, kind: RecordKind, base: i64, position: u64) -> Recor
 fn creation(log: &Log) -> Creation<'_> {
     let Some(segment) = &log.new_segment else { unreachable!("a segment's first write is planned before its flush") };
     let dir = log.name.dir.file_name().unwrap_or_default();
-    Creation { dir, has_new_dir: segment.has_new_dir(), has_marker: segment.marker.is_some() }
+    Creation { dir, has_new_dir: segment.has_new_dir(), has_marker_file: segment.marker.is_some() }
 }

@@ -104,7 +104,7 @@ impl FetchSender {
                 is_throttled: id != REPAIRING_REPLICA
                     && !state.isr.contains(&id)
                     && (topic.settings.leader_throttled_replicas.has(index, this_broker)
-                        || image.is_throttled_by_job(state, id)),
+                        || image.is_throttled_by_balancer(state, id)),
             })),
         }
     }

@@ -106,7 +106,8 @@ impl Fetchers {
         let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
             ((leader, Channel::InSync(number)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
-        } else if topic.settings.follower_throttled_replicas.has(key.index, me) || image.is_throttled_by_job(state, me)
+        } else if topic.settings.follower_throttled_replicas.has(key.index, me)
+            || image.is_throttled_by_balancer(state, me)
         {
             ((leader, Channel::Throttled), partition_epoch)
         } else {

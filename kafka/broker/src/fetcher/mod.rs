@@ -71,7 +71,7 @@ pub(crate) enum FetchCall {
 /// The replica fetchers of one shard.
 ///
 /// Calling order: report changes with [`Fetchers::reassign`] and [`Fetchers::follow_image`], and responses with
-/// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per iteration of the event loop.
+/// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per tick of the broker.
 #[derive(Debug, Default)]
 pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,

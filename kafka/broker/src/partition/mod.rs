@@ -6,7 +6,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `request` | The per-partition requests and responses |
-//! | `replica` | The state of one replica: log offsets, role, health and purgatory |
+//! | `replica` | The state of one replica: log offsets, role and health (`ReplicaStatus`), and purgatory |
 //! | `table` | The open replicas, with change tracking |
 //! | [`lifecycle`] | Opening, configuring and removing replicas; storage events |
 //! | `produce` | Validating and appending batches, and acknowledging them |
@@ -278,7 +278,7 @@ impl<S: Storage> Partitions<S> {
         let expiration_ms = self.producer_expiration.next_check_ms(&self.settings);
         let eviction_ms = self.producer_memory.next_deadline().max(now.mono_ms);
         let due_ms = self.replays.retry_times().fold(expiration_ms.min(eviction_ms), u64::min);
-        let due_ms = due_ms.min(self.remote.next_deadline().min(self.next_remote_leader_deadline()).max(now.mono_ms));
+        let due_ms = due_ms.min(self.remote.next_deadline().min(self.next_tiering_leader_deadline()).max(now.mono_ms));
         let due_ms = due_ms.min(self.remote_reads.next_deadline());
         if self.appends.has_blocked() { due_ms.min(now.mono_ms + BLOCKED_APPEND_RETRY_MS) } else { due_ms }
     }

@@ -17,7 +17,7 @@ pub(crate) struct PartitionCounters {
     pub(crate) region_skipped_records: u64,
 }
 
-/// A summary of one replica.
+/// A summary of one replica, for inspection. The states that a replica can be in are those of `ReplicaStatus`, in `replica/status.rs`.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaState {
     /// The leader epoch in which it leads or follows.

@@ -20,7 +20,7 @@ pub(super) enum Subscriber {
     ReplicaCheck,
     Fetchers,
     Shares,
-    RemoteLeaders,
+    TieringLeaders,
     Checkpoint,
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct Creation<'a> {
     /// The partition directory is new as well.
     pub(crate) has_new_dir: bool,
     /// The segment gets a new-segment marker file.
-    pub(crate) has_marker: bool,
+    pub(crate) has_marker_file: bool,
 }
 
 /// The header of a record: its kind, and where its batches belong.
@@ -238,7 +238,7 @@ impl RecordHeader {
 
 impl<'a> Creation<'a> {
     pub(crate) fn encode(&self) -> Slice {
-        let flags = u8::from(self.has_new_dir) | u8::from(self.has_marker) << 1;
+        let flags = u8::from(self.has_new_dir) | u8::from(self.has_marker_file) << 1;
         let len = u8::try_from(self.dir.len()).unwrap_or_else(|_| unreachable!("the directory exists"));
         Slice::from([&[flags, len][..], self.dir.as_bytes()].concat())
     }
@@ -248,7 +248,7 @@ impl<'a> Creation<'a> {
         let (&[flags, len], rest) = record.split_first_chunk()?;
         let (dir, batches) = rest.split_at_checked(usize::from(len))?;
         let dir = OsStr::from_bytes(dir);
-        let creation = Creation { dir, has_new_dir: flags & 1 != 0, has_marker: flags & 2 != 0 };
+        let creation = Creation { dir, has_new_dir: flags & 1 != 0, has_marker_file: flags & 2 != 0 };
         // The name is joined to the log directory's path, and must not lead out of it.
         (Path::new(dir).file_name() == Some(dir)).then_some((creation, batches))
     }
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn a_creation_names_only_a_directory_of_its_log_directory() {
         for (dir, is_valid) in [("t-0", true), ("", false), ("..", false), ("../t-0", false), ("/t-0", false)] {
-            let creation = Creation { dir: OsStr::new(dir), has_new_dir: false, has_marker: true };
+            let creation = Creation { dir: OsStr::new(dir), has_new_dir: false, has_marker_file: true };
             let record = [&creation.encode()[..], b"batches"].concat();
             assert_eq!(Creation::decode(&record), is_valid.then_some((creation, &b"batches"[..])), "{dir}");
         }

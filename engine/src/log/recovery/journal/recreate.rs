@@ -64,8 +64,9 @@ async fn create(io: &Io, dir: &Path, header: &RecordHeader, creation: &Creation<
     // An existing file is flushed too, because a killed process may not have made its directory entry durable.
     file_ops::sync_dir(io, dir).await?;
 
-    let marker =
-        creation.has_marker.then(|| markers::path(names::parent(dir), header.topic_id, header.partition, header.base));
+    let marker = creation
+        .has_marker_file
+        .then(|| markers::path(names::parent(dir), header.topic_id, header.partition, header.base));
     markers::create(io, marker.as_deref()).await;
     Ok(())
 }

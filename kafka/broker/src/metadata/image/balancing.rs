@@ -19,8 +19,8 @@ impl MetadataImage {
         self.job()?.throttle
     }
 
-    /// Whether that throttle applies to this replica until it is in sync.
-    pub(crate) fn is_throttled_by_job(&self, partition: &PartitionImage, replica: i32) -> bool {
+    /// Whether the running job's throttle applies to this replica until it is in sync.
+    pub(crate) fn is_throttled_by_balancer(&self, partition: &PartitionImage, replica: i32) -> bool {
         partition.adding_replicas.contains(&replica) && self.job_throttle().is_some()
     }
 

@@ -10,7 +10,7 @@ impl<S: Storage> Partitions<S> {
         match *event {
             StorageEvent::Durable { upto, .. } => self.handle_durable(key, Offset(upto)),
             StorageEvent::Unwritable { .. } => {
-                self.reset_remote_leader(key);
+                self.reset_tiering_leader(key);
                 self.handle_log_unwritable(now, key);
             }
             StorageEvent::NonDurableDropped { from, shortage, .. } => {
@@ -18,7 +18,7 @@ impl<S: Storage> Partitions<S> {
             }
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {
-                self.wake_remote_leader(key);
+                self.wake_tiering_leader(key);
                 // A pending snapshot is above this durable segment already. Replacing it could postpone it until
                 // local retention has deleted the segment.
                 if !self.table.get(&key).is_some_and(|it| it.tiered().is_some() && it.snapshots.is_pending()) {
@@ -27,7 +27,8 @@ impl<S: Storage> Partitions<S> {
             }
             StorageEvent::CompactionDue { .. } => self.handle_compaction_due(key),
             StorageEvent::Truncated { .. } => {
-                self.reset_remote_leader(key);
+                // An upload to tiered storage may cover the removed records.
+                self.reset_tiering_leader(key);
                 self.handle_truncated(key);
             }
             StorageEvent::UploadHoldReached { .. } => self.handle_upload_hold_reached(key),

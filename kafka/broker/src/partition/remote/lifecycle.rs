@@ -83,7 +83,7 @@ impl<S: Storage> Partitions<S> {
             (true, false) => partition.disable_tiering(&mut self.store),
             // The end of a backup deletes nothing, unlike the end of tiering.
             (false, false) if old.is_backed_up && !config.is_backed_up => return self.close_remote_log(key),
-            (false, false) | (true, true) if config.is_backed_up => return self.wake_remote_leader(key),
+            (false, false) | (true, true) if config.is_backed_up => return self.wake_tiering_leader(key),
             (false, false) | (true, true) => return,
         }
 

@@ -45,7 +45,7 @@ use crate::io::Now;
 use crate::store::Storage;
 use health::{Access, BucketHealth};
 use journal::{Journal, JournalCall};
-use leader::{LeaderCall, RemoteLeaders, TierSizes};
+use leader::{LeaderCall, TierSizes, TieringLeaders};
 use probe::Probe;
 use read::ReadCall;
 use restart::FollowerStartCall;
@@ -125,7 +125,7 @@ pub(crate) struct ShardRemote {
     manifest_checks: BTreeSet<(u64, PartitionKey)>,
     /// Absent while the probe is in flight, and once it has passed.
     waiting_probe: Option<Probe>,
-    leaders: RemoteLeaders,
+    leaders: TieringLeaders,
     journal: Journal,
     outbox: VecDeque<(u64, Request)>,
     /// By ticket.
@@ -223,7 +223,7 @@ impl<S: Storage> Partitions<S> {
             self.remote.manifest_checks.pop_first();
             self.handle_manifest_check_due(key);
         }
-        self.drive_remote_leaders(now);
+        self.drive_tiering_leaders(now);
         self.drive_journal(now);
     }
 

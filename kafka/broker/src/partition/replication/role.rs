@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 impl<S: Storage> Partitions<S> {
     /// Applies an open partition's leader, replicas and ISR, and its topic's rules for compressed batches.
     pub(crate) fn apply_partition_state(&mut self, key: PartitionKey, topic: &TopicImage, compressed: CompressedRules) {
-        self.wake_remote_leader(key);
+        self.wake_tiering_leader(key);
         let (Some(partition), Some(state)) = (self.table.get_mut(&key), topic.partition(key.index)) else { return };
         let (me, leader_epoch) = (self.settings.node_id, LeaderEpoch(state.leader_epoch));
         let is_new_epoch = leader_epoch != partition.metadata.leader_epoch();

@@ -8,7 +8,8 @@
 //! lists the aborted transactions. Records are sent from the log's memory without a copy. An empty record set is never null.
 //!
 //! With fewer than `min_bytes`, the fetch is delayed for up to `max_wait_ms`, and appends wake it. An error in any partition completes
-//! it, except a consumer's unknown or unauthorized partition beside others: with a manual assignment it keeps requesting that.
+//! it. The exception is a consumer's unknown or unauthorized partition, if the fetch has other partitions to wait for. A consumer with a
+//! manual assignment keeps requesting such a partition, and would otherwise poll in a busy loop.
 //! An incremental fetch (from version 7, KIP-227) reads and returns only the partitions that changed. Batches of earlier releases that
 //! Kafka's consumers cannot read are recompressed (`partition::legacy::recompress`).
 //!
@@ -86,7 +87,8 @@ fn start<S: Storage>(
         bytes_max = bytes_max.min(broker.connections.fetch_bytes_max(&broker.image, broker.now, origin.conn));
     }
 
-    // A pipelined fetch, Ringlog's extension, reads on from where the previous response ends.
+    // A Ringlog follower pipelines its fetches: each reads on from where the previous response ends. So that their delays do not add
+    // up, one is not delayed if a later request has overtaken it, or if the one before it timed out empty.
     let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.is_pipelined());
     let wants_delay = body.max_wait_ms > 0 && !is_interrupted;
 

@@ -2,7 +2,7 @@
 
 use super::backup::{BackupView, extent_age_ms};
 use super::extent::BuiltExtent;
-use super::machine::{RemoteLeader, Step, Work};
+use super::machine::{Step, TieringLeader, Work};
 use super::results::{CallKind, LeaderCall};
 use super::scheduler::Turn;
 use super::session::{Progress, Session, SessionId};
@@ -24,7 +24,7 @@ use tiering::summary::Summary;
 
 impl<S: Storage> Partitions<S> {
     /// Does what a partition's leader can do now. With a `turn`, it may start the operation that it has queued for.
-    pub(super) fn drive_remote_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
+    pub(super) fn drive_tiering_leader(&mut self, now: Now, key: PartitionKey, turn: Option<Turn>) {
         let old = self.remote.leaders.remove(key);
         let Some(partition) = self.table.get(&key).filter(|partition| partition.status.is_leader()) else {
             self.remote.leaders.forget(key);
@@ -34,12 +34,12 @@ impl<S: Storage> Partitions<S> {
         let term = partition.remote_term(remote);
         let mut leader = match old {
             Some(old) if old.term == term => old.leader,
-            _ => RemoteLeader::new(partition.quiet_start(remote)),
+            _ => TieringLeader::new(partition.quiet_start(remote)),
         };
         let backup = self.backup_view(now, key, &mut leader);
 
         // This comes first, so that the leader also sees the changes that it causes itself.
-        self.table.subscribe(Subscriber::RemoteLeaders, &key);
+        self.table.subscribe(Subscriber::TieringLeaders, &key);
         let mut timer = Timer::new(now);
         if let Some(session) = leader.session_mut() {
             self.continue_extent(now, key, session, &mut timer);
@@ -79,7 +79,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Applies the retention that needs no request, and returns the requests that are due after it.
-    fn decide(&mut self, key: PartitionKey, leader: &RemoteLeader, view: &mut LogView, timer: &mut Timer) -> Work {
+    fn decide(&mut self, key: PartitionKey, leader: &TieringLeader, view: &mut LogView, timer: &mut Timer) -> Work {
         let none = Summary::default();
         let mut work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         if let Some(log_start) = work.log_start {
@@ -99,7 +99,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Sends a request without records, or queues for its turn.
-    fn start_step(&mut self, now: Now, key: PartitionKey, leader: &mut RemoteLeader, step: Step, turn: Option<Turn>) {
+    fn start_step(&mut self, now: Now, key: PartitionKey, leader: &mut TieringLeader, step: Step, turn: Option<Turn>) {
         if turn != Some(Turn::Request) {
             return self.remote.leaders.scheduler.enqueue(key, Turn::Request);
         }
@@ -214,7 +214,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// `None` unless the partition is backed up.
-    fn backup_view(&mut self, now: Now, key: PartitionKey, leader: &mut RemoteLeader) -> Option<BackupView> {
+    fn backup_view(&mut self, now: Now, key: PartitionKey, leader: &mut TieringLeader) -> Option<BackupView> {
         let config = Some(*self.remote_log(key).config()).filter(|config| config.is_backed_up)?;
         let schedule = leader.schedule_mut();
 

@@ -44,7 +44,7 @@ impl Work {
 
 /// One leader epoch of one replica; see the module comment.
 #[derive(Debug)]
-pub(super) struct RemoteLeader {
+pub(super) struct TieringLeader {
     state: State,
     backoff: Backoff,
     schedule: Schedule,
@@ -62,11 +62,11 @@ enum State {
     Fenced,
 }
 
-impl RemoteLeader {
+impl TieringLeader {
     /// A leader that makes no request until it has work, or its log start offset exceeds `quiet_start`. With `None` it
     /// reads the manifest at once.
     pub(super) fn new(quiet_start: Option<i64>) -> Self {
-        RemoteLeader {
+        TieringLeader {
             state: State::Unresumed { quiet_start },
             backoff: Backoff::default(),
             schedule: Schedule::default(),

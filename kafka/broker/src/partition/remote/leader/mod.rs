@@ -9,7 +9,7 @@
 //! | `drive`, `results` | Carrying the decisions out, and passing results back |
 //!
 //! Events and results only wake a leader; it decides in the next tick. All other changes of its partition, such as a
-//! rising last stable offset, reach it through [`Subscriber::RemoteLeaders`]. So a produce does no work for it, and an
+//! rising last stable offset, reach it through [`Subscriber::TieringLeaders`]. So a produce does no work for it, and an
 //! idle partition has no timer until something expires.
 
 mod backup;
@@ -34,7 +34,7 @@ use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::quota::Kind;
 use crate::store::Storage;
-use machine::RemoteLeader;
+use machine::TieringLeader;
 use scheduler::Scheduler;
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ const LEADERS_PER_TICK_MAX: usize = 64;
 ///
 /// They are not stored in the partition table, where each step of an upload would count as a change of the partition.
 #[derive(Debug, Default)]
-pub(super) struct RemoteLeaders {
+pub(super) struct TieringLeaders {
     by_key: BTreeMap<PartitionKey, Led>,
     scheduler: Scheduler,
     last_session: u64,
@@ -63,7 +63,7 @@ pub(super) struct RemoteLeaders {
 #[derive(Debug)]
 struct Led {
     term: Term,
-    leader: RemoteLeader,
+    leader: TieringLeader,
     sizes: TierSizes,
 }
 
@@ -94,7 +94,7 @@ impl TierSizes {
     }
 }
 
-impl RemoteLeaders {
+impl TieringLeaders {
     pub(super) fn sizes(&self) -> TierSizes {
         self.sizes
     }
@@ -143,18 +143,18 @@ impl RemoteLeaders {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Makes a tiered partition's leader decide in the next tick. It also creates or removes that leader.
-    pub(in crate::partition) fn wake_remote_leader(&mut self, key: PartitionKey) {
+    /// Schedules a tiered partition's uploads and remote retention for the next tick, which also creates or removes its `TieringLeader`.
+    pub(in crate::partition) fn wake_tiering_leader(&mut self, key: PartitionKey) {
         if self.remote.replicas.contains_key(&key) {
             self.remote.leaders.scheduler.wake_at(key, self.now_ms);
         }
     }
 
-    /// Discards a leader's state, because its log was truncated or has failed.
-    pub(in crate::partition) fn reset_remote_leader(&mut self, key: PartitionKey) {
+    /// Discards the state of a partition's uploads and remote retention, because its log was truncated or has failed.
+    pub(in crate::partition) fn reset_tiering_leader(&mut self, key: PartitionKey) {
         self.remote.leaders.forget(key);
         self.remote.journal.retire(key, self.now_ms);
-        self.wake_remote_leader(key);
+        self.wake_tiering_leader(key);
     }
 
     /// Applies the copy quota of the shard's current settings.
@@ -165,37 +165,37 @@ impl<S: Storage> Partitions<S> {
         self.remote.leaders.scheduler.set_quota(quota);
     }
 
-    /// When [`Partitions::drive_remote_leaders`] is due, in monotonic milliseconds.
+    /// When [`Partitions::drive_tiering_leaders`] is due, in monotonic milliseconds.
     #[inline]
-    pub(in crate::partition) fn next_remote_leader_deadline(&self) -> u64 {
+    pub(in crate::partition) fn next_tiering_leader_deadline(&self) -> u64 {
         if self.remote.replicas.is_empty() {
             return u64::MAX;
         }
         let leaders = &self.remote.leaders;
-        let has_changes = !self.table.changed(Subscriber::RemoteLeaders).is_empty();
+        let has_changes = !self.table.changed(Subscriber::TieringLeaders).is_empty();
         let recheck_ms = if has_changes { leaders.next_recheck_ms } else { u64::MAX };
         leaders.scheduler.next_deadline(self.remote.limits.upload_bytes).min(recheck_ms)
     }
 
     /// Drives the leaders whose timers are due, and then those whose turn it is.
-    pub(super) fn drive_remote_leaders(&mut self, now: Now) {
-        if now.mono_ms < self.next_remote_leader_deadline() {
+    pub(super) fn drive_tiering_leaders(&mut self, now: Now) {
+        if now.mono_ms < self.next_tiering_leader_deadline() {
             return;
         }
         if now.mono_ms >= self.remote.leaders.next_recheck_ms {
             self.remote.leaders.next_recheck_ms = now.mono_ms + RECHECK_MS;
-            while let Some(key) = self.table.pop_changed(Subscriber::RemoteLeaders) {
-                self.wake_remote_leader(key);
+            while let Some(key) = self.table.pop_changed(Subscriber::TieringLeaders) {
+                self.wake_tiering_leader(key);
             }
         }
 
         for key in Vec::from_iter(self.remote.leaders.scheduler.due(now.mono_ms).take(LEADERS_PER_TICK_MAX)) {
-            self.drive_remote_leader(now, key, None);
+            self.drive_tiering_leader(now, key, None);
         }
         for _ in 0..LEADERS_PER_TICK_MAX {
             let next = self.remote.leaders.scheduler.poll_turn(now.mono_ms, self.remote.limits.upload_bytes);
             let Some((key, turn)) = next else { break };
-            self.drive_remote_leader(now, key, Some(turn));
+            self.drive_tiering_leader(now, key, Some(turn));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Passes the results of requests and disk reads to the leader that waits for them, if it still does.
 
-use super::machine::RemoteLeader;
+use super::machine::TieringLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
 use super::{Led, backup};
@@ -110,7 +110,7 @@ impl<S: Storage> Partitions<S> {
         &mut self,
         key: PartitionKey,
         session: SessionId,
-        update: impl FnOnce(&mut Self, &mut RemoteLeader),
+        update: impl FnOnce(&mut Self, &mut TieringLeader),
     ) {
         let term = self.table.get(&key).and_then(|partition| Some(partition.remote_term(partition.remote.as_deref()?)));
         let is_current = |led: &Led| Some(led.term) == term && led.leader.is_in_session(session);
@@ -118,7 +118,7 @@ impl<S: Storage> Partitions<S> {
             marks::reached!("tiering: a leader ignored a stale result");
             // The term may return before the next tick, and its session must not continue without this result.
             if self.remote.leaders.by_key.get(&key).is_some_and(|led| Some(led.term) != term) {
-                self.reset_remote_leader(key);
+                self.reset_tiering_leader(key);
             }
             return;
         }
@@ -126,7 +126,7 @@ impl<S: Storage> Partitions<S> {
         let Some(mut led) = self.remote.leaders.remove(key) else { return };
         update(self, &mut led.leader);
         self.remote.leaders.insert(key, led);
-        self.wake_remote_leader(key);
+        self.wake_tiering_leader(key);
     }
 
     fn apply_response(
@@ -134,7 +134,7 @@ impl<S: Storage> Partitions<S> {
         key: PartitionKey,
         id: SessionId,
         kind: CallKind,
-        leader: &mut RemoteLeader,
+        leader: &mut TieringLeader,
         response: Response,
     ) -> Result<(), Failure> {
         match (kind, response, leader.session_mut()) {
@@ -224,7 +224,7 @@ impl<S: Storage> Partitions<S> {
         Ok(session)
     }
 
-    fn fail_session(&self, key: PartitionKey, leader: &mut RemoteLeader, failure: &Failure) {
+    fn fail_session(&self, key: PartitionKey, leader: &mut TieringLeader, failure: &Failure) {
         let is_first = leader.handle_failure(failure, self.now_ms, self.remote.settings.task_interval_ms);
         let (name, index) = (&self.table[&key].name, key.index);
         match failure {

@@ -106,7 +106,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
     partition.offsets.advance_log_end(Offset(next_offset));
     match partition.follower_mut() {
         Some(follower) if batch.is_log_fresh => follower.continue_fresh_copy(now.mono_ms),
-        Some(follower) => follower.clear_fresh_append_time(),
+        Some(follower) => follower.end_fresh_copy(),
         None => {}
     }
 

@@ -69,7 +69,8 @@ pub(super) struct Divergence {
     pub(super) has_followed_region: bool,
     /// The partition is read-only, because its records come from another region.
     pub(super) is_read_only: bool,
-    /// The replica can be reported as lost, so that its whole log can be set aside.
+    /// The whole log can be moved to a `-stray` directory. The controller must first learn that the replica has lost its log, which
+    /// takes directory assignments (KIP-858).
     pub(super) can_set_aside: bool,
     pub(super) allows_unclean_election: bool,
 }

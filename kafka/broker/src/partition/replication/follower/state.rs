@@ -15,7 +15,8 @@ pub(crate) struct Follower {
     /// The leader's log start offset, if that lies inside the batch with which this empty log will begin. The log must start at
     /// that batch's base offset, but a fetch there would be out of range.
     min_fetch_offset: Offset,
-    /// The time of the last append, if the whole log has come from this leader without a long pause.
+    /// The time of the last append, while the log is a *fresh copy*: replicated from this leader since it was empty, without a long
+    /// pause. Such a log cannot have missed a tombstone, so it accepts the offset gaps of compaction unchecked.
     fresh_append_ms: Option<u64>,
     /// Where the leader's log would start if it had not lost its oldest segments. Only then does OFFSET_OUT_OF_RANGE carry an offset.
     leader_missing_start: Option<Offset>,
@@ -83,8 +84,8 @@ impl Follower {
         self.fresh_append_ms = Some(now_ms);
     }
 
-    /// The log no longer counts as copied from this leader in one go: see `fresh_append_ms`.
-    pub(super) fn clear_fresh_append_time(&mut self) {
+    /// The log is no longer a fresh copy, so offset gaps in fetched batches are checked for missed tombstones.
+    pub(super) fn end_fresh_copy(&mut self) {
         self.fresh_append_ms = None;
     }
 

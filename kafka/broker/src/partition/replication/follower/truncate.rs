@@ -64,8 +64,10 @@ pub(super) fn truncate_diverged<S: Storage>(
 
     partition.status.begin_truncation();
     partition.snapshots.discard_pending();
+
+    // The log was not a plain copy of this leader's, so later offset gaps must be checked for missed tombstones.
     if let Some(follower) = partition.follower_mut() {
-        follower.clear_fresh_append_time();
+        follower.end_fresh_copy();
     }
     Ok(kept_count)
 }

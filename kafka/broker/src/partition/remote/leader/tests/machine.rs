@@ -1,7 +1,7 @@
 //! Runs a leader's state machine against scripted results of the service.
 
 use super::super::RECHECK_MS;
-use super::super::machine::{RemoteLeader, Step, Work};
+use super::super::machine::{Step, TieringLeader, Work};
 use super::super::scheduler::{Scheduler, Turn};
 use super::super::session::{Progress, Session, SessionId};
 use super::super::upload::Upload;
@@ -17,7 +17,7 @@ const PAUSE_MS_MAX: u64 = 30_000;
 
 /// The leader of [`LogView::example`].
 struct Script {
-    leader: RemoteLeader,
+    leader: TieringLeader,
     view: LogView,
     stored: Summary,
     session_count: u64,
@@ -26,7 +26,7 @@ struct Script {
 impl Script {
     /// A new leader, whose replica has stored a summary of these offsets.
     fn elected(stored: Range<i64>) -> Script {
-        let (leader, stored) = (RemoteLeader::new(Some(0)), example_summary(stored));
+        let (leader, stored) = (TieringLeader::new(Some(0)), example_summary(stored));
         Script { leader, view: LogView::example(), stored, session_count: 0 }
     }
 
@@ -104,7 +104,7 @@ fn each_kind_of_work_begins_with_a_resume() {
         |it| it.view.config.retention_ms = 850,
         |it| it.view.raise_log_start(50),
         |it| it.stored.garbage_due_ms = Some(1000),
-        |it| it.leader = RemoteLeader::new(None),
+        |it| it.leader = TieringLeader::new(None),
         // An earlier leader may have uploaded the records that are deleted now.
         |it| {
             it.stored = Summary::default();

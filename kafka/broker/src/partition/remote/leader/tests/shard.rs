@@ -131,7 +131,7 @@ impl Shard {
         loop {
             while self.complete_io() {}
             let journal_ms = self.partitions.remote.journal.next_deadline();
-            let due_ms = self.partitions.next_remote_leader_deadline().min(journal_ms).max(self.now.mono_ms);
+            let due_ms = self.partitions.next_tiering_leader_deadline().min(journal_ms).max(self.now.mono_ms);
             self.now.wall_ms += (due_ms.min(end_ms) - self.now.mono_ms) as i64;
             (self.now.mono_ms, self.partitions.now_ms) = (due_ms.min(end_ms), due_ms.min(end_ms));
             if due_ms > end_ms {

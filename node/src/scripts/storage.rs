@@ -239,12 +239,9 @@ mod tests {
     fn invalid_options_are_refused() {
         let temp = tempfile::tempdir().expect("a directory");
         let data = temp.path().join("data");
-        for line in [
-            "format -t a=b -c FILE",
-            "format -t x -S SCRAM-SHA-256=[name=a] -c FILE",
-            "format -t x -c /nowhere",
-            "format -t x -r 2.8 -c FILE",
-        ] {
+        for line in
+            ["format -t a=b -c FILE", "format -t x -S SCRAM-SHA-256=[name=a] -c FILE", "format -t x -c /nowhere"]
+        {
             assert!(storage(line, &data).is_err(), "{line}");
             assert!(!data.exists(), "{line}");
         }

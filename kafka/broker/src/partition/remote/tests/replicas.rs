@@ -44,6 +44,7 @@ fn a_reassignment_removes_no_replica_until_the_manifest_reaches_the_local_log() 
 #[test]
 fn a_leader_reports_its_tiered_end_in_place_of_the_last_stable_offset() {
     let mut rig = Rig::new();
+    rig.delete_locally(4);
     assert_eq!(rig.partition().tiered_end_for_followers(), Offset(0));
     assert!(rig.world.brokers[0].partitions.accept_summary(rig.key, manifest(0, 4).unwrap()));
     assert_eq!(rig.partition().tiered_end_for_followers(), Offset(4));

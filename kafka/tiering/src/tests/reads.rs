@@ -13,7 +13,7 @@ fn a_block_costs_one_read_and_its_hints_cross_extents() {
     let writer = Rig::new();
     writer.run(append(0, extent(0..7, 0, THIRD_OF_BLOCK))).unwrap();
     writer.run(append(0, extent(7..12, 0, THIRD_OF_BLOCK))).unwrap();
-    for offset in 12..80 {
+    for offset in 12..144 {
         writer.append(0, offset..offset + 1).unwrap();
     }
 
@@ -22,7 +22,7 @@ fn a_block_costs_one_read_and_its_hints_cross_extents() {
     let first = reader.read(1).unwrap();
     assert_eq!(reader.world.now_ms() - started_ms, 3 * LATENCY_MS);
     assert_eq!(reader.world.take_calls(), ["get manifest", "get extent", "get extent", "get extent"]);
-    assert_eq!((first.offsets, first.following.len()), (0..3, 64));
+    assert_eq!((first.offsets, first.following.len()), (0..3, 128));
 
     let mut offsets = base_offsets(&first.batches);
     for hint in first.following {
@@ -31,7 +31,7 @@ fn a_block_costs_one_read_and_its_hints_cross_extents() {
         assert_eq!(reader.world.take_calls().len(), if hint.offsets.start < 12 { 1 } else { 2 });
         offsets.extend(base_offsets(&block.batches));
     }
-    assert_eq!(offsets, (0..72).collect::<Vec<_>>());
+    assert_eq!(offsets, (0..136).collect::<Vec<_>>());
 }
 
 #[test]

@@ -12,8 +12,8 @@ use std::ops::Range;
 fn a_block_costs_one_read_and_its_hints_cross_extents() {
     let writer = Rig::new();
     writer.run(append(0, extent(0..7, 0, THIRD_OF_BLOCK))).unwrap();
-    writer.run(append(0, extent(7..12, 0, THIRD_OF_BLOCK))).unwrap();
-    for offset in 12..144 {
+    writer.run(append(0, extent(7..40, 0, THIRD_OF_BLOCK))).unwrap();
+    for offset in 40..162 {
         writer.append(0, offset..offset + 1).unwrap();
     }
 
@@ -28,10 +28,10 @@ fn a_block_costs_one_read_and_its_hints_cross_extents() {
     for hint in first.following {
         let block = reader.read(hint.offsets.start).unwrap();
         assert_eq!((block.offsets, block.batches.len()), (hint.offsets.clone(), hint.size_bytes));
-        assert_eq!(reader.world.take_calls().len(), if hint.offsets.start < 12 { 1 } else { 2 });
+        assert_eq!(reader.world.take_calls().len(), if hint.offsets.start < 40 { 1 } else { 2 });
         offsets.extend(base_offsets(&block.batches));
     }
-    assert_eq!(offsets, (0..136).collect::<Vec<_>>());
+    assert_eq!(offsets, (0..155).collect::<Vec<_>>());
 }
 
 #[test]

@@ -60,7 +60,7 @@ enum Action {
         #[command(flatten)]
         place: PartitionArgs,
     },
-    /// Write an abort marker into one partition. Warns, and prompts at a terminal, if the transaction does not hang.
+    /// Write an abort marker into one partition. It only warns if the transaction does not hang; `ringlog transactions abort` refuses.
     Abort(AbortArgs),
     /// Print transactions that are open in a partition and unknown to their coordinator.
     FindHanging(FindArgs),

@@ -224,7 +224,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 
     // The log directories stay locked until every shard has closed its logs.
     shards.wait()?;
-    drop((watch, dirs));
+    watch.finish();
+    drop(dirs);
     Ok(())
 }
 

@@ -60,12 +60,17 @@ def test_an_old_copy_of_one_disk_stops_the_start(tmp_path, is_formatted):
         node.start().ready()
 
 
-def test_a_snapshot_of_one_disk_of_the_last_process_stops_the_start(tmp_path):
+@pytest.mark.parametrize("end", ["crash", "shutdown"])
+def test_a_snapshot_of_one_disk_of_the_last_process_stops_the_start(tmp_path, end):
     node, disk = Node(tmp_path, 1), tmp_path / "second"
     with node.started({"log.dirs": f"{node.data},{disk}"}):
         file, seen = disk / ".ringlog/generations", set()
         snapshot = file.read_bytes()
-        wait_for(lambda: seen.add((node.data / ".ringlog/generations").read_bytes()) or len(seen) > 3, every=0.05)
+        if end == "crash":
+            wait_for(lambda: seen.add((node.data / ".ringlog/generations").read_bytes()) or len(seen) > 3, every=0.05)
+            node.kill()
+        else:
+            node.stop()
     file.write_bytes(snapshot)
     assert "is an older copy" in refusal(node)
 

@@ -9,7 +9,7 @@ use node_storage::dir_generations::DirGenerations;
 use std::fs::{self, File};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
@@ -18,6 +18,25 @@ const AUTO_FORMAT: &str = "auto.format.enable";
 const MOUNTS: &str = "/proc/self/mounts";
 /// How often the generations of several log directories advance.
 const GENERATION_MS: u16 = 1_000;
+/// How long a shutdown waits for the last generations, since a disk may hang.
+const LAST_GENERATIONS_WAIT: Duration = Duration::from_secs(2);
+
+/// The running watch. Dropping it ends the thread.
+pub(super) struct Watch(Arc<Mutex<DirGenerations>>);
+
+impl Watch {
+    /// Call it once the logs are closed. Every copy from before that is then recognized, however recent.
+    pub(super) fn finish(self) {
+        let (done, is_done) = mpsc::channel::<()>();
+        let run = move || {
+            (0..2).for_each(|_| advance(&self.0));
+            drop(done);
+        };
+        if thread::Builder::new().name("generations".to_owned()).spawn(run).is_ok() {
+            let _ = is_done.recv_timeout(LAST_GENERATIONS_WAIT);
+        }
+    }
+}
 
 /// Decides whether a standalone broker may create a cluster, if none of its log directories is formatted.
 ///
@@ -54,19 +73,20 @@ pub(super) fn check_new_cluster(config: &Config) -> Result<(), String> {
 ///
 /// Files are opened by path. So if the real volume is mounted over the directory that a node has started on, that node
 /// would write its checkpoints and metadata among the real ones. It exits instead, without a clean shutdown.
-pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Arc<()>> {
+pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Watch> {
     // A copy from before this start is recognized from here on.
-    let mut generations = DirGenerations::read(dirs);
-    (0..2).for_each(|_| generations.advance(wall_ms()));
+    let generations = DirGenerations::read(dirs);
+    let timeout = if generations.is_needed() { PollTimeout::from(GENERATION_MS) } else { PollTimeout::NONE };
+    let generations = Arc::new(Mutex::new(generations));
+    (0..2).for_each(|_| advance(&generations));
 
     let id_of = |dir: &Path| identity::directory_id(dir).ok().flatten();
     let dirs = Vec::from_iter(dirs.iter().map(|dir| (dir.clone(), id_of(dir))));
-    let (guard, mounts) = (Arc::new(()), File::open(MOUNTS).ok());
-    let is_wanted = Arc::downgrade(&guard);
+    let (shared, mounts) = (Arc::downgrade(&generations), File::open(MOUNTS).ok());
 
     let run = move || {
         // The first pass covers a mount from before the table was opened.
-        while is_wanted.strong_count() > 0 {
+        while let Some(generations) = shared.upgrade() {
             let is_replaced = |(dir, own): &&(PathBuf, Option<String>)| {
                 own.as_ref().is_some_and(|own| id_of(dir).is_some_and(|found| found != *own))
             };
@@ -80,8 +100,8 @@ pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Arc<()>> {
                 std::process::exit(1);
             }
 
-            generations.advance(wall_ms());
-            let timeout = if generations.is_needed() { PollTimeout::from(GENERATION_MS) } else { PollTimeout::NONE };
+            advance(&generations);
+            drop(generations);
             let changed =
                 mounts.as_ref().map(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], timeout));
             if !matches!(changed, Some(Ok(_) | Err(Errno::EINTR))) {
@@ -89,11 +109,12 @@ pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Arc<()>> {
             }
         }
     };
-    thread::Builder::new().name("mounts".to_owned()).spawn(run).map(|_| guard)
+    thread::Builder::new().name("mounts".to_owned()).spawn(run).map(|_| Watch(generations))
 }
 
-fn wall_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+fn advance(generations: &Mutex<DirGenerations>) {
+    let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0));
+    generations.lock().unwrap_or_else(PoisonError::into_inner).advance(wall_ms);
 }
 
 /// The innermost mount point of `fstab` that `dir` is on, if nothing is mounted there or further in. Both tables have

@@ -13,6 +13,8 @@ mod storage;
 #[doc(hidden)]
 pub use crate::compat::in_boot::*;
 
+pub(crate) use mounts::AUTO_FORMAT;
+
 use crate::args::StartArgs;
 use crate::banner::Banner;
 use crate::budget::{ShardBudget, TaskLimit};

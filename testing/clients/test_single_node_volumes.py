@@ -89,9 +89,11 @@ def test_a_new_cluster_is_announced_and_can_be_forbidden(tmp_path):
         node.start().ready()
         node.stop()
 
-        shutil.rmtree(node.data)
-        ours("kafka-storage", "format", "-t", "b3RoZXItY2x1c3Rlci0wMQ", "-c", node.file)
-        node.start().ready()
+        for cluster_id in (["-t", "b3RoZXItY2x1c3Rlci0wMQ"], []):
+            shutil.rmtree(node.data)
+            ours("kafka-storage", "format", *cluster_id, "-c", node.file)
+            node.start().ready()
+            node.stop()
     finally:
         node.kill()
 

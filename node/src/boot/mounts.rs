@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
-const AUTO_FORMAT: &str = "auto.format.enable";
+pub(crate) const AUTO_FORMAT: &str = "auto.format.enable";
 /// The mount table. It signals `POLLPRI` whenever it changes.
 const MOUNTS: &str = "/proc/self/mounts";
 /// How often the generations of several log directories advance.

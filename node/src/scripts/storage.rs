@@ -2,6 +2,7 @@
 //! a cluster id that is given. For a cluster's node, see [`format`](mod@crate::cluster::format).
 
 use crate::args::StartArgs;
+use crate::boot::AUTO_FORMAT;
 use crate::cluster::format::{BootstrapArgs, check_id};
 use crate::commands::failed;
 use crate::config::Config;
@@ -94,10 +95,20 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         io.notice(format!("this node will be a separate single-node cluster. To join another, check {keys}"));
     }
     let levels = standalone_levels(&args.bootstrap, &config, io);
+
+    // Without an id the start formats the directories, unless the file forbids that.
+    let mut cluster_id = args.bootstrap.cluster_id.clone();
+    let is_new = !config.data_dirs.iter().any(|dir| has_more(dir));
+    if cluster_id.is_none()
+        && is_new
+        && config.statics.get(AUTO_FORMAT).is_some_and(|it| it.trim().eq_ignore_ascii_case("false"))
+    {
+        cluster_id = Some(identity::random_id().map_err(failed)?);
+    }
     for dir in &config.data_dirs {
         let stored = identity::stored(dir).map_err(failed)?;
         let shown = dir.display();
-        match (&args.bootstrap.cluster_id, stored) {
+        match (&cluster_id, stored) {
             (Some(id), Some(stored)) if stored.cluster_id != *id => {
                 io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             }

@@ -385,10 +385,15 @@ impl Log {
 
 /// What a backup must have. `batches` are all that a restore reads of `offsets`.
 impl Log {
+    /// Whether the cluster itself may have lost committed records. The backup then follows it.
+    pub(crate) fn may_have_lost_records(&self) -> bool {
+        self.is_damaged || self.was_weak || !self.given_up.is_empty()
+    }
+
     /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted away.
     pub(crate) fn check_restored(&self, offsets: &Range<i64>, batches: &[u8]) -> Checked {
         let (name, start) = (&self.name, offsets.start);
-        if self.is_damaged || self.was_weak || !self.given_up.is_empty() {
+        if self.may_have_lost_records() {
             return Ok(());
         }
         ensure!(start <= self.deletable, "restore short: {name} starts at {start}, above {}", self.deletable);

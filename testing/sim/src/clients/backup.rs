@@ -113,8 +113,10 @@ impl Restore {
         let end_of = |id, index| self.logs.get(&PartitionKey { topic: Uuid(id), index }).map(|log| log.offsets.end);
         for expected in self.backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
             let end = end_of(expected.topic_id, expected.index);
+            // After a loss in the cluster, an older restore point promises too much, and a restore reports that.
+            let key = PartitionKey { topic: Uuid(expected.topic_id), index: expected.index };
             ensure!(
-                end >= Some(expected.high_watermark),
+                end >= Some(expected.high_watermark) || scene.log(key).may_have_lost_records(),
                 "backup short: it ends at {end:?}, but promises {expected:?}"
             );
         }

@@ -19,8 +19,8 @@ impl<S: Storage> Partitions<S> {
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {
                 self.wake_tiering_leader(key);
-                // A pending snapshot is above this durable segment already. Replacing it could postpone it until
-                // local retention has deleted the segment.
+                // A pending snapshot is above this durable segment already. Replacing it could postpone it, and
+                // with it local retention, indefinitely.
                 if !self.table.get(&key).is_some_and(|it| it.tiered().is_some() && it.snapshots.is_pending()) {
                     self.snapshot_producers(key);
                 }
@@ -31,7 +31,10 @@ impl<S: Storage> Partitions<S> {
                 self.reset_tiering_leader(key);
                 self.handle_truncated(key);
             }
-            StorageEvent::UploadHoldReached { .. } => self.handle_upload_hold_reached(key),
+            StorageEvent::UploadHoldReached { .. } => {
+                self.snapshot_for_local_retention(key);
+                self.handle_upload_hold_reached(key);
+            }
             StorageEvent::RemoteStateDurable { .. } => self.handle_remote_state_durable(key),
             StorageEvent::CorruptionFound { .. } => self.handle_damage(key),
             // After `DirRenamed` the log no longer belongs to a partition. The other events concern only files.
@@ -89,6 +92,17 @@ impl<S: Storage> Partitions<S> {
         }
         // A delayed fetch below the new log start offset must get OFFSET_OUT_OF_RANGE.
         self.wake_delayed_fetches(key);
+    }
+
+    /// Local retention stops at the newest producer snapshot. After a crash, or if segments were sealed while a snapshot was
+    /// pending, that one is below the uploaded end, and an idle partition would never take another.
+    fn snapshot_for_local_retention(&mut self, key: PartitionKey) {
+        if self.table.get(&key).is_some_and(|it| it.needs_snapshot_for_local_retention()) {
+            self.snapshot_producers(key);
+        }
+        if let Some(partition) = self.table.get(&key) {
+            partition.refresh_upload_hold(&mut self.store);
+        }
     }
 
     /// Takes a producer snapshot at the log end offset, unless storage has that one.

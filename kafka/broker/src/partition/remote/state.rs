@@ -11,6 +11,7 @@ use super::verify::ManifestCheck;
 use crate::config::remote::RemoteTopicConfig;
 use crate::io::Offset;
 use crate::partition::replica::Partition;
+use crate::partition::replica::snapshots::ProducerSnapshots;
 use crate::partition::replica::status::Health;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
@@ -32,7 +33,7 @@ pub(crate) struct RemoteLog {
     /// Like the file's verified end, but only by a summary that was obtained since the replica opened. The bucket may have
     /// changed while the broker was down.
     pub(super) confirmed_end: Offset,
-    /// Storage's upload hold.
+    /// Storage's upload hold, unless the producer snapshot is lower.
     hold: Offset,
     /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
     pub(super) lost: Option<Range<Offset>>,
@@ -94,6 +95,12 @@ impl RemoteLog {
     pub(super) fn is_raising_hold(&self) -> bool {
         self.is_saving() && self.confirmed_end > self.hold
     }
+
+    /// The offset below which local retention may delete. Uploaded records stay in the partition, so a snapshot must have their
+    /// producers first.
+    fn storage_hold(&self, snapshots: &ProducerSnapshots) -> Offset {
+        self.hold.min(snapshots.replay_start().max(self.durable_log_start))
+    }
 }
 
 impl<C> Partition<C> {
@@ -141,6 +148,19 @@ impl<C> Partition<C> {
         start.max(self.offsets.log_start())
     }
 
+    /// Whether uploaded records stay on disk for a producer snapshot that has not been taken yet.
+    pub(in crate::partition) fn needs_snapshot_for_local_retention(&self) -> bool {
+        !self.snapshots.is_pending()
+            && self.tiered().is_some_and(|remote| remote.confirmed_end > self.snapshots.replay_start())
+    }
+
+    /// Lets local retention advance to the newest producer snapshot.
+    pub(in crate::partition) fn refresh_upload_hold(&self, store: &mut impl Storage) {
+        if let Some(remote) = self.tiered().filter(|_| self.status.health() != Health::LoadFailed) {
+            store.set_upload_hold(self.log, Some(remote.storage_hold(&self.snapshots).0));
+        }
+    }
+
     /// Writes the state file if it is outdated. Call it after any change of the log start offset or of [`RemoteLog::file`].
     pub(in crate::partition) fn save_remote_state(&mut self, store: &mut impl Storage) {
         let Some(remote) = self.remote.as_deref_mut() else { return };
@@ -161,7 +181,7 @@ impl<C> Partition<C> {
         let bytes = if remote.config.is_backup_only() { Vec::new() } else { file.encode() };
         let write = PendingWrite { bytes, log_start, hold: remote.confirmed_end.max(log_start) };
         remote.hold = remote.hold.min(write.hold);
-        store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.hold.0));
+        store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.storage_hold(&self.snapshots).0));
 
         let latest = match remote.pending_writes.last() {
             Some(pending) => &pending.bytes[..],
@@ -195,7 +215,7 @@ impl<C> Partition<C> {
         // The end of a truncation saves the state again.
         if remote.config.is_enabled && !self.status.is_truncating() {
             remote.hold = hold;
-            store.set_upload_hold(self.log, Some(hold.0));
+            store.set_upload_hold(self.log, Some(remote.storage_hold(&self.snapshots).0));
             if log_start.0 > store.offsets(self.log).local_start {
                 store.advance_log_start(self.log, log_start.0);
             }

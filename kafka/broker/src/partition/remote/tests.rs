@@ -123,6 +123,17 @@ fn a_due_segment_causes_one_read_of_the_manifest() {
 }
 
 #[test]
+fn an_uploaded_segment_that_no_producer_snapshot_covers_causes_one() {
+    let mut rig = Rig::new();
+    rig.reach_upload_hold();
+    assert_eq!(rig.describe(&manifest(0, 4)), 1);
+    assert_eq!(rig.partition().snapshots.replay_start(), Offset(0));
+
+    rig.reach_upload_hold();
+    assert_eq!(rig.partition().snapshots.replay_start(), Offset(6));
+}
+
+#[test]
 fn a_failed_read_for_a_due_segment_is_repeated() {
     let mut rig = Rig::new();
     for result in [Err(Failure::Unavailable("timed out".to_owned())), manifest(0, 0)] {

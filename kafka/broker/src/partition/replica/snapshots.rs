@@ -27,6 +27,12 @@ impl ProducerSnapshots {
         self.written
     }
 
+    /// The offset from which recovery needs the log to rebuild the producer state. A state that is too large for a snapshot needs
+    /// none, or it would keep the log forever.
+    pub(crate) fn replay_start(&self) -> Offset {
+        if self.size_bytes > SNAPSHOT_BYTES_MAX as u64 { Offset::MAX } else { self.written.unwrap_or(Offset(0)) }
+    }
+
     /// Whether a snapshot waits for the log to be durable up to its offset.
     pub(crate) fn is_pending(&self) -> bool {
         self.pending.is_some()
@@ -74,5 +80,22 @@ impl ProducerSnapshots {
     pub(crate) fn truncate_to(&mut self, log_end: Offset) {
         self.pending.take_if(|(offset, _)| *offset > log_end);
         self.written.take_if(|offset| *offset > log_end);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_is_needed_from_the_newest_snapshot_in_storage() {
+        let mut snapshots = ProducerSnapshots::default();
+        assert_eq!(snapshots.replay_start(), Offset(0));
+        snapshots.handle_recovery(Some(Offset(10)));
+        snapshots.take(&Producers::default(), Offset(20));
+        assert_eq!(snapshots.replay_start(), Offset(10));
+
+        snapshots.size_bytes = SNAPSHOT_BYTES_MAX as u64 + 1;
+        assert_eq!(snapshots.replay_start(), Offset::MAX);
     }
 }

@@ -186,3 +186,31 @@ fn a_deleted_log_frees_its_name_after_a_transient_error() {
     rig.set().delete(id);
     rig.until_event("the rename", |event| *event == StorageEvent::DirRenamed { id });
 }
+
+/// A log whose only batch was acknowledged from the page cache. The flush after its change to `durability=fsync` has
+/// failed, and a checkpoint has followed.
+fn fail_to_flush_the_page_cache(seed: u64) -> (SimWorld, Rig) {
+    let config = LogConfig { durability: Durability::None, ..small() };
+    let (world, mut rig, id) = new_log(seed, config, LogLimits { idle_ms: 60_000, ..unscrubbed() });
+    rig.write(id, 1, 5000);
+    rig.pass_and_finish(100);
+
+    world.faults(|faults| faults.fail_nth(OpKind::SyncData, 1, EIO));
+    rig.set().set_config(id, small());
+    rig.until_event("the log is unwritable", |event| matches!(event, StorageEvent::Unwritable { .. }));
+
+    let other = rig.create_partition("t-1", 1, small());
+    rig.write(other, 1, 100);
+    rig.pass_and_finish(100);
+    (world, rig)
+}
+
+#[test]
+fn a_change_of_durability_does_not_checkpoint_unflushed_batches() {
+    for seed in 0..16 {
+        let (world, rig) = fail_to_flush_the_page_cache(seed);
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+        rig.write(id, 1, 100);
+        rig.check_whole(id);
+    }
+}

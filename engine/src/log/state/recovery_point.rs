@@ -34,8 +34,10 @@ impl Log {
         if let Some((recovery_point, _)) = self.recovered_header_checksum() {
             return recovery_point;
         }
+        // A change to `durability=fsync` does not cover the earlier batches until a flush has succeeded.
+        let is_flushed = self.needs_fsync() && !self.writers.iter().any(SegmentWriter::owes_fsync);
         // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
-        if self.needs_fsync() || self.integrity.is_damaged() {
+        if is_flushed || self.integrity.is_damaged() {
             return self.offsets.durable();
         }
 

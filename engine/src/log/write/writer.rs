@@ -88,6 +88,8 @@ pub(crate) struct SegmentWriter {
     pub(crate) has_lost_file: bool,
     /// The end of the last durable batch.
     durable: BatchEnd,
+    /// Bytes below this position may have been acknowledged without an fsync.
+    acknowledged_early_upto: u64,
     /// Bytes below this position become durable through this file. Those above go to the journal, or are not routed
     /// yet.
     segment_routed_upto: u64,
@@ -181,6 +183,7 @@ impl SegmentWriter {
             needs_lost_file_check: false,
             has_lost_file: false,
             durable: end,
+            acknowledged_early_upto: at,
             segment_routed_upto: at,
             write_back_upto: at,
             flush_upto: at,
@@ -271,6 +274,11 @@ impl SegmentWriter {
     /// The position up to which the file is synced.
     pub(crate) fn synced(&self) -> u64 {
         self.synced
+    }
+
+    /// Whether a power failure could still drop batches that were acknowledged without an fsync.
+    pub(crate) fn owes_fsync(&self) -> bool {
+        self.power_safe_end() < self.acknowledged_early_upto
     }
 
     /// The appended bytes for which the flush policy has not yet chosen the journal or this file.
@@ -483,6 +491,9 @@ impl SegmentWriter {
         };
         self.durable =
             self.last_batch_end(upto).filter(|end| end.position > self.durable.position).unwrap_or(self.durable);
+        if !needs_fsync {
+            self.acknowledged_early_upto = self.durable.position;
+        }
 
         // A batch end is needed until its batch is both durable and written, which happens in either order.
         let complete_end = self.durable.position.min(self.written);

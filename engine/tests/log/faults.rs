@@ -214,3 +214,16 @@ fn a_change_of_durability_does_not_checkpoint_unflushed_batches() {
         rig.check_whole(id);
     }
 }
+
+#[test]
+fn batches_that_are_recovered_after_a_failed_flush_survive_a_power_cut() {
+    for seed in 0..16 {
+        let (world, rig) = fail_to_flush_the_page_cache(seed);
+        let (mut rig, id) = rig.restart_after(SimWorld::kill, &world).with_log("t-0");
+        let end = rig.set().offsets(id).end;
+
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+        assert_eq!(rig.set().offsets(id).end, end, "seed {seed}: {:?}", rig.reports);
+        rig.check_whole(id);
+    }
+}

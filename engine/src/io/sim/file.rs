@@ -6,6 +6,7 @@
 //! * Length changes reach the disk in order.
 //! * A lost truncation also loses later writes beyond it, and may leave zeros to the end of its block, as on XFS.
 //! * Data that a failed sync covered stays readable, but no later sync makes it durable, as with the page cache.
+//!   A direct read bypasses that cache, so the data that it returns has reached the device, and the next sync covers it.
 
 use super::rng::Rng;
 use crate::mem::BLOCK;
@@ -224,6 +225,14 @@ impl FileData {
         for (index, seq, _) in &moment.sectors {
             let versions = self.volatile.get_mut(index).into_iter().flatten();
             versions.filter(|version| version.seq <= *seq).for_each(|version| version.abandoned = true);
+        }
+    }
+
+    /// A direct read has returned `at..at + len`. Whatever a failed sync covered there has reached the device after all.
+    pub(super) fn record_direct_read(&mut self, at: u64, len: u64) {
+        let sectors = at / SECTOR as u64..(at + len).div_ceil(SECTOR as u64);
+        for last in self.volatile.range_mut(sectors).filter_map(|(_, versions)| versions.last_mut()) {
+            last.abandoned = false;
         }
     }
 

@@ -189,8 +189,11 @@ impl Machine {
                 handle.into_iter().for_each(|handle| self.disk.close_handle(handle.node));
             }
             Op::Read { file, at, buf } => {
-                let node = self.handle(*file).node;
+                let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
                 let bytes = self.disk.read(node, *at, buf.spare_len())?;
+                if matches!(mode, OpenMode::ReadDirect | OpenMode::WriteDirect | OpenMode::CreateDirect) {
+                    self.disk.file(node).record_direct_read(*at, bytes.len() as u64);
+                }
                 buf.extend_from_slice(&bytes);
                 return Ok(bytes.len() as u32);
             }

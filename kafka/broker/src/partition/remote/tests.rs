@@ -125,8 +125,8 @@ fn a_due_segment_causes_one_read_of_the_manifest() {
 #[test]
 fn an_uploaded_segment_that_no_producer_snapshot_covers_causes_one() {
     let mut rig = Rig::new();
-    rig.reach_upload_hold();
-    assert_eq!(rig.describe(&manifest(0, 4)), 1);
+    rig.delete_locally(4);
+    assert!(rig.world.brokers[0].partitions.accept_summary(rig.key, manifest(0, 4).unwrap()));
     assert_eq!(rig.partition().snapshots.replay_start(), Offset(0));
 
     rig.reach_upload_hold();

@@ -269,7 +269,14 @@ async fn await_baseline(me: &mut Actor, side: usize) -> Checked {
 /// Promotes the region through the faults, with or without `--force`, and checks its cut.
 async fn fail_over(me: &mut Actor, side: usize) -> Checked {
     let count = me.pick(&[1, 2]);
-    set(me, side, &[(ROLE, "promoting"), (CUT, CUT_PENDING)][..count], |role| !role.follows()).await?;
+    let values = &[(ROLE, "promoting"), (CUT, CUT_PENDING)][..count];
+    if let Err(violation) = set(me, side, values, |role| !role.follows()).await {
+        // A handshake that the cut has interrupted makes the primary look alive. The refusal says to try again.
+        if role(&me.scene, side) != Some(RegionRole::Follower) {
+            return Err(violation);
+        }
+        set(me, side, values, |role| !role.follows()).await?;
+    }
     let was_held = me.scene.is_held.replace(true);
     pipeline::check(me, side).await??;
     me.scene.is_held.set(was_held);

@@ -19,9 +19,10 @@ const TOOL: &str = ".cache/semver/bin/cargo-semver-checks";
 /// The members that only test, measure or build the product.
 const TEST_SUPPORT: &[&str] = &["testing/", "bench", "loom-tests", "xtask", "transport/examples/"];
 
-/// The types that a crate now re-exports from `log-types`, which the tool would report as removed. A test in
-/// `node/src/compat/store.rs` checks their paths and shapes instead.
+/// The types that a crate now re-exports from another one, which the tool would report as removed. For those from
+/// `log-types`, a test in `node/src/compat/store.rs` checks their paths and shapes instead.
 const REEXPORTED: &[(&str, &str)] = &[
+    ("console", "Listener"),
     (
         "broker",
         "CompactionTerms Durability KnownTransactions LogId LogOffsets ReadRange RepairError RepairEvent RepairPolicy",
@@ -50,7 +51,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     let sources = check_out_release(root)?;
     let crates = libraries(&sources)?;
     let released = document(root, &sources, RELEASED_API, &crates)?;
-    let current = document(root, root, CURRENT_API, &crates)?;
+    let current = document(root, &copy_unhidden(root)?, CURRENT_API, &crates)?;
     for (name, types) in REEXPORTED {
         hide_types(&released.join(format!("{name}.json")), types)?;
     }
@@ -88,6 +89,28 @@ fn check_out_release(root: &Path) -> Result<PathBuf, String> {
     clear(&sources)?;
     output_of(command(root, "git").args(["archive", RELEASE, "--output"]).arg(&archive))?;
     output_of(command(&sources, "tar").arg("-xf").arg(&archive))?;
+    Ok(sources)
+}
+
+/// Copies this checkout without its `#[doc(hidden)]` attributes. The released forms are hidden but still compile, whereas the
+/// tool takes a hidden item for a removed one.
+fn copy_unhidden(root: &Path) -> Result<PathBuf, String> {
+    let sources = root.join("target").join(CURRENT_API.name).join("sources");
+    clear(&sources)?;
+    let listing = output_of(command(root, "git").args(["ls-files", "--cached", "--others", "--exclude-standard"]))?;
+
+    for name in listing.lines().filter(|name| root.join(name).is_file()) {
+        let (from, to) = (root.join(name), sources.join(name));
+        let copy = || {
+            fs::create_dir_all(to.parent().unwrap_or(&sources))?;
+            if from.extension().is_some_and(|extension| extension == "rs") {
+                fs::write(&to, fs::read_to_string(&from)?.replace("#[doc(hidden)]", "").replace("#![doc(hidden)]", ""))
+            } else {
+                fs::copy(&from, &to).map(drop)
+            }
+        };
+        copy().map_err(|error| format!("{name}: {error}"))?;
+    }
     Ok(sources)
 }
 

@@ -295,7 +295,7 @@ impl Channel {
         self.unsent_bytes -= bytes;
         self.stalled_since = None;
 
-        // The next large request is dispatched only once this response has left memory.
+        // The next request that may have a large response is dispatched only once this response has left memory.
         if self.unsent_bytes == 0
             && matches!(self.large_response, LargeResponse::Responded(seq) if self.replies.is_released(seq))
         {

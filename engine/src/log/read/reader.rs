@@ -39,7 +39,7 @@ pub enum Read {
     Bytes(Vec<Slice>),
     /// The offset is not cached. Pass the plan to [`LogSet::read_disk`](crate::log::LogSet::read_disk).
     Disk(ReadPlan),
-    /// The offset is below the log start offset or above the log end offset.
+    /// The offset is below the local log start offset or above the log end offset.
     OutOfRange,
     /// There is no batch to return between the requested offset and the limit.
     End,

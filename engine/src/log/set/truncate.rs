@@ -70,7 +70,7 @@ impl LogSet {
     /// Truncates the log for a leader whose `epoch` ends at `leader_end` (KIP-101, KIP-279). Neither may be negative.
     ///
     /// The log is truncated to `leader_end`, or to the start of its own next epoch if that is lower. If the logs
-    /// diverge below the log start offset, or its next epoch begins exactly there, it is
+    /// diverge below the local log start offset, or its next epoch begins exactly there, it is
     /// [truncated fully](LogSet::truncate_fully_and_start_at).
     /// [`StorageEvent::Truncated`] follows, even if nothing is removed.
     ///
@@ -85,7 +85,7 @@ impl LogSet {
             next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
-        // The first segment may have batches of the divergent epoch below the log start offset, from which recovery
+        // The first segment may have batches of the divergent epoch below the local log start offset, from which recovery
         // would rebuild that epoch's entry.
         let start = log.offsets.local_start();
         if to < start || next_epoch_start == Some(start) {
@@ -96,7 +96,7 @@ impl LogSet {
     }
 
     /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing
-    /// below the log start offset. Meanwhile, appends fail with [`AppendError::Busy`].
+    /// below the local log start offset. Meanwhile, appends fail with [`AppendError::Busy`].
     ///
     /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
     /// inside a batch or in a gap.

@@ -88,7 +88,7 @@ pub(crate) enum Plan {
     Segment,
     /// They are written to their segment file through the page cache, and acknowledged without an fsync.
     PageCache,
-    /// Their flush is postponed.
+    /// Their group commit is postponed.
     Wait(Wait),
 }
 
@@ -108,7 +108,7 @@ pub(crate) enum Wait {
 }
 
 impl FlushPolicy {
-    /// Decides how to flush a log's waiting batches.
+    /// Decides how and when a log's waiting batches become durable.
     pub(crate) fn plan(&self, load: &Load) -> Plan {
         debug_assert!(load.unsubmitted_bytes > 0, "there is nothing to plan");
         let is_large = load.unsubmitted_bytes >= self.journal_bypass_bytes.saturating_mul(2);

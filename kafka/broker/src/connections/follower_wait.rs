@@ -3,7 +3,7 @@
 //! A Ringlog follower pipelines several fetches on one connection, and the transport delivers each only when the previous one has
 //! completed. If each were delayed for `max_wait_ms`, a new partition would be fetched only after all those delays. Two rules prevent that:
 //!
-//! * A request of another API overtakes the queued fetches, and ends the delay of all that were sent before it.
+//! * An ApiVersions request overtakes the queued fetches, and ends the delay of all that were sent before it.
 //! * After a fetch has timed out without records, the fetches pipelined behind it are not delayed.
 
 /// The state of one connection.

@@ -236,8 +236,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         self.cx.links.call(&fetcher.leader_address, channel, fetch_call(request), purpose, sent_ms + plan.timeout_ms);
     }
 
-    /// Makes a Ringlog leader complete the fetches in flight if they are outdated. Any other request on their connection has that effect
-    /// (`connections::follower_wait`).
+    /// Makes a Ringlog leader complete the fetches in flight if they are outdated. It sends ApiVersions, which overtakes
+    /// queued fetches (`connections::follower_wait`).
     fn interrupt_if_outdated(&mut self, channel: Channel, fetcher: &mut Fetcher, plan: &FetchPlan) {
         // A partition that was left out of these fetches, such as during a truncation, can be fetched again once it has progressed.
         let is_left_out = |partition: &PartitionKey| {

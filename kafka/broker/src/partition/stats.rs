@@ -37,7 +37,7 @@ impl<S: Storage> Partitions<S> {
         self.table.get(key).map(|partition| ReplicaState {
             leader_epoch: partition.metadata.leader_epoch().0,
             leads: partition.status.is_leader(),
-            is_well: matches!(partition.status.health(), Health::Healthy | Health::NeedsRecopy),
+            is_well: matches!(partition.status.health(), Health::Healthy | Health::NeedsSetAside),
             offsets: partition.offsets.to_offsets(),
             high_watermark: partition.offsets.high_watermark().0,
         })

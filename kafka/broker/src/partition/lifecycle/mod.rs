@@ -140,7 +140,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get(&key) else { return };
         // An election and the removal take one leader epoch each.
         let may_have_missed_election = leader_epoch.0.saturating_sub(partition.status.matched_epoch().0) >= 2
-            || partition.status.health() == Health::NeedsRecopy;
+            || partition.status.health() == Health::NeedsSetAside;
         let is_being_added = partition.metadata.is_being_added();
         if !(may_have_missed_election || is_being_added) || partition.offsets.is_empty() {
             return self.delete(key);

@@ -10,7 +10,7 @@
 //! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
-//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsRecopy ---> LogDirOffline      (a fault may skip steps)
+//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsSetAside ---> LogDirOffline      (a fault may skip steps)
 //! repairs:  Healthy <--- Damaged <--- Unwritable
 //! ```
 //!
@@ -53,7 +53,7 @@ pub(crate) enum Role {
 /// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail (see [`DiskState`](super::disk::DiskState)); any health |
 /// | `Switching` | Appends are blocked and retried; any health |
 /// | `Deleting` | The replica is closed |
-/// | `Online` | Any health: `Damaged` logs accept appends, and only the broker sets `NeedsRecopy`, `LogDirOffline` and `LoadFailed` |
+/// | `Online` | Any health: `Damaged` logs accept appends, and only the broker sets `NeedsSetAside`, `LogDirOffline` and `LoadFailed` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Healthy,
@@ -64,7 +64,7 @@ pub(crate) enum Health {
     Unwritable,
     /// The log is readable, but replication cannot resume from it, so it must be replaced. It is moved to a `-stray` directory
     /// ("set aside") rather than deleted, because it may be the only copy besides the leader's.
-    NeedsRecopy,
+    NeedsSetAside,
     /// Its log directory has failed while the broker was running: Kafka's offline replica. It is neither repaired nor replaced.
     LogDirOffline,
     /// The log, its producer state or its log directory could not be read at startup. Its contents are unknown, which is not the

@@ -43,7 +43,7 @@ impl<S: Storage> Partitions<S> {
     /// yet, so all replicas write them in parallel.
     pub(crate) fn wake_followers(&mut self) {
         for key in std::mem::take(&mut self.followers_to_wake) {
-            // The mutable access counts as a change, so the followers' idle watches are checked too.
+            // `get_mut` marks the partition as changed, so fetch sessions that skip it as idle check it again.
             let Some(partition) = self.table.get_mut(&key) else { continue };
             for (reply_to, params) in partition.purgatory.delayed_fetches() {
                 if matches!(params.client, FetchClient::Follower(_)) {

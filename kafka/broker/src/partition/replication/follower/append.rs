@@ -148,7 +148,7 @@ fn stop_appending<S: Storage>(
         BatchAction::RecopyOutdated | BatchAction::SetAsideOutdated => {
             marks::reached!("follower: a log was too old to resume from");
             let result = if action == BatchAction::SetAsideOutdated {
-                Err(FollowerError::NeedsRecopy)
+                Err(FollowerError::NeedsSetAside)
             } else {
                 truncate_fully(store, partition, leader_start, leader_start)?;
                 Ok(())
@@ -183,7 +183,7 @@ fn check_data_loss_epoch<C>(
         response.partition_index
     );
     partition.repair.record_loss(StrayReason { cause: Cause::Salvaged, offset: 0 });
-    Err(FollowerError::NeedsRecopy)
+    Err(FollowerError::NeedsSetAside)
 }
 
 /// Whether the local log is empty, or has been copied from this leader without a long pause since it was empty.

@@ -39,7 +39,7 @@ enum FollowerError {
     #[error("its leader returns {0}")]
     Leader(ErrorCode),
     #[error("its log is too old to resume from")]
-    NeedsRecopy,
+    NeedsSetAside,
     #[error("its leader lacks its committed records from offset {0} on")]
     LeaderLacksCommitted(Offset),
     #[error("its controller has not reached the other region yet")]
@@ -193,7 +193,7 @@ impl<S: Storage> Partitions<S> {
         let Some(follower) = partition.follower_mut() else { return };
         match result {
             Ok(()) => follower.reset_backoff(),
-            Err(FollowerError::NeedsRecopy) => self.degrade(key, Health::NeedsRecopy),
+            Err(FollowerError::NeedsSetAside) => self.degrade(key, Health::NeedsSetAside),
             Err(FollowerError::LeaderLacksCommitted(Offset(from))) => {
                 let Offset(high_watermark) = partition.offsets.high_watermark();
                 tracing::error!(
@@ -205,7 +205,7 @@ impl<S: Storage> Partitions<S> {
                 );
                 partition.repair.record_loss(StrayReason { cause: Cause::Lost, offset: from });
                 self.counters.records_set_aside += high_watermark.abs_diff(from);
-                self.degrade(key, Health::NeedsRecopy);
+                self.degrade(key, Health::NeedsSetAside);
             }
             // This is no failure: storage frees memory as its writes complete, and a move pauses appends only briefly.
             Err(FollowerError::Storage(AppendError::Busy)) => follower.pause(self.now_ms),

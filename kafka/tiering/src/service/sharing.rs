@@ -15,6 +15,9 @@ use std::sync::Arc;
 
 const SHARED: &str = "shared";
 
+/// A broker may register before its probe has ended, so a missing object is looked for again after each of these pauses.
+const PROBE_PAUSES_MS: [u64; 5] = [250, 500, 1_000, 2_000, 4_000];
+
 impl Inner {
     /// `None` for a tool.
     pub(super) fn node_id(&self) -> Option<i32> {
@@ -36,29 +39,41 @@ impl Inner {
     }
 
     async fn check_sharing(&self, cluster_id: Arc<str>) -> Result<(), Failure> {
-        let directory = keys::probe_results(&cluster_id);
-        let listed = self.calls.list(&directory).await?;
-        let has = |name: &str| listed.iter().any(|object| object.key.strip_prefix(directory.as_str()) == Some(name));
-
-        if !has(SHARED) {
-            let Some(members) = self.members.borrow().clone() else { return Ok(()) };
-            let others = members.brokers.iter().filter(|id| **id != members.node_id);
-            let absent = Vec::from_iter(others.filter(|id| !has(&id.to_string())));
-            if !absent.is_empty() {
+        let mut pauses_ms = PROBE_PAUSES_MS.into_iter();
+        loop {
+            let absent = self.absent_brokers(&cluster_id).await?;
+            if absent.is_empty() {
+                return Ok(());
+            }
+            let Some(pause_ms) = pauses_ms.next() else {
                 return Err(Failure::Refused(format!(
                     "the brokers {absent:?} have not used this node's bucket. Give every node the same \
                      remote.log.storage.url, and put a directory on a shared file system. If one of those brokers is \
                      down, start or unregister it"
                 )));
-            }
-            // A controller without brokers has no marker to compare with yet.
-            if members.brokers.is_empty() {
-                return Ok(());
-            }
-            self.put_result(&cluster_id, SHARED).await?;
+            };
+            self.calls.sleep(pause_ms).await;
         }
-        self.shared_by.borrow_mut().insert(cluster_id);
-        Ok(())
+    }
+
+    /// The registered brokers that have left no object. If there are none, this records that the bucket is shared.
+    async fn absent_brokers(&self, cluster_id: &Arc<str>) -> Result<Vec<i32>, Failure> {
+        let directory = keys::probe_results(cluster_id);
+        let listed = self.calls.list(&directory).await?;
+        let has = |name: &str| listed.iter().any(|object| object.key.strip_prefix(directory.as_str()) == Some(name));
+
+        if !has(SHARED) {
+            let Some(members) = self.members.borrow().clone() else { return Ok(Vec::new()) };
+            let others = members.brokers.iter().copied().filter(|id| *id != members.node_id);
+            let absent = Vec::from_iter(others.filter(|id| !has(&id.to_string())));
+            // A controller without brokers has no marker to compare with yet.
+            if !absent.is_empty() || members.brokers.is_empty() {
+                return Ok(absent);
+            }
+            self.put_result(cluster_id, SHARED).await?;
+        }
+        self.shared_by.borrow_mut().insert(Arc::clone(cluster_id));
+        Ok(Vec::new())
     }
 
     async fn put_result(&self, cluster_id: &str, name: &str) -> Result<(), BucketError> {

@@ -39,7 +39,7 @@ impl LogSet {
         log.retention.holds.set(hold, Offset(offset));
 
         // The snapshots so far were written without a flush of their records.
-        if !was_tiered && log.retention.holds.is_tiered() && !log.needs_fsync() {
+        if !was_tiered && log.retention.holds.is_tiered() && !log.are_durable_batches_flushed() {
             log.writers.iter_mut().for_each(SegmentWriter::request_flush);
             self.run_queue.push(log);
         }

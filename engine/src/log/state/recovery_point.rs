@@ -25,6 +25,12 @@ impl Log {
         CheckpointEntry { uid: self.topic_id, partition: self.partition, start, durable, active_bytes, header_proof }
     }
 
+    /// Whether every batch below the durable offset would survive a power failure. A change to `durability=fsync` does
+    /// not cover the earlier batches until a flush has succeeded.
+    pub(crate) fn are_durable_batches_flushed(&self) -> bool {
+        self.needs_fsync() && !self.writers.iter().any(SegmentWriter::owes_fsync)
+    }
+
     pub(crate) fn recovery_point(&self) -> i64 {
         if let Some(recovery_point) = self.truncation.old_recovery_point
             && !marks::planted!("engine: checkpoint an offset in a gap during a truncation")
@@ -34,10 +40,8 @@ impl Log {
         if let Some((recovery_point, _)) = self.recovered_header_checksum() {
             return recovery_point;
         }
-        // A change to `durability=fsync` does not cover the earlier batches until a flush has succeeded.
-        let is_flushed = self.needs_fsync() && !self.writers.iter().any(SegmentWriter::owes_fsync);
         // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
-        if is_flushed || self.integrity.is_damaged() {
+        if self.are_durable_batches_flushed() || self.integrity.is_damaged() {
             return self.offsets.durable();
         }
 

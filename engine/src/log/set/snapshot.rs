@@ -7,8 +7,11 @@ use crate::log::disk::{file_ops, names};
 use crate::log::format::envelope::{self, Kind};
 use crate::log::limits::SHORTAGE_RETRY_MS;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Log, Snapshot};
+use crate::log::state::{FailedSnapshot, Log, Snapshot};
 use crate::log::write::writer::SegmentWriter;
+
+/// The pause after an I/O error, which is logged each time.
+const ERROR_RETRY_MS: u64 = 10_000;
 
 impl LogSet {
     /// Stores the caller's state after all records below the offset `upto`. Recovery returns the newest snapshot that
@@ -38,18 +41,18 @@ impl LogSet {
             let path = names::snapshot(&dir, snapshot.offset);
             let payload = [&snapshot.offset.to_le_bytes()[..], &snapshot.bytes].concat();
             if let Err(error) = file_ops::replace(&io, &path, envelope::encode(Kind::Snapshot, &payload)).await {
-                if Shortage::of(&error).is_some() {
-                    return LogOutcome::SnapshotWritten { retry: Some(snapshot) };
+                let is_shortage = Shortage::of(&error).is_some();
+                if !is_shortage {
+                    tracing::warn!(file = %path.display(), %error, "snapshot not written: recovery reads more of the log instead");
                 }
-                tracing::warn!(file = %path.display(), %error, "snapshot not written: recovery reads more of the log instead");
-                return LogOutcome::SnapshotWritten { retry: None };
+                return LogOutcome::SnapshotWritten { failed: Some(FailedSnapshot { snapshot, is_shortage }) };
             }
 
             for offset in obsolete {
                 // An extra snapshot does no harm, and the next startup finds it.
                 let _ = file_ops::unlink(&io, &names::snapshot(&dir, offset)).await;
             }
-            LogOutcome::SnapshotWritten { retry: None }
+            LogOutcome::SnapshotWritten { failed: None }
         });
     }
 
@@ -60,7 +63,7 @@ impl LogSet {
     fn flush_for_snapshot(&mut self, log: &mut Log) -> bool {
         if log.snapshots.awaited_flush().is_none()
             && log.retention.holds.is_tiered()
-            && !log.needs_fsync()
+            && !log.are_durable_batches_flushed()
             && let Some(position) = log.writers.back().map(|last| (last.base, last.written()))
         {
             log.writers.iter_mut().for_each(SegmentWriter::request_flush);
@@ -72,12 +75,12 @@ impl LogSet {
         log.writers.iter().all(|writer| !writer.is_flush_requested() || (writer.base, writer.synced()) >= position)
     }
 
-    pub(super) fn handle_snapshot_written(&mut self, id: LogId, retry: Option<Snapshot>) {
+    pub(super) fn handle_snapshot_written(&mut self, id: LogId, failed: Option<FailedSnapshot>) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
         log.snapshots.end_write();
-        if let Some(snapshot) = retry {
-            let retry_at = self.now.plus_millis(SHORTAGE_RETRY_MS);
-            log.snapshots.retry(snapshot, retry_at);
+        if let Some(failed) = failed {
+            let retry_at = self.now.plus_millis(if failed.is_shortage { SHORTAGE_RETRY_MS } else { ERROR_RETRY_MS });
+            log.snapshots.retry(failed, retry_at);
             self.run_queue.push_at(retry_at, id);
         }
     }

@@ -14,7 +14,7 @@ use crate::log::disk::open_file::OpenFile;
 use crate::log::maintenance::segment_removal::Removed;
 use crate::log::maintenance::{JobOutcome, OutcomeSink};
 use crate::log::recovery::{RecoverError, RecoveredLog};
-use crate::log::state::{Log, Snapshot};
+use crate::log::state::{FailedSnapshot, Log};
 use crate::log::write::new_segment::{NewSegment, SpareFile};
 use crate::shard::Io;
 use std::cell::RefCell;
@@ -88,7 +88,7 @@ pub(super) enum LogOutcome {
     SegmentsRemoved(Removed),
     /// A snapshot write has ended. It returns the snapshot if that has to be written again.
     SnapshotWritten {
-        retry: Option<Snapshot>,
+        failed: Option<FailedSnapshot>,
     },
     /// A write of the remote state file has ended.
     RemoteStateWritten {
@@ -224,7 +224,7 @@ impl LogSet {
             LogOutcome::FullTruncationStepEnded { step, result } => self.handle_full_truncation_step(id, step, result),
             LogOutcome::Probed(result) => self.handle_probe(id, result),
             LogOutcome::SegmentsRemoved(removed) => self.handle_segments_removed(id, removed),
-            LogOutcome::SnapshotWritten { retry } => self.handle_snapshot_written(id, retry),
+            LogOutcome::SnapshotWritten { failed } => self.handle_snapshot_written(id, failed),
             LogOutcome::RemoteStateWritten { bytes, result } => self.handle_remote_state_written(id, bytes, result),
             LogOutcome::Reopened(result) => self.handle_reopened(id, *result),
             LogOutcome::DirRenamed(result) => self.handle_dir_renamed(id, result),

@@ -25,7 +25,7 @@ pub(crate) use parts::{
 pub(crate) use remote_state::RemoteState;
 pub(crate) use run_queue::RunQueue;
 pub(crate) use segment::{Segment, SegmentIndexState};
-pub(crate) use snapshots::{Snapshot, Snapshots};
+pub(crate) use snapshots::{FailedSnapshot, Snapshot, Snapshots};
 pub(crate) use spare_files::SpareFiles;
 pub(crate) use status::{DeletionStep, Disposal, LogStatus, ResourceNeed, TruncationCause};
 

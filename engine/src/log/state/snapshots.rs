@@ -9,6 +9,12 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// A snapshot that could not be written.
+pub(crate) struct FailedSnapshot {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) is_shortage: bool,
+}
+
 /// The base offset of a segment, and a byte position in it.
 type LogPosition = (i64, u64);
 
@@ -90,10 +96,11 @@ impl Snapshots {
     }
 
     /// Queues a snapshot again that could not be written, unless a newer one is queued.
-    pub(crate) fn retry(&mut self, snapshot: Snapshot, at: Mono) {
+    pub(crate) fn retry(&mut self, failed: FailedSnapshot, at: Mono) {
+        let FailedSnapshot { snapshot, is_shortage } = failed;
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.pending.get_or_insert(snapshot);
-        (self.retry_at, self.has_shortage) = (at, true);
+        (self.retry_at, self.has_shortage) = (at, is_shortage);
     }
 
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
@@ -145,8 +152,18 @@ mod tests {
 
         let (snapshot, _) = snapshots.begin_write().unwrap();
         snapshots.end_write();
-        snapshots.retry(snapshot, Mono(5));
+        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
         assert_eq!(snapshots.replay_start(), None);
+    }
+
+    #[test]
+    fn the_log_is_still_needed_after_an_io_error() {
+        let mut snapshots = Snapshots::recovered(vec![10]);
+        snapshots.queue(at(30));
+        let (snapshot, _) = snapshots.begin_write().unwrap();
+        snapshots.end_write();
+        snapshots.retry(FailedSnapshot { snapshot, is_shortage: false }, Mono(5));
+        assert_eq!((snapshots.replay_start(), snapshots.offsets()), (Some(10), &[10][..]));
     }
 
     #[test]
@@ -168,7 +185,7 @@ mod tests {
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
         snapshots.end_write();
-        snapshots.retry(snapshot, Mono(5));
+        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
         assert_eq!([Mono(4), Mono(5)].map(|now| snapshots.is_write_due(now)), [false, true]);
 
         assert_eq!(snapshots.truncate_to(5), [10]);

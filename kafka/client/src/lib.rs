@@ -79,6 +79,8 @@ pub use versions::{Served, api_versions_request};
 use crate::progress::Progress;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// Connections to one cluster. A client is not shared between threads.
@@ -93,6 +95,8 @@ pub struct Client {
     /// Brokers by id, as the last metadata named them.
     brokers: BTreeMap<i32, Address>,
     endpoints: Endpoints,
+    /// See [`Client::stop_retrying_on`].
+    interrupt: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -111,7 +115,15 @@ impl Client {
         drop(progress);
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);
-        Ok(Client { settings, way, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
+        Ok(Client {
+            settings,
+            way,
+            connections,
+            home,
+            brokers: BTreeMap::new(),
+            endpoints: Endpoints::Brokers,
+            interrupt: Arc::default(),
+        })
     }
 
     /// Connects to all bootstrap addresses at once, each with the full timeout. Yields the outcomes as they arrive.

@@ -3,6 +3,8 @@
 use super::{Client, Cluster, Error, Topics, Unreachable};
 use crate::progress::Progress;
 use protocol::ErrorCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The first pause between two attempts; each is twice the one before, up to [`PAUSE_MAX`].
@@ -11,8 +13,20 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// For so long a cluster may go on naming a broker that has died: Kafka's `broker.session.timeout.ms`, and a heartbeat.
 const FAILOVER: Duration = Duration::from_secs(12);
+/// How long an operation is retried even if interrupted, so that a clean shutdown survives a stale connection.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
 impl Client {
+    /// Once `interrupt` is set, an operation that has been retried for a second fails with its last error.
+    pub fn stop_retrying_on(&mut self, interrupt: Arc<AtomicBool>) {
+        self.interrupt = interrupt;
+    }
+
+    /// Whether an interrupt ends the retries of an operation that started at `begun`.
+    pub(crate) fn is_interrupted(&self, begun: Instant) -> bool {
+        self.interrupt.load(Ordering::Relaxed) && begun.elapsed() > INTERRUPT_GRACE
+    }
+
     /// Calls `attempt` until it succeeds, fails for good, or the request timeout has passed since the first call. Metadata is
     /// asked anew in between, so that a broker id stands for its present address.
     ///
@@ -32,6 +46,7 @@ impl Client {
         let mut progress = None;
         loop {
             match attempt(self) {
+                Err(error) if self.is_interrupted(begun) => return Err(error),
                 Err(error) if self.may_pass(&error, begun) && Instant::now() + pause < end => {
                     let progress = progress.get_or_insert_with(|| Progress::begin(self.settings().signs, ""));
                     progress.say(format!("{error}; trying again"));

@@ -417,7 +417,7 @@ fn await_topic(
             Some(ErrorCode::UnknownTopicOrPartition) => settings.max_block.min(CREATION),
             _ => return Err(error.into()),
         };
-        if begun.elapsed() > limit {
+        if begun.elapsed() > limit || client.is_interrupted(begun) {
             return Err(Failure::from(error).did_you_mean(name, meant));
         }
         std::thread::sleep(PAUSE);

@@ -1,5 +1,6 @@
 //! Ctrl-C and SIGTERM as a question that loops ask: shall I stop? One that follows later ends the process at once.
 
+use crate::client::Client;
 use crate::io::Io;
 use nix::sys::signal::{SigSet, Signal};
 use std::process;
@@ -50,6 +51,11 @@ impl Interrupt {
         if self.is_asked() && io.watched {
             let _ = writeln!(io.err);
         }
+    }
+
+    /// Makes a signal end the retries of `client`.
+    pub(crate) fn attach(&self, client: &mut Client) {
+        client.stop_retrying_on(Arc::clone(&self.asked));
     }
 
     /// The flag that a signal sets.

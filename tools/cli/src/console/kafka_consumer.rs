@@ -93,7 +93,8 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     let (settings, keys) = Keys::load(cluster, config, &properties, keys::KNOWN, "console-consumer", io)?;
     let plan = args.plan(&keys)?;
     let formatter = args.format.formatter()?;
-    let client = Client::connect(settings)?;
+    let mut client = Client::connect(settings)?;
+    interrupt.attach(&mut client);
     let silent_since = io.watched.then(Instant::now);
     let mut printer = Printer {
         formatter,

@@ -334,7 +334,8 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
         let with_keys = args.output == Form::Json || args.with.iter().any(|column| column == "key");
         formatter = formatter.with_decoder(Decoder::lenient(args.registry.open(&settings, keys.entries())?, with_keys));
     }
-    let client = Client::connect(settings)?;
+    let mut client = Client::connect(settings)?;
+    interrupt.attach(&mut client);
     let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
     let silent_since = (io.watched && counter.is_none()).then(Instant::now);
     // Who pipes into `head` knows that it closes early.

@@ -20,7 +20,7 @@ use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Where records come from.
 #[derive(Clone, Debug)]
@@ -58,13 +58,15 @@ enum Parser<'f> {
 
 /// How long a user who wants an end waits for it.
 const STEP: Duration = Duration::from_millis(100);
+/// How long records that cannot be written are still retried after an interrupt.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
 /// Writes everything the input has; how many records were written.
 ///
 /// # Errors
 /// What keeps the input from being read, or the last reason for which records were not written.
 pub(super) fn run(
-    client: Client,
+    mut client: Client,
     settings: ProducerSettings,
     input: &Input,
     serializers: Option<Serializers>,
@@ -72,11 +74,23 @@ pub(super) fn run(
     io: &mut Io<'_>,
 ) -> Result<u64, Failure> {
     let (topic, signs) = (settings.topic.clone(), client.settings().signs);
-    let producer = Producer::start(client, settings)?;
+    interrupt.attach(&mut client);
+    let no_topic = |failure: Failure| if interrupt.is_asked() { failure.hint("nothing was written") } else { failure };
+    let producer = Producer::start(client, settings).map_err(no_topic)?;
     // A prompt is on the same line, and a person who types knows how far he is.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
-    let mut typing = Typing { producer, serializers, topic, signs, counter, interrupt, lost: Lost::default() };
+    let mut typing = Typing {
+        producer,
+        serializers,
+        topic,
+        signs,
+        counter,
+        interrupt,
+        interrupted_at: None,
+        stuck: None,
+        lost: Lost::default(),
+    };
     typing.report(io);
     let read = typing.read(input, io);
     // An input that ends without a record leaves an empty topic, as one that was asked for.
@@ -86,7 +100,7 @@ pub(super) fn run(
     let written = typing.producer.written();
     match read {
         Ok(()) => {}
-        Err(Halt::Topic(failure)) => return Err(failure),
+        Err(Halt::Topic(failure)) => return Err(no_topic(failure)),
         // Without words it is no failure of the input.
         Err(Halt::Input(failure)) if failure.message.is_empty() => return Err(failure),
         Err(Halt::Input(failure)) if written == 0 => return Err(failure.hint("nothing was written")),
@@ -123,6 +137,10 @@ struct Typing<'i> {
     /// Tells a person how far it is, whatever is waited for.
     counter: Option<Progress>,
     interrupt: &'i Interrupt,
+    /// When a wait for the producer first saw the interrupt.
+    interrupted_at: Option<Instant>,
+    /// Why records still failed [`INTERRUPT_GRACE`] after that. Once it is set, nothing waits for the producer.
+    stuck: Option<Failure>,
     lost: Lost,
 }
 
@@ -351,6 +369,11 @@ impl Typing<'_> {
     }
 
     fn whole(&mut self, path: &Path, like: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
+        // Without backpressure, all remaining files would be read into memory.
+        if self.stuck.is_some() {
+            return Ok(());
+        }
+
         // A document to encode is text, in whatever encoding its editor chose.
         let bytes =
             if self.serializers.is_some() { client::input::read(path).map(String::into_bytes) } else { fs::read(path) };
@@ -368,12 +391,12 @@ impl Typing<'_> {
 
     /// Waits until another record may be given: what waits is bounded, and with `--sync` nothing may.
     fn make_room(&mut self, io: &mut Io<'_>) {
-        if self.producer.has_room() {
+        if self.producer.has_room() || self.stuck.is_some() {
             return;
         }
         let text = || format!("waiting until `{}` accepts more", self.topic);
         let _progress = self.counter.is_none().then(|| Progress::begin(self.signs, text()));
-        while !self.producer.has_room() {
+        while !self.producer.has_room() && self.stuck.is_none() {
             self.step(io);
         }
     }
@@ -391,7 +414,7 @@ impl Typing<'_> {
                 format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", typing.topic)
             };
             let progress = self.counter.take().unwrap_or_else(|| Progress::begin(self.signs, text(self)));
-            while !self.producer.is_idle() {
+            while !self.producer.is_idle() && self.stuck.is_none() {
                 progress.say(text(self));
                 if !was_asked && self.interrupt.is_asked() {
                     self.producer.give_up();
@@ -402,11 +425,23 @@ impl Typing<'_> {
         }
         self.counter = None;
         self.report(io);
+        let waiting = self.producer.waiting();
+        if let Some(why) = self.stuck.take().filter(|_| waiting > 0) {
+            self.producer.give_up();
+            self.report(io);
+            // The exit code is the one that the delivery timeout would have given.
+            let hint = format!("{} not acknowledged before the interrupt", records_were(waiting));
+            self.lost.last = Some(why.hint(hint));
+        }
         self.tell_rest(io);
     }
 
     fn step(&mut self, io: &mut Io<'_>) {
         self.producer.pump();
+        if self.interrupt.is_asked() && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
+        {
+            self.stuck = self.producer.trouble().cloned();
+        }
         self.report(io);
         self.producer.wait(None, STEP);
     }

@@ -228,13 +228,10 @@ fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>)
 
     // A misspelled subject would otherwise pass in CI unnoticed.
     let is_new = is_compatible && registry.run(|client| found(client.versions(subject)))?.is_none();
-    if is_new {
+    if is_new && !args.allow_new {
         let message = format!("the subject {} has no versions, so nothing was compared", escaped(subject));
-        if !args.allow_new {
-            let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";
-            return Err(Failure::not_found(message).hint(hint));
-        }
-        io.notice(message);
+        let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";
+        return Err(Failure::not_found(message).hint(hint));
     }
 
     if output == Output::Json {
@@ -243,6 +240,8 @@ fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>)
             "new_subject": is_new,
         });
         print_json(io, &document)?;
+    } else if is_new {
+        writeln!(io.out, "The subject {} is new, so nothing was compared.", escaped(subject))?;
     } else {
         let verdict = if is_compatible { "compatible" } else { "not compatible" };
         writeln!(io.out, "The schema is {verdict} with {}.", escaped(subject))?;

@@ -70,6 +70,8 @@ fn check_fails_for_a_subject_without_versions_unless_that_is_allowed() {
 
     assert_eq!(check(&[]), Err(Exit::NotFound));
     assert_eq!(check(&["--allow-new"]), Ok(Some(true)));
+    let (_, out) = run(&fake, &["check", "s", file.to_str().unwrap(), "--allow-new"]);
+    assert_eq!(out, "The subject s is new, so nothing was compared.\n");
     fake.set("GET /subjects/s/versions", json!([1]));
     assert_eq!(check(&[]), Ok(Some(false)));
 }

@@ -1,5 +1,5 @@
 //! What an assignor is given and gives: a pure function of members, topics and the assignment before. `uniform` and `range` are
-//! the two that Kafka has; both ignore racks, because there is one broker.
+//! the two that Kafka has. Unlike Kafka's, they ignore racks.
 
 use super::partitions::PartitionSet;
 use super::{range, uniform};

@@ -1,7 +1,8 @@
 //! TLS by rustls, from Kafka's `ssl.*` settings.
 //!
-//! [`Stores`] reads what a side shows and whom it believes, out of PEM, JKS and PKCS12. [`config`] makes handshakes of that, and
-//! [`session`] is one connection without its socket. [`MappingRules`] make a user of a certificate's [`subject`].
+//! [`Stores`] reads the keystore and the truststore from PEM, JKS or PKCS12. [`config`] builds the server and client
+//! configurations from them, and [`session`] is the sans-I/O state of one connection. [`MappingRules`] map a
+//! certificate's [`subject`] to a principal.
 
 pub mod authority;
 pub mod config;
@@ -32,7 +33,8 @@ pub use verifier::{Verifier, untimely};
 use rustls::crypto::aws_lc_rs::default_provider;
 use std::sync::Arc;
 
-/// The ciphers, with AES-128 first as in browsers: it has ten rounds where AES-256 has fourteen. The client's order counts.
+/// The crypto provider. It prefers AES-128, as browsers do, which has ten rounds where AES-256 has fourteen. The
+/// client's order of preference decides the cipher suite.
 pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     let mut provider = default_provider();
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);

@@ -1,5 +1,5 @@
-//! TLS of one connection, without its socket: what was received goes in, what is to be sent comes out. Records are decrypted where they
-//! lie; only one that a receive has cut in two is moved. rustls shakes hands, and keeps the records of TLS 1.2.
+//! The sans-I/O TLS state of one connection. TLS records are decrypted in place; only a record that spans two receives
+//! is copied. rustls performs the handshake and is the record layer of TLS 1.2. That of TLS 1.3 is in `records`.
 
 use super::records::{ALERT, HANDSHAKE, HEADER_BYTES, Opened, Out, RECORD_BYTES, Records};
 use super::subject;
@@ -11,18 +11,18 @@ use rustls::{AlertDescription, Error, ExtractedSecrets, ProtocolVersion};
 use std::fmt;
 use std::ops::Deref;
 
-/// What a record of TLS 1.2 adds to its plain bytes at most.
+/// An upper bound on the bytes that a TLS 1.2 record adds to its plaintext.
 const OVERHEAD_BYTES: usize = 128;
-/// No version has longer records.
+/// The maximum ciphertext length of a record in any TLS version.
 const SEALED_BYTES_MAX: usize = RECORD_BYTES + 2048;
 
-/// Why a connection cannot go on.
+/// A fatal error of a TLS session.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// Its first bytes are not TLS.
     #[error("the peer does not speak TLS")]
     NotTls,
-    /// The handshake or a record.
+    /// The handshake failed, or a record could not be decrypted or encrypted.
     #[error("TLS error: {0}")]
     Failed(String),
 }
@@ -61,7 +61,7 @@ impl From<Error> for SessionError {
 pub trait Side: Deref<Target = UnbufferedConnectionCommon<Self::Data>> {
     /// rustls' name for the side.
     type Data;
-    /// Which it is.
+    /// Whether this is the client side.
     const IS_CLIENT: bool;
     /// rustls' `dangerous_into_kernel_connection`.
     fn into_keys(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error>;
@@ -91,32 +91,34 @@ impl Side for UnbufferedClientConnection {
     }
 }
 
-/// A listener's.
+/// The session of an accepted connection.
 pub type ServerSession = Session<UnbufferedServerConnection>;
-/// A client's.
+/// The session of an outgoing connection.
 pub type ClientSession = Session<UnbufferedClientConnection>;
 
-/// Calling order: [`receive`](Session::receive) whatever arrives, and send what [`seal`](Session::seal) gives, which is to be called
-/// whenever [`wants_write`](Session::wants_write). After an error only [`take_alert`](Session::take_alert).
+/// The TLS state of one connection. Pass all received bytes to [`receive`](Session::receive), and send the result of
+/// [`seal`](Session::seal). Call that also without data whenever [`wants_write`](Session::wants_write) is true. After
+/// an error, call only [`take_alert`](Session::take_alert).
 pub struct Session<S: Side> {
     layer: Layer<S>,
-    /// The beginning of a record.
+    /// The bytes of an incomplete record.
     partial: Vec<u8>,
-    /// What the protocol itself has to send.
+    /// Handshake messages and alerts that are waiting to be sent.
     unsent: Vec<u8>,
-    /// Of the peer's certificate, once the handshake is over.
+    /// The subject of the peer's certificate, once the handshake is complete.
     subject: Option<String>,
     is_handshaking: bool,
     has_received: bool,
     has_ended: bool,
 }
 
-/// Who has the keys.
+/// The record layer in use, which owns the traffic keys.
 enum Layer<S: Side> {
-    /// With the records of a message that is not whole yet, as rustls has left them.
+    /// The handshake, and all of TLS 1.2. The vector holds records that rustls has not consumed, because their message
+    /// is incomplete.
     Rustls(Box<S>, Vec<u8>),
-    Own(Box<Records<S::Data>>),
-    /// They were lost on the way from one to the other.
+    Tls13(Box<Records<S::Data>>),
+    /// Extracting the keys from rustls failed, so the session is unusable.
     Broken,
 }
 
@@ -132,7 +134,7 @@ impl<S: Side> Session<S> {
         Session { layer, partial, unsent, subject: None, is_handshaking: true, has_received: false, has_ended: false }
     }
 
-    /// Nothing can be sealed yet.
+    /// Whether the handshake is incomplete, so that no application data can be sent yet.
     pub fn is_handshaking(&self) -> bool {
         self.is_handshaking
     }
@@ -142,23 +144,23 @@ impl<S: Side> Session<S> {
         !self.unsent.is_empty()
     }
 
-    /// The peer has said that nothing more comes.
+    /// Whether the peer has sent `close_notify`.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Bytes of memory that wait for the rest of their record.
+    /// The memory that an incomplete record holds, in bytes.
     pub fn held_bytes(&self) -> usize {
         self.partial.capacity()
     }
 
-    /// Of the certificate that the peer has shown.
+    /// The subject of the peer's certificate, if it presented one.
     pub fn subject(&self) -> Option<String> {
         self.subject.clone()
     }
 
-    /// Decrypts `bytes`, which it overwrites, and gives what is plain to `take`.
-    pub fn receive(&mut self, mut bytes: &mut [u8], mut take: impl FnMut(&[u8])) -> Result<(), SessionError> {
+    /// Decrypts `bytes` in place, and passes the plaintext to `on_plaintext`.
+    pub fn receive(&mut self, mut bytes: &mut [u8], mut on_plaintext: impl FnMut(&[u8])) -> Result<(), SessionError> {
         if let Some(first) = bytes.first()
             && !std::mem::replace(&mut self.has_received, true)
             && ![HANDSHAKE, ALERT].contains(first)
@@ -170,13 +172,13 @@ impl<S: Side> Session<S> {
             let wanted = if is_whole { record_len(bytes) } else { record_len(&self.partial) - self.partial.len() };
             let (now, later) = bytes.split_at_mut(wanted.min(bytes.len()));
             if is_whole {
-                self.open(now, &mut take)?;
+                self.open(now, &mut on_plaintext)?;
             } else {
                 self.partial.reserve_exact(wanted.min(16 * now.len()));
                 self.partial.extend_from_slice(now);
                 if self.partial.len() == record_len(&self.partial) {
                     let mut record = std::mem::take(&mut self.partial);
-                    self.open(&mut record, &mut take)?;
+                    self.open(&mut record, &mut on_plaintext)?;
                 }
             }
             bytes = later;
@@ -184,29 +186,30 @@ impl<S: Side> Session<S> {
         Ok(())
     }
 
-    /// One record at a time, so that rustls sees none behind the handshake's last.
-    fn open(&mut self, record: &mut [u8], take: &mut impl FnMut(&[u8])) -> Result<(), Error> {
-        let (side, kept) = match &mut self.layer {
-            Layer::Rustls(side, kept) => (side, kept),
-            Layer::Own(records) => {
+    /// Decrypts one record. Records are passed singly, so that rustls consumes none beyond the end of a TLS 1.3
+    /// handshake.
+    fn open(&mut self, record: &mut [u8], on_plaintext: &mut impl FnMut(&[u8])) -> Result<(), Error> {
+        let (side, unconsumed) = match &mut self.layer {
+            Layer::Rustls(side, unconsumed) => (side, unconsumed),
+            Layer::Tls13(records) => {
                 match records.open(record)? {
-                    Opened::Data(plain) => take(plain),
-                    Opened::End => self.has_ended = true,
+                    Opened::Data(plain) => on_plaintext(plain),
+                    Opened::CloseNotify => self.has_ended = true,
                 }
                 return Ok(());
             }
             Layer::Broken => return Err(Error::DecryptError),
         };
         let mut drive = |records: &mut [u8]| {
-            drive(&mut **side, records, &mut self.unsent, &mut self.has_ended, take, |_, _| Ok(()))
+            drive(&mut **side, records, &mut self.unsent, &mut self.has_ended, on_plaintext, |_, _| Ok(()))
         };
-        if kept.is_empty() {
+        if unconsumed.is_empty() {
             let used = drive(record)?;
-            *kept = record[used..].to_vec();
+            *unconsumed = record[used..].to_vec();
         } else {
-            kept.extend_from_slice(record);
-            let used = drive(kept)?;
-            *kept = kept.split_off(used);
+            unconsumed.extend_from_slice(record);
+            let used = drive(unconsumed)?;
+            *unconsumed = unconsumed.split_off(used);
         }
         if !self.is_handshaking || side.is_handshaking() {
             return Ok(());
@@ -214,22 +217,23 @@ impl<S: Side> Session<S> {
         self.is_handshaking = false;
         self.subject = side.peer_certificates().and_then(|chain| subject(chain.first()?));
         if side.protocol_version() == Some(ProtocolVersion::TLSv1_3)
-            && kept.is_empty()
+            && unconsumed.is_empty()
             && let Layer::Rustls(side, _) = std::mem::replace(&mut self.layer, Layer::Broken)
         {
-            self.layer = Layer::Own(Box::new(Records::new(side.into_keys()?, S::IS_CLIENT)?));
+            self.layer = Layer::Tls13(Box::new(Records::new(side.into_keys()?, S::IS_CLIENT)?));
         }
         Ok(())
     }
 
-    /// What is to be sent so that the peer gets `parts`, behind what the protocol has to say. During the handshake there can be no parts.
+    /// Encrypts `parts`, and returns the records to send, preceded by any pending handshake messages. During the
+    /// handshake, `parts` must be empty.
     pub fn seal(&mut self, parts: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, SessionError> {
         let mut is_sealed = parts.iter().all(|part| part.as_ref().is_empty());
         match &mut self.layer {
-            Layer::Own(records) => {
-                is_sealed = records.seal(parts, &mut Out::behind(&mut self.unsent)).map(|()| true)?;
+            Layer::Tls13(records) => {
+                is_sealed = records.seal(parts, &mut Out::appending_to(&mut self.unsent)).map(|()| true)?;
             }
-            Layer::Rustls(side, kept) => {
+            Layer::Rustls(side, unconsumed) => {
                 let write = |mut traffic: WriteTraffic<'_, S::Data>, out: &mut Vec<u8>| {
                     let joined;
                     let plain = match parts {
@@ -247,8 +251,8 @@ impl<S: Side> Session<S> {
                     is_sealed = true;
                     Ok(())
                 };
-                let used = drive(&mut **side, kept, &mut self.unsent, &mut self.has_ended, &mut |_| {}, write)?;
-                kept.drain(..used);
+                let used = drive(&mut **side, unconsumed, &mut self.unsent, &mut self.has_ended, &mut |_| {}, write)?;
+                unconsumed.drain(..used);
             }
             Layer::Broken => {}
         }
@@ -259,14 +263,15 @@ impl<S: Side> Session<S> {
         }
     }
 
-    /// The same at the front of `room`, whatever that holds; how many bytes it is. Memory that is used again is not cleared first.
-    pub fn seal_into(&mut self, parts: &[impl AsRef<[u8]>], room: &mut Vec<u8>) -> Result<usize, SessionError> {
-        let Layer::Own(records) = &mut self.layer else {
-            *room = self.seal(parts)?;
-            return Ok(room.len());
+    /// As [`Session::seal`], but overwrites the start of `buffer`, and returns the length of the records. With TLS 1.3,
+    /// a reused buffer is not zeroed first.
+    pub fn seal_into(&mut self, parts: &[impl AsRef<[u8]>], buffer: &mut Vec<u8>) -> Result<usize, SessionError> {
+        let Layer::Tls13(records) = &mut self.layer else {
+            *buffer = self.seal(parts)?;
+            return Ok(buffer.len());
         };
-        let (mut out, unsent) = (Out { room, len: 0 }, std::mem::take(&mut self.unsent));
-        out.take(unsent.len()).copy_from_slice(&unsent);
+        let (mut out, unsent) = (Out { buffer, len: 0 }, std::mem::take(&mut self.unsent));
+        out.extend_by(unsent.len()).copy_from_slice(&unsent);
         records.seal(parts, &mut out)?;
         Ok(out.len)
     }
@@ -278,17 +283,18 @@ impl<S: Side> Session<S> {
                 while side.wants_write()
                     && let Ok(ConnectionState::EncodeTlsData(mut data)) = side.process(&mut []).state
                 {
-                    append(&mut self.unsent, |room| data.encode(room));
+                    append(&mut self.unsent, |buffer| data.encode(buffer));
                 }
             }
-            Layer::Own(records) => records.seal_alert(&mut Out::behind(&mut self.unsent)),
+            Layer::Tls13(records) => records.seal_alert(&mut Out::appending_to(&mut self.unsent)),
             Layer::Broken => {}
         }
         std::mem::take(&mut self.unsent)
     }
 }
 
-/// Of the record that begins with `front`, as far as that tells. A header that cannot be one stands for itself, and is refused at once.
+/// The length, with its header, of the record that begins with `front`. For an incomplete or invalid header it is the
+/// header's length, so an invalid one is rejected without waiting for a body.
 fn record_len(front: &[u8]) -> usize {
     let len = match *front {
         [0x14..=0x17, 3, _, high, low, ..] => usize::from(u16::from_be_bytes([high, low])),
@@ -297,13 +303,14 @@ fn record_len(front: &[u8]) -> usize {
     HEADER_BYTES + if len <= SEALED_BYTES_MAX { len } else { 0 }
 }
 
-/// Lets rustls work through `records` until it needs more; how many bytes it is done with. If data can be sent by then, `write` may.
+/// Has rustls process `records` until it needs more input, and returns the bytes consumed. Calls `write` if application
+/// data can be sent by then.
 fn drive<S: Side>(
     side: &mut S,
     records: &mut [u8],
     unsent: &mut Vec<u8>,
     has_ended: &mut bool,
-    take: &mut impl FnMut(&[u8]),
+    on_plaintext: &mut impl FnMut(&[u8]),
     write: impl FnOnce(WriteTraffic<'_, S::Data>, &mut Vec<u8>) -> Result<(), Error>,
 ) -> Result<usize, Error> {
     let mut used = 0;
@@ -314,10 +321,10 @@ fn drive<S: Side>(
             ConnectionState::ReadTraffic(mut traffic) => {
                 while let Some(record) = traffic.next_record().transpose()? {
                     used += record.discard;
-                    take(record.payload);
+                    on_plaintext(record.payload);
                 }
             }
-            ConnectionState::EncodeTlsData(mut data) => append(unsent, |room| data.encode(room)),
+            ConnectionState::EncodeTlsData(mut data) => append(unsent, |buffer| data.encode(buffer)),
             ConnectionState::TransmitTlsData(data) => data.done(),
             ConnectionState::PeerClosed => *has_ended = true,
             ConnectionState::WriteTraffic(traffic) => return write(traffic, unsent).map(|()| used),
@@ -326,7 +333,7 @@ fn drive<S: Side>(
     }
 }
 
-/// Asks `encode` how much room it needs, and gives it that.
+/// Appends the output of `encode` to `out`. A first call with an empty buffer returns the required size.
 fn append(out: &mut Vec<u8>, mut encode: impl FnMut(&mut [u8]) -> Result<usize, EncodeError>) {
     if let Err(EncodeError::InsufficientSize(wanted)) = encode(&mut []) {
         let at = out.len();
@@ -415,16 +422,16 @@ mod tests {
                     client.write_tls(&mut records).unwrap();
                 }
                 let plain = feed(&mut server, records, 1 + round * 700).unwrap();
-                let mut room = vec![7; 20_000];
-                let len = server.seal_into(&Vec::from_iter(plain.chunks(1 + round * 150)), &mut room).unwrap();
-                let mut answer = &room[..len];
+                let mut buffer = vec![7; 20_000];
+                let len = server.seal_into(&Vec::from_iter(plain.chunks(1 + round * 150)), &mut buffer).unwrap();
+                let mut answer = &buffer[..len];
                 while !answer.is_empty() {
                     client.read_tls(&mut answer).unwrap();
                     client.process_new_packets().unwrap();
                     let _ = client.reader().read_to_end(&mut echoed);
                 }
             }
-            assert!(matches!(server.layer, Layer::Own(_)) && sent.len() > 500_000 && sent == echoed, "{suite}");
+            assert!(matches!(server.layer, Layer::Tls13(_)) && sent.len() > 500_000 && sent == echoed, "{suite}");
         }
     }
 
@@ -450,7 +457,7 @@ mod tests {
         ];
         for (at, (records, expected)) in cases.into_iter().enumerate() {
             let (mut client, mut server) = connect("TLSv1.3", "node", 1_000).unwrap();
-            let Layer::Own(own) = &mut client.layer else { panic!("the handshake is over") };
+            let Layer::Tls13(own) = &mut client.layer else { panic!("the handshake is over") };
             let bytes = records.iter().flat_map(|(kind, content)| own.forge(*kind, content)).collect();
             match (feed(&mut server, bytes, 1_000), expected) {
                 (Ok(plain), Ok(expected)) => assert_eq!(plain, expected, "case {at}"),

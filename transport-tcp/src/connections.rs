@@ -139,7 +139,7 @@ impl TcpTransport {
         self.idle_timers.len() + self.frame_timers.len()
     }
 
-    /// The memory of all connections, in bytes: pending requests and unsent responses.
+    /// The memory of all connections, in bytes: partial frames, pending requests and unsent responses.
     pub fn used_bytes(&self) -> usize {
         self.budget.used_bytes()
     }

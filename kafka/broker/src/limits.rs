@@ -133,11 +133,11 @@ pub(crate) const SESSION_PARTITION_BYTES: usize = 768;
 pub(crate) const SESSION_BYTES: usize = 4 << 10;
 
 /// The sessions of followers and observers may take `fetch.sessions.bytes.max` divided by this, on top of it.
-pub(crate) const NODE_SESSIONS_DIVISOR: usize = 4;
+pub(crate) const PRIVILEGED_SESSIONS_DIVISOR: usize = 4;
 
 /// The sessions of followers and observers may also hold this many entries per replica of the shard: for two followers
 /// and an observer's two queues.
-pub(crate) const NODE_SESSIONS_PER_REPLICA: usize = 4;
+pub(crate) const PRIVILEGED_SESSIONS_PER_REPLICA: usize = 4;
 
 /// A session stops reading a partition after this many consecutive fetches with nothing to return. Watching an idle
 /// partition costs about as much as that many reads.

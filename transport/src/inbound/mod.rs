@@ -14,7 +14,8 @@
 //! remainder is then received directly into it: a zero-copy receive.
 //!
 //! After a complete large frame, the next one's declared length is trusted up to the same size. A connection with a
-//! stream of large frames therefore receives only each frame's head first, and copies nothing else.
+//! stream of large frames therefore first receives only each frame's *head*, the request fields that precede its
+//! records, and copies nothing else.
 //!
 //! This file has the decoder's state. `buffers` chooses where bytes are received, `decode` turns them into frames, and
 //! `zero_copy` handles large frames.

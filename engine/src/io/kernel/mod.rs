@@ -1,5 +1,5 @@
 //! What the real drivers share: system call wrappers, thread pools for blocking calls, descriptor tables, timers and
-//! wake-ups. Each driver's own directory has the way that it waits.
+//! wake-ups. Waiting for completions differs by driver, and is in each driver's own module.
 
 pub(super) mod clock;
 pub(super) mod datagrams;

@@ -37,9 +37,9 @@ impl LogSet {
     /// Durably removes all batches, snapshots and leader epochs. The log then starts and ends at `offset`, which may be
     /// above or below its old offsets, but not negative.
     ///
-    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`StorageEvent::Truncated`] follows, and then `LogStartAdvanced` if
-    /// the start offset has risen. An earlier crash leaves the same result, or a prefix of the old log; on a full disk,
-    /// a suffix.
+    /// Meanwhile, appends fail with [`AppendError::Busy`]. [`StorageEvent::Truncated`] follows, and then
+    /// `LogStartAdvanced` if the start offset has risen. A crash before that leaves the empty log or a prefix of the
+    /// old one. On a full disk it may leave a suffix instead, because the oldest segments are then deleted first.
     ///
     /// A log that refuses appends returns that error, and is not changed. The exception is a log that only waits for
     /// disk space.

@@ -325,8 +325,8 @@ impl TailCache {
         held
     }
 
-    /// Evicts the oldest chunk, unless it is the only one or `is_written` denies its segment and end position. Returns
-    /// the bytes freed.
+    /// Evicts the oldest chunk, unless it is the only one or is not written yet. `is_written` gets its segment's base
+    /// offset and its end position. Returns the bytes freed.
     pub(crate) fn evict_oldest(&mut self, is_written: impl Fn(i64, u64) -> bool) -> Option<usize> {
         let oldest = self.chunks.front()?;
         if self.chunks.len() < 2 || !is_written(oldest.segment, oldest.end()) {

@@ -61,7 +61,7 @@ impl<'a> Access<'a> {
     }
 
     /// Requires the permissions of a broker, for a request that only brokers send.
-    pub(crate) fn as_node(self) -> Self {
+    pub(crate) fn as_inter_broker(self) -> Self {
         Access { rights: Some(&INTER_BROKER), cache: None, ..self }
     }
 
@@ -193,7 +193,7 @@ impl<'a> Access<'a> {
                     && self.key == ApiKey::IncrementalAlterConfigs
                     && self.unaudited().may_on_cluster(Operation::ClusterAction) =>
             {
-                self.as_node().cluster()
+                self.as_inter_broker().cluster()
             }
             Some(_) => {
                 self.check(self.rights().topic, Resource::Cluster, CLUSTER, ErrorCode::ClusterAuthorizationFailed)

@@ -100,7 +100,8 @@ impl FetchSender {
                 log_start: position.log_start_offset.0,
                 high_watermark: position.high_watermark.0,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
-                // A repair always gets a batch, so charging it would only starve the followers.
+                // A repair fetch gets a batch even over the replication quota, so counting it would only starve the
+                // throttled followers.
                 is_throttled: id != REPAIRING_REPLICA
                     && !state.isr.contains(&id)
                     && (topic.settings.leader_throttled_replicas.has(index, this_broker)

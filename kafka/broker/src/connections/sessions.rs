@@ -21,7 +21,7 @@ pub(crate) use session::Session;
 use super::client::Identity;
 use crate::connections::sender::FetchSender;
 use crate::io::ShardId;
-use crate::limits::{NODE_SESSIONS_DIVISOR, NODE_SESSIONS_PER_REPLICA, SESSION_PARTITION_BYTES};
+use crate::limits::{PRIVILEGED_SESSIONS_DIVISOR, PRIVILEGED_SESSIONS_PER_REPLICA, SESSION_PARTITION_BYTES};
 use crate::memory::{Charge, Pool};
 use crate::partition::PartitionKey;
 use crate::partition::fetch::idle::{IdleFetch, WatchId};
@@ -66,7 +66,7 @@ pub(crate) struct Sessions {
     /// Half that amount for the share partitions that this shard leads.
     pub(crate) share_partition_memory: Pool,
     /// For followers and observers. It is limited because without ACLs any client can claim to be one.
-    pub(crate) node_memory: Pool,
+    pub(crate) privileged_memory: Pool,
     ids: SessionIds,
     pub(crate) outbox: Outbox,
 }
@@ -81,7 +81,7 @@ impl Sessions {
             memory: Pool::new(bytes_max),
             share_memory: Pool::new(bytes_max),
             share_partition_memory: Pool::new(bytes_max / 2),
-            node_memory: Pool::new(bytes_max / NODE_SESSIONS_DIVISOR),
+            privileged_memory: Pool::new(bytes_max / PRIVILEGED_SESSIONS_DIVISOR),
             ids: SessionIds::new(seed, shard, shard_count),
             outbox: Outbox::default(),
         }
@@ -89,10 +89,11 @@ impl Sessions {
 
     /// Sizes the followers' memory for a shard with `count` replicas, so that replication has sessions whatever the configured limit is.
     pub(crate) fn reserve_for_replicas(&mut self, count: usize) {
-        // Two followers with a single shard each may have all of this node's partitions in sessions on this shard.
-        let copies = NODE_SESSIONS_PER_REPLICA.max(2 * usize::from(self.ids.shard_count));
+        // A follower with a single shard may fetch all of this node's partitions, about `count * shard_count`, through
+        // this shard. Leave room for two such followers.
+        let copies = PRIVILEGED_SESSIONS_PER_REPLICA.max(2 * usize::from(self.ids.shard_count));
         let needed_bytes = count * copies * SESSION_PARTITION_BYTES;
-        self.node_memory.resize(self.memory.max() / NODE_SESSIONS_DIVISOR + needed_bytes);
+        self.privileged_memory.resize(self.memory.max() / PRIVILEGED_SESSIONS_DIVISOR + needed_bytes);
     }
 
     pub(crate) fn get_mut(&mut self, id: i32) -> Option<&mut Session> {
@@ -169,7 +170,7 @@ impl Sessions {
 
         // A session that outgrows the memory limit is evicted, and the client continues with full fetches.
         let bytes = session_bytes(session.len());
-        let memory = if session.is_privileged { &self.node_memory } else { &self.memory };
+        let memory = if session.is_privileged { &self.privileged_memory } else { &self.memory };
         if !memory.has_room(bytes.saturating_sub(session.charge.bytes())) {
             self.remove(id);
             return Err(ErrorCode::FetchSessionIdNotFound);

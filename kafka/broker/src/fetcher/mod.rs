@@ -163,7 +163,8 @@ impl Fetchers {
         let progressed = std::mem::take(&mut partitions.progressed_followers);
         self.assign_fetchers(cx, partitions, primary, cluster);
 
-        // A fetcher without partitions stays until its last response, so that this cannot reach a new fetcher with the same key.
+        // A fetcher without partitions stays until its last response arrives, so that the response cannot reach a new
+        // fetcher with the same key.
         self.by_key.retain(|_, fetcher| fetcher.session.has_fetch_in_flight() || !fetcher.partitions.is_empty());
         while let Some(key) = partitions.poll_fetch_position_change() {
             if let Some(fetcher) = self.by_partition.get(&key).and_then(|it| self.by_key.get_mut(it)) {

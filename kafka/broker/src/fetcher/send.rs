@@ -78,8 +78,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             return self.send_fetches(key, fetcher, &plan);
         }
 
-        // No request ends Kafka's wait for records of the old partitions, and the producers of a new partition would wait just as long.
-        // So the fetch is abandoned by closing its connection.
+        // A Kafka leader's delayed fetch cannot be interrupted. A newly assigned partition is not fetched until it
+        // ends, which delays that partition's acks=all produces. So the fetch is abandoned by closing its connection.
         if matches!(channel, Channel::InSync(_))
             && fetcher.has_outdated_fetches()
             && fetcher.abandon_from_ms.is_some_and(|ms| self.timer.is_due(ms))
@@ -120,7 +120,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         let mut plan = FetchPlan::new(Source::Region(queue), &self.config);
         if let Some(scheduler) = scheduler {
             plan = plan.with_window(scheduler.limits(queue));
-            // The fetches ahead of a partition that has joined must not wait for records. With a backlog they never do.
+            // A partition that was just added must not wait behind delayed fetches, so they are interrupted. With a
+            // backlog, fetches are not delayed anyway.
             if fetcher.session.has_queued_join() && !scheduler.is_backlogged(queue) {
                 fetcher.stop_pipelining();
             }

@@ -46,7 +46,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Like [`Broker::receive_frame`], for a Produce request whose record set is in a separate buffer.
+    /// Like [`Broker::receive_frame`], for a Produce request whose record set is in a separate buffer. That is the
+    /// result of the transport's zero-copy receive, which the broker and storage call receiving *in place*.
     pub(super) fn receive_split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
         self.end_heartbeat_wait(conn, Ending::NextRequest);
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };
@@ -91,7 +92,7 @@ impl<S: Storage> Broker<S> {
 
         // A Fetch of the metadata log needs CLUSTER_ACTION, unlike a consumer's.
         let access = self.access(request);
-        let access = if matches!(api, Api::Quorum) && key == ApiKey::Fetch { access.as_node() } else { access };
+        let access = if matches!(api, Api::Quorum) && key == ApiKey::Fetch { access.as_inter_broker() } else { access };
         if is_served_here && let Err(code) = access.cluster() {
             self.deny(request, code);
             return Ok(());

@@ -142,7 +142,7 @@ impl<S: Storage> Broker<S> {
         let (topic, index) = &idle.partition;
         let client = &self.connections.by_id.get(&conn).ok_or(ErrorCode::NetworkException)?.client;
         let access = self.access_of(client, ApiKey::Fetch);
-        let topic = topic.authorize(&if fetch.is_replica { access.as_node() } else { access })?;
+        let topic = topic.authorize(&if fetch.is_replica { access.as_inter_broker() } else { access })?;
 
         let params = fetch.partition_params(&self.image, &topic, *index, &idle.position)?;
         let partition_epoch = topic.partition(*index).map_or(-1, |state| state.partition_epoch);

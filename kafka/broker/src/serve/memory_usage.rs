@@ -13,7 +13,8 @@ impl<S: Storage> Broker<S> {
     pub fn memory_usage(&self) -> Vec<MemoryUsage> {
         let [members, offsets] = self.coordinators.groups.coordinator.pools();
         let sessions = &self.fetch_sessions;
-        let other_session_pools = [&sessions.share_memory, &sessions.share_partition_memory, &sessions.node_memory];
+        let other_session_pools =
+            [&sessions.share_memory, &sessions.share_partition_memory, &sessions.privileged_memory];
         let fullest_session_pool = other_session_pools.into_iter().fold(&sessions.memory, fuller);
         let pools = [
             (MemoryLimit::Members, members),

@@ -84,7 +84,7 @@ impl<S: Storage> Broker<S> {
                 let is_from_broker = request.header.key == ApiKey::AddPartitionsToTxn
                     && request.header.version >= k24_add_partitions_to_txn::INTER_BROKER_SINCE;
                 if is_from_broker {
-                    self.access(request).as_node().cluster()
+                    self.access(request).as_inter_broker().cluster()
                 } else {
                     self.access(request).transactional_id(id)
                 }

@@ -19,7 +19,7 @@ impl Sessions {
     }
 
     pub(super) fn memory_of(&mut self, session: &Session) -> &mut Pool {
-        if session.is_privileged { &mut self.node_memory } else { &mut self.memory }
+        if session.is_privileged { &mut self.privileged_memory } else { &mut self.memory }
     }
 
     /// Evicts unused sessions of the same kind as `new` until `bytes` fit. Returns whether they do.

@@ -173,7 +173,7 @@ fn followers_have_memory_for_the_shards_replicas_and_little_more() {
     let sessions = &mut Sessions::new(100, 1 << 20, 1, ShardId(0), 1);
     assert!(!opens(sessions));
     sessions.reserve_for_replicas(1_000);
-    assert_eq!((0..10).filter(|_| opens(sessions)).count(), NODE_SESSIONS_PER_REPLICA);
+    assert_eq!((0..10).filter(|_| opens(sessions)).count(), PRIVILEGED_SESSIONS_PER_REPLICA);
     assert_ne!(open(sessions, 1_000, 0), 0, "consumers have their own memory");
 
     let one_of_eight = &mut Sessions::new(100, 1 << 20, 1, ShardId(0), 8);

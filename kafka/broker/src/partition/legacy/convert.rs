@@ -17,7 +17,7 @@ pub(crate) const PRODUCE_BATCHES_SINCE: i16 = 3;
 /// From this version on Fetch returns record batches.
 pub(crate) const FETCH_BATCHES_SINCE: i16 = 4;
 /// From this version on Fetch has one limit for all partitions, and returns a first message that is larger (KIP-74).
-pub(crate) const FETCH_WHOLE_FIRST_SINCE: i16 = 3;
+pub(crate) const FETCH_MAX_BYTES_SINCE: i16 = 3;
 /// From this version on clients know timestamps (KIP-32), for Produce and Fetch alike.
 const MAGIC_1_SINCE: i16 = 2;
 
@@ -92,7 +92,7 @@ pub(crate) fn down_convert<S: Storage>(
 ) -> DownConverted<S::Chunk> {
     let mut converted = FetchResult { chunks: Vec::new(), ..result.clone() };
     let bytes_max = bytes_max.max(0).unsigned_abs() as usize;
-    let first = if version >= FETCH_WHOLE_FIRST_SINCE { First::Whole } else { First::Cut };
+    let first = if version >= FETCH_MAX_BYTES_SINCE { First::Whole } else { First::Cut };
     if chunks.is_empty() || (first == First::Cut && bytes_max == 0) {
         return DownConverted::Done(converted);
     }

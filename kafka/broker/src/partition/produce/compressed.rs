@@ -48,8 +48,9 @@ impl CompressedRules {
     }
 }
 
-/// Whether `batch` is compressed, nothing in the broker depends on its records, and its header is plausible. Some clients leave the
-/// largest timestamp unset, and share groups work through every offset that a batch claims.
+/// Whether `batch` is compressed, nothing in the broker depends on its records, and its header is plausible. The
+/// largest timestamp is checked because some clients leave it unset. The record count is checked because share groups
+/// process every offset that a batch claims.
 fn is_stored_as_is(batch: &BatchView<'_>, rules: &AppendRules) -> bool {
     batch.codec() != Codec::None
         && rules.codec.is_none_or(|(codec, _)| codec == batch.codec())

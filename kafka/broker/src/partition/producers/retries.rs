@@ -6,7 +6,7 @@ use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_
 /// A first batch is waited for at least this long, however often producers are checked for expiry. It exceeds clients' delivery timeouts.
 pub(super) const FIRST_BATCH_WAIT_MS: i64 = 300_000;
 
-/// The lowest batch that has arrived from a producer without an appended one.
+/// For a producer that has no batch in the log yet: the lowest sequence number that has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FirstBatch {
     epoch: i16,

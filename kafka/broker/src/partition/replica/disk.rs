@@ -1,12 +1,13 @@
 //! Transient conditions of the disk under one replica. They pass without a repair, unlike its [`Health`](super::status::Health).
 
-/// A move that is redirected or restarted shows no future log while its old copy is deleted. This is far longer than that takes.
+/// How long a move between log directories is assumed to continue after it was last seen. A redirected or restarted
+/// move has no future log while its old copy is deleted, which takes far less time.
 const MOVE_GAP_MS: u64 = 600_000;
 
 /// The conditions are independent of each other.
 #[derive(Debug, Default)]
 pub(crate) struct DiskState {
-    /// The log directory has only its reserve left.
+    /// The log directory's free space is down to the reserved minimum, so produces are refused.
     is_full: bool,
     /// Storage has refused an append to a replicated partition for any reason but being busy, or has dropped a follower's records
     /// that it could not write.

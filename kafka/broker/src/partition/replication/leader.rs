@@ -71,8 +71,9 @@ impl<S: Storage> Partitions<S> {
                 lag_ms_max = lag_ms_max.max(cluster.peer_timeout_ms() + 3 * REPLICA_CHECK_MS);
             }
 
-            // This timeout expires after that of a handover. It grows with the setting, because on a slow link one response can
-            // take long to arrive.
+            // A follower that stops fetching is removed from the ISR only after a leadership handover has had time to
+            // happen. The timeout grows with `replica.lag.time.max.ms`, because on a slow link one response can take
+            // long to arrive.
             let silence_ms_max =
                 (cluster.replica_lag_time_max_ms / 5).max(cluster.peer_timeout_ms() + 2 * REPLICA_CHECK_MS);
             leader.mark_unreachable_followers(if can_hand_over { silence_ms_max } else { u64::MAX }, self.now_ms);
@@ -94,7 +95,7 @@ impl<S: Storage> Partitions<S> {
         proposals
     }
 
-    /// The controller has finally rejected the ISR change that was based on `partition_epoch`.
+    /// The controller has definitively rejected the ISR change that was based on `partition_epoch`.
     pub(crate) fn handle_isr_change_rejected(&mut self, key: PartitionKey, partition_epoch: PartitionEpoch) {
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut())
             && leader.partition_epoch() == partition_epoch

@@ -188,7 +188,7 @@ fn route<S: Storage>(
             let mut owner = topic.and_then(|topic| Ok(broker.locate(topic, partition.index)?.0));
             // An append at an expected offset is Ringlog's extension, and requires CLUSTER_ACTION.
             if partition.expected_end_offset().is_some() {
-                owner = access.as_node().cluster().and(owner);
+                owner = access.as_inter_broker().cluster().and(owner);
             }
             match request_error.map_or(owner, Err) {
                 Ok(owner) => {

@@ -75,7 +75,8 @@ fn start<S: Storage>(
 
     // An unauthorized replica must not touch any session. `split` fails each of its partitions.
     let is_unauthorized = is_replica
-        && (!broker.settings.has_inter_broker_listener() || broker.access(request).as_node().cluster().is_err());
+        && (!broker.settings.has_inter_broker_listener()
+            || broker.access(request).as_inter_broker().cluster().is_err());
     let (session, fetch_partitions) = if is_unauthorized {
         (SessionUse::None, session::listed_partitions(body, version))
     } else {

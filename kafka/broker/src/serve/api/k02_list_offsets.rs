@@ -61,8 +61,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
         // A follower with CLUSTER_ACTION needs no permission for the topic.
         let access = broker.access(request);
-        let is_node = body.replica_id >= 0 && access.as_node().unaudited().cluster().is_ok();
-        let topic = if is_node { access.as_node() } else { access }.topic_ref(&requested.name);
+        let is_node = body.replica_id >= 0 && access.as_inter_broker().unaudited().cluster().is_ok();
+        let topic = if is_node { access.as_inter_broker() } else { access }.topic_ref(&requested.name);
 
         for partition in &requested.partitions {
             let checked = if (body.replica_id >= 0 && !broker.settings.has_inter_broker_listener())

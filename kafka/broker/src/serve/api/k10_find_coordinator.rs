@@ -75,7 +75,7 @@ fn find<S: Storage>(
         KEY_TYPE_GROUP => access.group(key).and(Ok(Coordinated::Groups))?,
         KEY_TYPE_TRANSACTION => access.transactional_id(key).and(Ok(Coordinated::Transactions))?,
         KEY_TYPE_SHARE if request.header.version >= SHARE_SINCE => {
-            access.as_node().cluster()?;
+            access.as_inter_broker().cluster()?;
             ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?;
             Coordinated::ShareState
         }

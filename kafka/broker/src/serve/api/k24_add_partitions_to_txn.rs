@@ -27,7 +27,7 @@ pub(super) const FENCED_SINCE: i16 = 2;
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddPartitionsToTxnRequest::decode)?;
     if request.header.version >= INTER_BROKER_SINCE {
-        if let Err(code) = broker.access(request).as_node().cluster() {
+        if let Err(code) = broker.access(request).as_inter_broker().cluster() {
             let response = AddPartitionsToTxnResponse { error_code: code.code(), ..Default::default() };
             broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
             return Ok(());

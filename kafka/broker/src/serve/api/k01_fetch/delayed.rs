@@ -9,7 +9,7 @@ use crate::io::ShardId;
 use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::memory::Charge;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::legacy::convert::FETCH_WHOLE_FIRST_SINCE;
+use crate::partition::legacy::convert::FETCH_MAX_BYTES_SINCE;
 use crate::partition::request::{FetchParams, FetchResult, PartitionResponse};
 use protocol::ErrorCode;
 use smallvec::SmallVec;
@@ -62,7 +62,7 @@ impl DelayedFetch {
             current_leader_epoch: position.current_leader_epoch.0,
             last_fetched_epoch: position.last_fetched_epoch.0,
             bytes_min: self.bytes_min,
-            min_one_batch: self.version < FETCH_WHOLE_FIRST_SINCE,
+            min_one_batch: self.version < FETCH_MAX_BYTES_SINCE,
             read_committed: self.read_committed,
             client: self.sender.client_for(image, topic, index, position)?,
         })

@@ -17,7 +17,7 @@ pub(super) fn by_partition<S: Storage>(
     fetch: &mut DelayedFetch,
 ) -> SplitRequest<S::Chunk> {
     let access = broker.access_of(client, ApiKey::Fetch);
-    let access = if fetch.is_replica { access.as_node() } else { access };
+    let access = if fetch.is_replica { access.as_inter_broker() } else { access };
     let is_unauthorized_replica =
         fetch.is_replica && (!broker.settings.has_inter_broker_listener() || access.unaudited().cluster().is_err());
 

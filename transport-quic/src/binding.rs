@@ -1,4 +1,4 @@
-//! UDP sockets, and how a shard opens QUIC on them.
+//! Binds the UDP sockets, and opens a shard's QUIC transport and dialer on them.
 
 use crate::congestion::Congestion;
 use crate::refusals::Refusals;
@@ -16,7 +16,7 @@ pub fn bind(address: SocketAddr, shard_count: usize) -> io::Result<SharedDatagra
     SharedDatagrams::bind(address, shard_count, STEERING_BYTE)
 }
 
-/// One shard's QUIC sockets and keys.
+/// One shard's QUIC sockets and TLS configuration.
 pub struct QuicBinding {
     /// The shard's number in the node.
     pub shard: usize,
@@ -39,7 +39,8 @@ impl Binding for QuicBinding {
         };
 
         let mut quic = QuicTransport::new(context.limits.clone(), Arc::clone(&context.admission), server, number, None);
-        // A failover waits for the controller to notice a dead broker; nothing waits for a dead client.
+        // Only the controller watches for ICMP errors, because a failover cannot start until it notices the dead
+        // broker. Detecting a dead client is not urgent.
         if context.role == Role::Controller {
             let mut refusals = Refusals::default();
             sockets.iter().try_for_each(|(socket, _)| refusals.watch(socket))?;

@@ -4,7 +4,7 @@
 use socket2::SockRef;
 use std::net::UdpSocket;
 
-/// About 30 ms at 1 Gbit/s, in bytes.
+/// The recommended size of the receive buffer, in bytes. It holds about 30 ms of traffic at 1 Gbit/s.
 const ENOUGH: usize = 4 << 20;
 
 /// A warning for the operator if the socket's receive buffer is too small for a fast link.

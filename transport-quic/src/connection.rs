@@ -19,7 +19,7 @@ use std::time::Instant;
 use transport::replies::RequestOutcome;
 use transport::{CloseReason, ConnId, Control, Event};
 
-/// A connection's lifecycle, as far as `quinn_proto` does not track it.
+/// A connection's lifecycle, in addition to the state that `quinn_proto` tracks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Counts against the handshake limits.
@@ -201,7 +201,7 @@ impl Connection {
         self.start_draining(shared);
     }
 
-    /// Releases its share of the connection limits, and starts draining.
+    /// Stops counting it against the connection limits, and starts draining.
     fn start_draining(&mut self, shared: &mut Shared) {
         match self.state {
             State::Draining { .. } => return,

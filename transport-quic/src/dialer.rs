@@ -36,7 +36,8 @@ pub struct DialTarget {
     pub host: String,
     /// The client TLS configuration: its certificate and the trusted CAs.
     pub greeting: ClientCrypto,
-    /// The keep-alive interval, in milliseconds. A dead peer process is noticed only by the ICMP reply to a packet.
+    /// The keep-alive interval, in milliseconds. A dead peer process is detected only when a packet to it causes an
+    /// ICMP error.
     pub ping_ms: u64,
 }
 
@@ -81,8 +82,8 @@ pub struct QuicDialer {
     endpoint: Endpoint,
     sockets: Sockets,
     congestion: Congestion,
-    /// Initial connection ids, which steer to the peer's shard with this shard's number. If the peer has as many
-    /// shards, that shard owns the same partitions as this one.
+    /// Generates initial destination connection ids that the peer steers to its shard with the same number as this one.
+    /// If the peer has as many shards, that shard owns the same partitions as this one.
     initial_ids: Arc<dyn Fn() -> ConnectionId + Send + Sync>,
     frame_bytes_max: usize,
     clock: Clock,

@@ -27,7 +27,7 @@ use transport::{
 
 /// The QUIC transport of one shard. Its user sees each stream as a connection.
 ///
-/// [`ServerTransport`] has the calling order. In addition, pass forwarded datagrams to
+/// [`ServerTransport`] documents the calling order. In addition, pass forwarded datagrams to
 /// [`receive_forwarded`](Self::receive_forwarded) before polling events, and forward those from
 /// [`poll_misrouted`](Self::poll_misrouted) at the end of the turn.
 pub struct QuicTransport {
@@ -109,8 +109,8 @@ impl QuicTransport {
         self.shared.budget.used_bytes()
     }
 
-    /// Ends a connection as soon as ICMP reports its peer's port as closed. `refusals` watches this transport's
-    /// sockets.
+    /// Ends a connection as soon as ICMP reports its peer's port as closed. `refusals` must already watch this
+    /// transport's sockets.
     pub fn watch(&mut self, refusals: Refusals) {
         self.refusals = Some(refusals);
     }

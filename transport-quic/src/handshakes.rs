@@ -24,7 +24,8 @@ pub(crate) struct Handshakes {
 }
 
 impl Handshakes {
-    /// Decides on a new connection from `ip`, which `is_validated` if a Retry token has validated the address.
+    /// Decides how to handle a new connection from `ip`. `is_validated` is true if a Retry token has validated the
+    /// address.
     pub(crate) fn decide(&self, ip: IpAddr, is_validated: bool) -> HandshakeDecision {
         let from_ip = self.by_ip.get(&ip.to_canonical()).copied().unwrap_or(0);
         if self.open >= HANDSHAKES_MAX || from_ip >= HANDSHAKES_PER_IP_MAX {

@@ -26,13 +26,13 @@ pub(crate) const RETRY_THRESHOLD_PER_IP: usize = 32;
 /// At this many handshakes on a shard, new clients are ignored until they retransmit.
 pub(crate) const HANDSHAKES_MAX: usize = 1024;
 
-/// As [`HANDSHAKES_MAX`], per IP address, so that one address cannot take all.
+/// As [`HANDSHAKES_MAX`], per IP address, so that one address cannot use up the shard's limit.
 pub(crate) const HANDSHAKES_PER_IP_MAX: usize = HANDSHAKES_MAX / 4;
 
 /// The handshake timeout, in milliseconds: ten round trips on the slowest path.
 pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 
-/// The longest draining period, in milliseconds. QUIC's own depends on values that the peer controls.
+/// The longest draining period, in milliseconds. QUIC's own period depends on values that the peer controls.
 pub(crate) const DRAINING_MS: u64 = 1_000;
 
 /// How long a half-closed channel waits for its next response, in milliseconds. A gateway cannot detect whether its
@@ -48,8 +48,8 @@ pub(crate) const CLIENT_IDLE_TIMEOUT_MS: u32 = 10_000;
 /// The client's ping interval, in milliseconds. It keeps the connection and NAT mappings alive.
 pub(crate) const KEEP_ALIVE_MS: u32 = 3_000;
 
-/// The ping interval on both sides of a controller connection, in milliseconds. A dead peer process is noticed only by
-/// the ICMP reply to a packet, so this is the added detection delay compared with TCP.
+/// The ping interval on both sides of a controller connection, in milliseconds. A dead peer process is detected only
+/// when a packet to it causes an ICMP error, so this is the added detection delay compared with TCP.
 pub const CONTROLLER_PING_MS: u64 = 20;
 
 /// The initial RTT estimate of a link between nodes, in milliseconds. A lost handshake packet is retransmitted after
@@ -60,9 +60,9 @@ pub(crate) const LINK_INITIAL_RTT_MS: u64 = 100;
 /// much as a data packet.
 pub(crate) const ACK_THRESHOLD: u32 = 10;
 
-/// A packet that this many have overtaken is lost, since quinn's receiver would discard it as a possible duplicate.
-/// Below that only time decides, as in RACK (RFC 8985): quinn cannot detect a spurious loss, so it cannot adapt a lower
-/// threshold.
+/// The packet reordering threshold. A packet counts as lost once this many later ones have overtaken it, since quinn's
+/// receiver would discard it as a possible duplicate. Below that, only the time threshold applies, as in RACK (RFC
+/// 8985): quinn cannot detect spurious losses, so it could not adapt a lower packet threshold.
 pub(crate) const REORDERING_PACKETS: u32 = 129;
 
 /// The minimum congestion window on an uncongested path, in packets.
@@ -111,7 +111,8 @@ pub(crate) const READ_BYTES_MAX: usize = 16 << 10;
 /// The pending receives per socket, each with a buffer for a whole GRO batch.
 pub(crate) const PENDING_RECEIVES: usize = 4;
 
-/// The most bytes of datagrams that share one allocation. A peer that leaves gaps must not pin whole receive buffers.
+/// The most bytes of datagrams that share one allocation. Otherwise a peer could pin whole receive buffers by sending
+/// stream data out of order.
 pub(crate) const DATAGRAM_BATCH_BYTES_MAX: usize = 16 << 10;
 
 /// The most bytes in pending sends per socket. Beyond that, connections wait and stateless responses are dropped.

@@ -1,8 +1,8 @@
 //! Links between nodes over QUIC. All links from a shard to one address are streams of one connection.
 //!
 //! If the handshake fails or is slow, an ApiVersions request over TCP probes whether the peer serves QUIC. A peer that
-//! does not, such as Kafka or a node that has yet to be restarted, is linked by TCP. A peer that does is never
-//! downgraded: a blocked port or a wrong certificate is an error.
+//! does not, such as Kafka or a node that has yet to be restarted, is connected over TCP instead. A peer that serves
+//! QUIC is never downgraded: a blocked port or a wrong certificate is an error.
 
 use crate::refusals::Refusals;
 use crate::{CONTROLLER_PING_MS, ClientCrypto, DialEvent, DialTarget, QuicDialer};
@@ -25,7 +25,7 @@ use transport_tcp::TcpDialer;
 /// The ApiVersions feature with which a node advertises links over QUIC.
 pub const QUIC_FEATURE: &str = "ringlog.quic";
 
-/// Operators set this logger's level under `node`.
+/// The logger's name starts with `node`, because operators configure its level under that prefix.
 const LOGGER: &str = "node::cluster::dial::quic";
 /// How long a handshake may take before the TCP probe starts, in milliseconds.
 const HEAD_START_MS: u64 = 150;
@@ -36,7 +36,7 @@ const BROKER_PING_MS: u64 = 1_000;
 /// A connection whose ping is unacknowledged for this many milliseconds is replaced when a new link needs it, because
 /// its retransmissions have backed off.
 const UNRESPONSIVE_MS: u64 = 1_000;
-/// The TCP probe. Version 4 is the first that lists features of level 0.
+/// The request header of the TCP probe. Version 4 is the first that lists features with a minimum version of 0.
 const PROBE_HEADER: InFlight = InFlight { key: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
 
 /// Work that `tick` does after it has processed all events.

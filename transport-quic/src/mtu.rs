@@ -18,9 +18,9 @@ pub(crate) fn discovery(peer: IpAddr) -> MtuDiscoveryConfig {
 
 /// The datagram to resend, once, after a send of `bytes` in segments of `segment_bytes` has failed.
 ///
-/// The kernel fails an oversized send as a whole. If its small last datagram were lost too, quinn would never fall
-/// back. This holds for any error: older kernels report EINVAL instead of EMSGSIZE, and a queued ICMP error fails an
-/// unrelated send.
+/// The kernel fails an oversized send as a whole. If its small last datagram were lost too, quinn would never detect
+/// the black hole and reduce the size. The datagram is resent after any error, because older kernels report EINVAL
+/// instead of EMSGSIZE, and a queued ICMP error fails an unrelated send.
 pub fn to_resend(bytes: usize, segment_bytes: usize) -> Option<Range<usize>> {
     let last = bytes.checked_sub(1)?.checked_div(segment_bytes)? * segment_bytes..bytes;
     (last.len() <= DATAGRAM_BYTES_MIN).then_some(last)

@@ -38,7 +38,7 @@ impl Pins {
     }
 
     /// The pinned bytes if none was released for [`STALLED_MS`], otherwise 0. Checks are irregular, so the time counts
-    /// from the first that saw them waiting.
+    /// from the first check that saw the bytes pinned.
     pub(crate) fn stalled_bytes(&self, last_progress: &mut Option<(usize, Mono)>, now: Mono) -> usize {
         let since = last_progress.filter(|(released, _)| *released == self.released()).map_or(now, |(_, at)| at);
         *last_progress = (self.pinned_bytes() > 0).then_some((self.released(), since));

@@ -17,7 +17,7 @@ pub type Handshake = Arc<dyn crypto::ServerConfig>;
 #[derive(Clone, Debug)]
 pub struct Server {
     endpoint: EndpointConfig,
-    /// By listener.
+    /// One configuration per listener.
     configs: Vec<Arc<ServerConfig>>,
     shards: usize,
     congestion: Congestion,

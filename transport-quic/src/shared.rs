@@ -13,7 +13,7 @@ use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Transport
 pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) admission: Arc<Admission>,
-    /// How much of `admission` this shard's connections hold.
+    /// The number of connections that this transport has counted in `admission`.
     pub(crate) admitted: usize,
     pub(crate) handshakes: Handshakes,
     pub(crate) budget: Budget,

@@ -66,8 +66,8 @@ impl Counters {
         self.overrides.get(&ip.to_canonical()).copied().unwrap_or(self.per_ip_max)
     }
 
-    /// Fails if a limit forbids another connection from `ip`, of which `counted` (0 or 1) is in the counts
-    /// already.
+    /// Fails if a limit forbids another connection from `ip`. `counted` is 1 if that connection is already in the
+    /// counts, otherwise 0.
     fn check_limits(&self, ip: IpAddr, listener: Option<&Listener>, counted: usize) -> Result<(), CloseReason> {
         let is_full = |count: usize, max: usize| count.saturating_sub(counted) >= max;
         if let Some(full) = listener.filter(|it| is_full(it.count, it.limits.max)) {

@@ -146,7 +146,7 @@ impl Budget {
         (self.used_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.memory_demand_bytes())
     }
 
-    /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may spend the
+    /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may exhaust the
     /// budget, and with reads paused and sends blocked, no completion follows.
     #[inline]
     pub fn schedule_stalled_check(&mut self, now: Mono) {

@@ -321,8 +321,8 @@ impl Channel {
         self.stalled_bytes(now).unwrap_or(unfinished_bytes)
     }
 
-    /// When to check the partial frame again, if there is one. Fails if it has timed out, which it cannot unless the
-    /// transport `is_reading`.
+    /// When to check the partial frame again, if there is one. Fails if it has timed out. A frame times out only while
+    /// the transport `is_reading`.
     pub fn check_frame_timeout(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
         let Some(begun_at) = self.frame_timeout().begun_at() else { return Ok(None) };
         let at = if is_reading { self.frame_timeout().deadline() } else { now.plus_millis(FRAME_GRACE_MS) };

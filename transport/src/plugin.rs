@@ -1,4 +1,4 @@
-//! How a transport joins a node: it binds on the main thread, and opens on each shard's.
+//! How a transport joins a node: it binds its sockets on the main thread, and opens on each shard's thread.
 
 use crate::{Admission, Dialer, Limits, TransportSet};
 use engine::shard::Io;
@@ -27,9 +27,9 @@ pub trait Binding: Send {
 /// The role of a listener. Each role has its own transports, so that clients cannot exhaust the controller's limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Clients and followers: on every shard, once the metadata is loaded.
+    /// Serves clients and followers. It opens on every shard, once the metadata is loaded.
     Broker,
-    /// The quorum and the brokers: on shard 0 of a controller, from the start.
+    /// Serves the quorum and the brokers. It opens on shard 0 of a controller, at startup.
     Controller,
 }
 
@@ -40,8 +40,8 @@ pub struct Listener {
     pub name: String,
     /// Its role.
     pub role: Role,
-    /// Report it as `local` in [`Event::Opened`](crate::Event::Opened): by that the broker finds the listener's SASL
-    /// settings.
+    /// Its address. Report it as `local` in [`Event::Opened`](crate::Event::Opened), because the broker uses it to find
+    /// the listener's SASL settings.
     pub address: SocketAddr,
     /// Whether it is `SSL` or `SASL_SSL`, or served only over QUIC. A transport without TLS must not serve it.
     pub requires_tls: bool,

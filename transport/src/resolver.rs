@@ -1,8 +1,8 @@
-//! The addresses of other nodes' host names, cached so that slow or failing DNS does not keep nodes apart.
+//! The addresses of other nodes' host names, cached so that nodes can still connect while DNS is slow or failing.
 //!
-//! A lookup runs on its own thread and outlives the connection that started it. Each name has at most one in flight,
-//! and a pause after it, for the whole process. While DNS is slow, connections use the last known addresses, and are
-//! closed if those prove outdated.
+//! A lookup runs on its own thread and outlives the connection that started it. The process has at most one lookup in
+//! flight per name, and reuses its result for a short time. While DNS is slow, connections use the last known
+//! addresses, and are closed if those prove outdated.
 
 use engine::shard::Io;
 use engine::time::Mono;
@@ -43,7 +43,7 @@ pub struct Resolver {
     look_up: Rc<LookUp>,
 }
 
-/// Where to connect.
+/// The addresses of a host.
 #[derive(Clone, Debug)]
 pub struct Resolved {
     /// IPv4 first; never empty.
@@ -54,9 +54,9 @@ pub struct Resolved {
 
 #[derive(Default)]
 struct Entry {
-    /// From the last successful lookup.
+    /// The addresses from the last successful lookup.
     addresses: Vec<IpAddr>,
-    /// From the last lookup.
+    /// The error of the last lookup, if it failed.
     error: Option<String>,
     in_flight_since: Option<Mono>,
     fresh_until: Mono,
@@ -76,7 +76,7 @@ impl Resolver {
         Resolver { cache: Cache::default(), look_up: Rc::new(look_up) }
     }
 
-    /// Gives `host` the addresses of an earlier run as its last known ones, unless it has some.
+    /// Seeds the cache with the addresses that `host` had in an earlier run, unless it already has addresses for it.
     pub fn remember(&self, host: &str, addresses: &[IpAddr]) {
         let mut entries = self.entries();
         let entry = entries.entry(host.to_owned()).or_default();
@@ -110,7 +110,8 @@ impl Resolver {
         }
     }
 
-    /// Waits, while the connection `is_open`, for addresses that are not stale. Another node may have a stale one now.
+    /// Waits, while the connection `is_open`, for addresses that are not stale. A stale address may have been
+    /// reassigned to another node.
     pub async fn confirm(&self, io: &Io, host: &str, is_open: &dyn Fn() -> bool) -> Option<Vec<IpAddr>> {
         while is_open() {
             if let Some(Ok(Resolved { addresses, is_stale: false })) = self.poll(io, host) {
@@ -121,7 +122,7 @@ impl Resolver {
         None
     }
 
-    /// Starts a lookup if one is due. `None` while that is worth waiting for.
+    /// Starts a lookup if one is due. Returns `None` while the caller should wait for its result.
     fn poll(&self, io: &Io, host: &str) -> Option<io::Result<Resolved>> {
         let (now, mut entries) = (io.now(), self.entries());
         if entries.len() >= NAMES_MAX && !entries.contains_key(host) {
@@ -161,7 +162,7 @@ impl Resolver {
         }
         entry.addresses.sort_by_key(IpAddr::is_ipv6);
 
-        // A name that was never known is reported by the connection that needs it.
+        // A name that has never resolved is reported by the connection that needs it.
         let problem = match &entry.error {
             _ if now < entry.warn_at => return,
             Some(error) if !entry.addresses.is_empty() => format!("failed: {error}"),
@@ -170,7 +171,7 @@ impl Resolver {
         };
         entry.warn_at = now.plus_millis(WARN_AGAIN_MS);
         drop(entries);
-        // Operators set this logger's level under `node`.
+        // The logger's name starts with `node`, because operators configure its level under that prefix.
         tracing::warn!(
             target: "node::cluster::dial::resolver",
             "the DNS lookup of {host} {problem}. Connections use its last known address meanwhile; check the name servers in \

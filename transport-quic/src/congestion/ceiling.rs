@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 const LOSS_TOLERATED: f64 = 0.04;
 /// On a path with more random loss, this multiple of the estimate is tolerated.
 const RANDOM_LOSS_MARGIN: f64 = 1.25;
-/// After this long, the sender backs off again to verify that estimate. Otherwise its own congestion could sustain it.
+/// After this long, the sender backs off again to verify that estimate. Otherwise the loss that it causes itself could
+/// keep the estimate high.
 const RANDOM_LOSS_LIFE: Duration = Duration::from_secs(10);
 /// Further tolerance in standard deviations, because a round with few packets is a noisy sample.
 const LOSS_DEVIATIONS: f64 = 2.0;
 /// The ceiling after loss, as a fraction of the bytes delivered per round trip.
 const LOSS_FACTOR: f64 = 0.9;
-/// The same after an ECN mark, which is certain congestion. It is CUBIC's factor.
+/// As [`LOSS_FACTOR`], after an ECN mark, which always signals congestion. CUBIC uses the same factor.
 const ECN_FACTOR: f64 = 0.7;
 /// The factor by which the ceiling's increase grows each round.
 const RISE_GROWTH: f64 = 1.5;
@@ -62,8 +63,8 @@ impl Ceiling {
         if random * RANDOM_LOSS_MARGIN > LOSS_TOLERATED { random } else { 0.0 }
     }
 
-    /// `wanted` is the model's window. The ceiling rises only while it limits that, because otherwise it is not being
-    /// tested.
+    /// Updates the ceiling from a rate sample. `wanted` is the model's window. The ceiling rises only while it is below
+    /// that window, because only then does the traffic test it.
     pub(super) fn on_sample(&mut self, sample: &Sample, wanted: u64, mtu: u64) {
         self.delivered_bytes = sample.delivered_bytes;
         self.count(sample.sent, sample.acked_bytes as f64 / mtu as f64, 0.0);

@@ -1,5 +1,5 @@
-//! Implements quinn's `Controller`. Acknowledgements become rate samples, and the window is the lower of the model's
-//! and the ceiling.
+//! Implements quinn's `Controller`. Acknowledgements become rate samples, and the window is the model's window, capped
+//! by the ceiling.
 
 use crate::congestion::ceiling::Ceiling;
 use crate::congestion::delivery::Delivery;

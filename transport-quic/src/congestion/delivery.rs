@@ -4,14 +4,15 @@
 //! flight when the packet left, so ACK aggregation cannot make a sample larger than the window.
 //!
 //! quinn-proto keeps no controller state per packet. But the delivered count changes only with acknowledgements, so
-//! each leaves a record, and a packet's send time finds the record that was current then.
+//! each acknowledgement stores a record, and a packet's send time identifies the record that was current when it was
+//! sent.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// Beyond this many per round trip, acknowledgements share a record. That makes samples slightly low, never high.
 const RECORDS_PER_ROUND: u32 = 256;
-/// Bounds the records, whatever the peer acknowledges.
+/// The most records that are kept, however the peer acknowledges packets.
 const RECORDS_MAX: usize = 4 * RECORDS_PER_ROUND as usize;
 /// A shorter round trip is an artifact of reading the clock once per turn.
 const RTT_MIN: Duration = Duration::from_micros(10);
@@ -23,11 +24,11 @@ pub(super) struct Sample {
     pub(super) sent: Instant,
     /// Its round trip, including the peer's ACK delay.
     pub(super) rtt: Duration,
-    /// Acknowledged during that round trip.
+    /// The bytes acknowledged during that round trip.
     pub(super) delivered_bytes: u64,
-    /// Acknowledged by this frame.
+    /// The bytes acknowledged by this frame.
     pub(super) acked_bytes: u64,
-    /// Still in flight.
+    /// The bytes still in flight.
     pub(super) in_flight_bytes: u64,
     /// The application or flow control, not the path, may have set this rate.
     pub(super) is_app_limited: bool,
@@ -42,7 +43,8 @@ impl Sample {
     }
 }
 
-/// Takes [`on_ack`](Self::on_ack) for each packet of an acknowledgement, then [`end_acks`](Self::end_acks).
+/// The delivery rate estimator. Call [`on_ack`](Self::on_ack) for each packet of an acknowledgement, then
+/// [`end_acks`](Self::end_acks).
 #[derive(Clone)]
 pub(super) struct Delivery {
     /// Bytes acknowledged since the start.

@@ -1,19 +1,19 @@
 //! Estimates a path's random loss: the loss that remains while the sender stays below the rate that the path has
-//! delivered. Congestion that the sender causes stops then. `ceiling` decides when to back off.
+//! delivered. At that rate, the sender itself causes no congestion. `ceiling` decides when to back off.
 
 /// A higher loss rate always counts as congestion, because other traffic can also cause loss that backing off does not
 /// stop.
 const RANDOM_LOSS_MAX: f64 = 0.15;
 /// The length of the moving averages. At 10 % loss their standard deviation is one percentage point.
 const MEMORY_PACKETS: f64 = 500.0;
-/// Delivered packets that an average starts with, so that the first few losses prove nothing.
+/// Each average starts as if this many packets had been delivered, so that the first few losses do not dominate it.
 const PRIOR_PACKETS: f64 = 20.0;
 
 #[derive(Clone, Debug)]
 pub(super) struct Loss {
-    /// Of all packets.
+    /// The loss rate of all packets.
     pub(super) overall: LossRate,
-    /// Of packets sent while backing off.
+    /// The loss rate of the packets sent while backing off.
     pub(super) backed_off: LossRate,
 }
 

@@ -28,7 +28,7 @@ const PERIODS: usize = 8;
 const PERIOD_MIN: Duration = Duration::from_millis(10);
 /// How long the minimum RTT stays valid without being seen again.
 const RTT_MIN_LIFETIME: Duration = Duration::from_secs(5);
-/// The same after an RTT probe has confirmed it. A probe costs one BDP of throughput.
+/// As [`RTT_MIN_LIFETIME`], after an RTT probe has confirmed the minimum. A probe costs one BDP of throughput.
 const CONFIRMED_RTT_MIN_LIFETIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
@@ -105,9 +105,10 @@ impl Model {
         self.advance(now, sample, peak.rate, mtu);
 
         let bdp = peak.rate * (self.rtt_min + HOST_TIME).as_secs_f64();
-        // Hosts that work in batches each hold one. The few packets of an ordinary ACK do not count as a batch.
+        // Count the aggregation twice, because each of the two hosts may hold a batch. The few packets of an ordinary
+        // ACK do not count as a batch.
         let aggregation = peak.aggregated_bytes + (peak.aggregated_bytes - (WINDOW_PACKETS_MIN * mtu) as f64).max(0.0);
-        // The standing queue already covers gaps between ACKs. Every further byte adds latency for a quiet stream.
+        // The standing queue already covers gaps between ACKs. Every further byte adds latency for low-traffic streams.
         let surplus = aggregation.min(peak.rate * AGGREGATION_TIME_MAX.as_secs_f64()).max(bdp * (GAIN - 1.0));
         let steady = bdp + surplus + SHARE_GAIN * (bdp * mtu as f64).sqrt();
         let target = match self.phase {
@@ -135,7 +136,7 @@ impl Model {
         self.acked_at = now;
         self.peaks[0].aggregated_bytes = self.peaks[0].aggregated_bytes.max(self.aggregated_bytes);
         if sample.ends_round {
-            // A lead that outlasts a round means a higher rate, not aggregation.
+            // Excess ACKs that persist for a whole round indicate a higher rate, not aggregation.
             self.aggregated_bytes = sample.acked_bytes as f64;
         }
 

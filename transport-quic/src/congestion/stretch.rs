@@ -1,18 +1,20 @@
 //! Compensates for quinn's pacer, by making the window larger than the intended bytes in flight.
 //!
 //! The pacer's burst is at most 2 ms of its rate. A busy host that polls less often sends less than the window. It
-//! would then measure a lower rate, get a smaller window, and sink to ten packets per turn.
+//! would then measure a lower rate, get a smaller window, and end up sending only ten packets per turn of its event
+//! loop.
 
 use crate::congestion::delivery::Sample;
 
 /// The window counts as fully used if this fraction is in flight.
 const USED: f64 = 0.85;
-/// Enough for turns of 16 ms. A host that recovers overshoots by this factor for one round.
+/// The largest scale factor, which is enough for a host that polls every 16 ms. A host that recovers overshoots by this
+/// factor for one round.
 const FACTOR_MAX: f64 = 8.0;
 
 #[derive(Clone, Debug)]
 pub(super) struct Stretch {
-    /// From 1 to [`FACTOR_MAX`].
+    /// The factor by which the window is scaled, from 1 to [`FACTOR_MAX`].
     pub(super) factor: f64,
     /// The largest fraction of the window that was in flight in this round.
     used: f64,

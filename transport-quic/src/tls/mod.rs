@@ -36,7 +36,7 @@ pub fn server_config(identity: Identity, clients: ClientAuth) -> Result<Handshak
     server_config_with(identity, clients, &Policy::default())
 }
 
-/// [`server_config`] under a policy.
+/// As [`server_config`], with the restrictions of `policy`.
 pub fn server_config_with(identity: Identity, clients: ClientAuth, policy: &Policy) -> Result<Handshake, TlsError> {
     let config = QuicServerConfig::try_from(tls_config(identity, clients, policy)?);
     Ok(Arc::new(config.unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"))))

@@ -26,7 +26,7 @@ impl NodeTls {
         self.client_with(&Policy::default())
     }
 
-    /// [`NodeTls::client`] under a policy.
+    /// As [`NodeTls::client`], with the restrictions of `policy`.
     pub fn client_with(&self, policy: &Policy) -> Result<ClientCrypto, TlsError> {
         let (chain, key) = self.identity.clone().into_parts();
         let builder =
@@ -42,12 +42,12 @@ impl NodeTls {
         Ok(policy.restrict_client(Arc::new(config)))
     }
 
-    /// The server configuration. If it also `serves_clients`, those need no certificate.
+    /// The server configuration. If `serves_clients` is true, it also accepts clients, which need no certificate.
     pub fn server(&self, serves_clients: bool) -> Result<Handshake, TlsError> {
         self.server_with(serves_clients, &Policy::default())
     }
 
-    /// [`NodeTls::server`] under a policy.
+    /// As [`NodeTls::server`], with the restrictions of `policy`.
     pub fn server_with(&self, serves_clients: bool, policy: &Policy) -> Result<Handshake, TlsError> {
         let (chain, key) = self.identity.clone().into_parts();
         let builder =
@@ -66,7 +66,7 @@ impl NodeTls {
         self.is_misnamed_with(host, &Policy::default())
     }
 
-    /// [`NodeTls::is_misnamed`] under a policy.
+    /// As [`NodeTls::is_misnamed`], with the restrictions of `policy`.
     pub fn is_misnamed_with(&self, host: &str, policy: &Policy) -> bool {
         let (Ok(verifier), Ok(host)) = (self.verifier(true, policy), ServerName::try_from(host)) else { return false };
         verifier.check_name(self.identity.certificate(), &host).is_err()

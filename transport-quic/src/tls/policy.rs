@@ -1,8 +1,8 @@
-//! What `ssl.*` settings require of a handshake, apart from the stores.
+//! Applies the cipher suite and hostname verification settings to QUIC handshakes.
 //!
 //! Initial packets always use AES-128-GCM (RFC 9001, section 5), and rustls starts no QUIC session unless its provider
-//! has that suite, even with quinn's `with_initial`. So where the list excludes it, it comes last, and each side
-//! rejects a handshake that would select it.
+//! has that suite, even with quinn's `with_initial`. If `ssl.cipher.suites` excludes that suite, the provider therefore
+//! lists it last, and each side rejects a handshake that would select it.
 
 use super::provider;
 use super::server_hello::WithoutAes128;
@@ -19,7 +19,8 @@ use std::sync::Arc;
 /// Restrictions on the handshakes of one listener or client. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    /// Empty allows all: a list of TLS 1.2 suites says nothing about QUIC.
+    /// The allowed TLS 1.3 suites. An empty list allows all, so a setting with only TLS 1.2 suites does not restrict
+    /// QUIC.
     suites: Vec<SupportedCipherSuite>,
     /// A node's certificate must name its host even if it is itself in the truststore.
     pub(super) verifies_every_host: bool,
@@ -27,7 +28,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// By `ssl.cipher.suites` and `ssl.endpoint.identification.algorithm`.
+    /// Reads the policy from `ssl.cipher.suites` and `ssl.endpoint.identification.algorithm`.
     pub fn read(keys: Keys<'_>) -> Policy {
         Policy {
             suites: named_tls13_suites(keys),
@@ -36,7 +37,7 @@ impl Policy {
         }
     }
 
-    /// Whether `ssl.cipher.suites` names a suite that QUIC has.
+    /// Whether `ssl.cipher.suites` names a supported TLS 1.3 suite.
     pub fn restricts_suites(&self) -> bool {
         !self.suites.is_empty()
     }
@@ -62,7 +63,8 @@ impl Policy {
         }
     }
 
-    /// Rejects a server that selects the suite which [`Policy::provider`] has only for initial packets.
+    /// Makes the client reject a server that selects AES-128-GCM, if [`Policy::provider`] includes that suite only for
+    /// Initial packets.
     pub fn restrict_client(&self, config: ClientCrypto) -> ClientCrypto {
         if self.excludes_aes_128() { Arc::new(WithoutAes128(config)) } else { config }
     }

@@ -5,7 +5,7 @@ use quinn_proto::transport_parameters::TransportParameters;
 use quinn_proto::{ConnectError, ConnectionId};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Wraps a [`Handshake`](crate::Handshake) or a [`ClientCrypto`](crate::ClientCrypto), and is one itself.
+/// Wraps a [`Handshake`](crate::Handshake) or a [`ClientCrypto`](crate::ClientCrypto), and implements the same trait.
 pub struct Renewed<T: ?Sized>(RwLock<Arc<T>>);
 
 impl<T: ?Sized> Renewed<T> {

@@ -1,6 +1,6 @@
 //! A client that rejects AES-128-GCM, which it has to offer ([`policy`](super::policy) says why). quinn does not expose
-//! the negotiated suite, so it is read from the ServerHello. A HelloRetryRequest has the same layout, and fixes the
-//! suite (RFC 8446, section 4.1.4).
+//! the negotiated suite, so it is read from the ServerHello. A HelloRetryRequest has the same layout, and already
+//! determines the suite (RFC 8446, section 4.1.4).
 
 use crate::ClientCrypto;
 use quinn_proto::crypto::{ClientConfig, ExportKeyingMaterialError, HeaderKey, KeyPair, Keys, PacketKey, Session};

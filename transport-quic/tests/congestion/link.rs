@@ -83,7 +83,7 @@ impl Link {
         self.travelling.pop_front_if(|(at_ns, ..)| *at_ns <= now.0).map(|(_, flow, datagram)| (flow, datagram))
     }
 
-    /// From 0 to below 1, by SplitMix64.
+    /// Returns a random number in `0..1`, from SplitMix64.
     fn draw(&mut self) -> f64 {
         self.random = self.random.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

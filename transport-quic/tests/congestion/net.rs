@@ -65,7 +65,7 @@ impl Net {
 
     /// Adds a flow that begins now.
     pub(crate) fn add(&mut self, congestion: Congestion, load: Load) {
-        // These signatures have one length, so that handshakes differ in nothing that a link could see.
+        // Ed25519 signatures have a fixed length, so handshake packets have the same size in every run.
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
         let mut params = rcgen::CertificateParams::new(["localhost".into()]).unwrap();
         params.serial_number = Some(1.into());
@@ -83,7 +83,7 @@ impl Net {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the virtual clock by `ms`, and returns the measurements of that interval.
     pub(crate) fn run_ms(&mut self, ms: u64) -> Measured {
         (self.up.tally, self.down.tally) = (Tally::default(), Tally::default());
         let (before, end): (Vec<u64>, _) = (self.read_bytes().collect(), self.now.plus_millis(ms));

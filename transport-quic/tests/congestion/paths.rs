@@ -126,8 +126,8 @@ fn a_short_path_with_ack_aggregation_keeps_up_with_cubic() {
     for (mbit, turn_us, ms, part) in cases {
         let [rate, cubic] = [Rate, Cubic].map(|congestion| {
             let mut net = Net::new(Shape { mbit, ..LOOPBACK }, congestion, Load { depth: 1, ..FETCH }, 1);
-            // The shortest round trip is seen before the hosts get busy, and CUBIC's first delayed acknowledgement
-            // passes.
+            // Let the controller measure the minimum RTT before the hosts get busy, and wait out CUBIC's first delayed
+            // ACK.
             net.run_ms(1);
             net.set_depth(0);
             net.shape.turn = Duration::from_micros(turn_us);

@@ -12,7 +12,7 @@ use transport_quic::QuicTransport;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::{self, ClientAuth, Identity};
 
-/// Datagrams that one receive brings at most.
+/// The most datagrams in one receive.
 const BATCH: usize = 40;
 
 pub(crate) struct Server {

@@ -1,14 +1,14 @@
 //! A WAN link with random loss: the rate controller fills it in both directions, and CUBIC does not.
 //!
-//! Every other cell is run, each with a seed of its own. With `RINGLOG_WRITE_DOCS=1` all are, for longer and with five
-//! seeds, and the table goes into the design's page.
+//! By default, every other cell of the table is run, each with its own seed. With `RINGLOG_WRITE_DOCS=1`, all cells run
+//! for longer and with five seeds, and the table is written to `design/congestion.md`.
 
 use crate::link::Shape;
 use crate::net::{FETCH, Load, Net, PRODUCE};
 use std::time::Duration;
 use transport_quic::congestion::Congestion::{Cubic, Rate};
 
-/// With a queue of one bandwidth-delay product, and timers as coarse as tokio's.
+/// A WAN link with a queue of one bandwidth-delay product, and timers as coarse as tokio's.
 pub(crate) const LONG: Shape = Shape {
     rtt: Duration::from_millis(100),
     mbit: 100.0,

@@ -1,4 +1,4 @@
-//! The conformance suite, as between two nodes.
+//! The conformance suite, with the configuration of links between nodes.
 #![expect(clippy::unwrap_used, reason = "a broken fixture should fail its test")]
 
 use std::net::TcpListener;

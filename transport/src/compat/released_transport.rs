@@ -1,8 +1,8 @@
 //! The `Transport` trait of release 0.3, and its adapters to and from [`ServerTransport`].
 //!
-//! Every `ServerTransport` is a `Transport`, by a blanket implementation. A `Transport` becomes a `ServerTransport` only
-//! inside an [`Adapter`], so the two directions cannot call each other in a cycle. `ServerTransport` is not exported from
-//! the crate's root, where a glob import would make the methods of both traits ambiguous.
+//! Every `ServerTransport` is a `Transport`, by a blanket implementation. A `Transport` becomes a `ServerTransport`
+//! only inside an [`Adapter`], so the two directions cannot call each other in a cycle. `ServerTransport` is not
+//! exported from the crate's root, where a glob import would make the methods of both traits ambiguous.
 
 #![expect(deprecated, reason = "this module implements the released trait")]
 

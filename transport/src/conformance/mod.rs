@@ -11,20 +11,21 @@ use std::any::Any;
 
 /// A transport under test. Each case gets a new one.
 pub struct Fixture {
-    /// Has a dialer, and one listener of [`Role::Broker`](crate::Role::Broker).
+    /// The binding, which must have a dialer and one listener of [`Role::Broker`](crate::Role::Broker).
     pub binding: Box<dyn Binding>,
-    /// Where that listens.
+    /// The address of that listener.
     pub listening: Destination,
-    /// Where nothing listens.
+    /// An address on which nothing listens.
     pub closed: Destination,
-    /// For [`Dial::tls`](crate::Dial::tls).
+    /// The value for [`Dial::tls`](crate::Dial::tls).
     pub tls: Option<Connector>,
     /// Kept until the case ends: a temporary directory, for example.
     pub guard: Box<dyn Any>,
 }
 
 impl Fixture {
-    /// For a listener at `127.0.0.1:port`. While it has the port, no wildcard listener can take it at `127.0.0.2`.
+    /// Creates the fixture for a listener at `127.0.0.1:port`. The closed address is `127.0.0.2:port`, because no
+    /// wildcard listener can bind that port in the meantime.
     pub fn on_loopback(binding: Box<dyn Binding>, port: u16) -> Fixture {
         let at = |host: &str| Destination { host: host.to_owned(), port, is_controller: false };
         Fixture { binding, listening: at("127.0.0.1"), closed: at("127.0.0.2"), tls: None, guard: Box::new(()) }

@@ -43,11 +43,11 @@ pub(super) struct Pair {
     pub(super) dialer: Box<dyn Dialer>,
     pub(super) accepted: BTreeMap<ConnId, Accepted>,
     pub(super) refusals: Vec<CloseReason>,
-    /// Whether large frames are received in place, as into a log's tail.
+    /// Whether large frames get a zero-copy receive, as the broker's Produce requests do.
     pub(super) places: bool,
     transports: TransportSet,
     opened: VecDeque<ConnId>,
-    /// By link id.
+    /// The responses of each link, indexed by link id.
     received: Vec<Received>,
 }
 
@@ -101,7 +101,7 @@ impl Pair {
         self.transport().reply(channel.conn, seq, vec![framed(body).into()]);
     }
 
-    /// Returns its sequence number.
+    /// Waits for a request with this body, and returns its sequence number.
     pub(super) fn expect_request(&mut self, channel: Ends, body: &[u8]) -> u64 {
         let (seq, got) = self.wait("a request", |pair| pair.accepted.get_mut(&channel.conn)?.unread.pop_front());
         assert!(got == body, "request {seq} differs: {} bytes for {}", got.len(), body.len());
@@ -120,7 +120,8 @@ impl Pair {
         self.expect_response(channel, body);
     }
 
-    /// Completes many round trips on a new channel. Whatever could move on the others has moved by then.
+    /// Completes many round trips on a new channel. By then, the other channels have made all the progress that they
+    /// can.
     pub(super) fn exercise_another_wire(&mut self) {
         let channel = self.open();
         for _ in 0..100 {
@@ -146,7 +147,8 @@ impl Pair {
         });
     }
 
-    /// Takes turns until `ready` gives a value. It parks as a shard does, so a missing deadline or wake-up hangs.
+    /// Runs the event loop until `ready` returns a value. It parks as a shard does, so a missing deadline or wake-up
+    /// hangs.
     pub(super) fn wait<T>(&mut self, what: &str, mut ready: impl FnMut(&mut Pair) -> Option<T>) -> T {
         let io = self.context.io.clone();
         let hang = io.now().plus_millis(HANG_MS);

@@ -17,8 +17,8 @@ impl Inbound {
         }
     }
 
-    /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if `is_budget_exhausted`.
-    /// Call [`Inbound::received`] before calling this again.
+    /// The buffer for the next receive. Inside a frame, it does not read beyond the frame's end if
+    /// `is_budget_exhausted`. Call [`Inbound::received`] before calling this again.
     pub fn receive_buffer(&mut self, is_budget_exhausted: bool) -> RecvInto {
         match std::mem::replace(&mut self.state, IDLE) {
             State::Staged { len, data } if is_budget_exhausted => {
@@ -46,7 +46,7 @@ impl Inbound {
     fn lend_buffer(&mut self, len: usize, buf: Buf) -> RecvInto {
         self.state = State::Receiving { len, arrived: buf.len(), capacity: buf.capacity() };
 
-        // Once the buffer is justified, one receive fills it, which saves a completion per chunk.
+        // A large or zero-copy frame's buffer is filled by one receive, which saves a completion per chunk.
         let should_fill = self.is_zero_copy()
             || buf.len() >= LARGE_FRAME_BYTES_MIN
             || self.is_trusted_len(len) && buf.capacity() == len;

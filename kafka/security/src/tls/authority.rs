@@ -1,24 +1,25 @@
-//! Certificates of our own making, with ECDSA keys, whose handshakes are the cheapest.
+//! Generates self-signed and CA-signed certificates. The keys are ECDSA, which makes handshakes cheap.
 
 use super::TlsError;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
-/// A new key and a certificate for `names`, signed by itself, as one text of PEM. Clients know it by its fingerprint.
+/// Generates a key and a self-signed certificate for `names`, and returns both as one PEM string. Clients pin the
+/// certificate by its fingerprint.
 pub fn self_signed(names: &[String]) -> Result<String, TlsError> {
     let made = rcgen::generate_simple_self_signed(names)?;
     Ok(made.signing_key.serialize_pem() + &made.cert.pem())
 }
 
-/// An authority whose key lives as long as this value.
+/// A certificate authority (CA) whose private key exists only in memory.
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its certificate as PEM: a trust store.
+    /// The CA certificate as PEM, for use as a truststore.
     pub certificate: String,
 }
 
 impl Authority {
-    /// A new one with this common name.
+    /// Creates a CA with this common name.
     pub fn new(name: &str) -> Result<Authority, TlsError> {
         let (key, mut own) = (new_key()?, params(name, &[])?);
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -26,7 +27,8 @@ impl Authority {
         Ok(Authority { certificate: own.self_signed(&key)?.pem(), issuer: Issuer::new(own, key) })
     }
 
-    /// A new key and a certificate for `CN=name` at `hosts`, as one text of PEM: a key store.
+    /// Issues a certificate with the subject `CN=name` and the subject alternative names `hosts`. Returns it with its
+    /// new key as one PEM string, for use as a keystore.
     pub fn issue(&self, name: &str, hosts: &[String]) -> Result<String, TlsError> {
         let (key, mut own) = (new_key()?, params(name, hosts)?);
         own.use_authority_key_identifier_extension = true;
@@ -34,7 +36,7 @@ impl Authority {
     }
 }
 
-/// P-256: a handshake with rcgen's own choice, P-384, costs twice as much.
+/// Generates a P-256 key. A handshake with rcgen's default, P-384, costs twice as much.
 fn new_key() -> Result<KeyPair, TlsError> {
     Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }

@@ -1,4 +1,4 @@
-//! What a certificate says: whom it is for, and when.
+//! Reads a certificate's subject, subject alternative names and validity period, and computes its fingerprint.
 
 use aws_lc_rs::digest;
 use rustls::CertificateError;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use x509_parser::der_parser::asn1_rs::{Tag, ToDer};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate, X509Name, X509Version};
 
-/// The parts that RFC 2253 has a word for.
+/// The attribute types that have a keyword in RFC 2253, by OID.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -31,14 +31,15 @@ pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_some_and(|parsed| parsed.version() == X509Version::V1)
 }
 
-/// What a certificate's fingerprint is made of.
+/// The SHA-256 digest of a certificate's DER encoding, which is its fingerprint.
 pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
     bytes
 }
 
-/// Whom it is for, letter by letter as Java's `X500Principal.getName()` says it: access rules compare this text.
+/// The subject's distinguished name, formatted exactly as by Java's `X500Principal.getName()`, because ACLs compare the
+/// principal as a string.
 pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     parse(certificate).map(|parsed| name(parsed.subject()))
 }
@@ -91,7 +92,7 @@ fn part(part: &AttributeTypeAndValue<'_>) -> String {
     out
 }
 
-/// The names and addresses among its alternative names.
+/// The DNS names and IP addresses among the certificate's subject alternative names.
 pub(super) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     let host = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),

@@ -1,4 +1,5 @@
-//! How each side of a connection over TCP shakes hands. Both can be replaced while they are in use: connections that are open keep theirs.
+//! The server and client configurations for TLS over TCP. Both can be replaced at runtime; open connections keep the
+//! configuration that they started with.
 
 use super::session::{ClientSession, ServerSession};
 use super::verifier::explain;
@@ -13,19 +14,19 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 const KEYSTORE: &str = "ssl.keystore.location";
 const TRUSTSTORE: &str = "ssl.truststore.location";
-/// The key for the TLS versions.
+/// The setting that lists the enabled TLS versions.
 pub const PROTOCOLS: &str = "ssl.enabled.protocols";
-/// The key for the cipher suites.
+/// The setting that lists the enabled cipher suites.
 pub const SUITES: &str = "ssl.cipher.suites";
 pub(crate) const NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
-/// A value that another thread may replace. It is looked at once for each connection.
+/// A value that another thread may replace. Each connection reads it once, when it starts.
 #[derive(Debug)]
 pub struct Renewable<T>(Arc<RwLock<Arc<T>>>);
 
-/// A listener's side.
+/// The TLS configuration of a listener.
 pub type Acceptor = Renewable<ServerConfig>;
-/// A client's side.
+/// The TLS configuration of a client.
 pub type Connector = Renewable<ClientConfig>;
 
 impl<T> Clone for Renewable<T> {
@@ -39,12 +40,12 @@ impl<T> Renewable<T> {
         Renewable(Arc::new(RwLock::new(Arc::new(value))))
     }
 
-    /// What it is now.
+    /// The current value.
     pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// All clones are as `other` from now on.
+    /// Replaces the value with that of `other`, for all clones of this handle.
     pub fn renew(&self, other: &Self) {
         let new = other.current();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
@@ -52,12 +53,13 @@ impl<T> Renewable<T> {
 }
 
 impl Stores {
-    /// Those that `keys` name; blocks.
+    /// Loads the keystore and truststore that the settings in `keys` specify. It blocks on file I/O.
     pub fn of(keys: Keys<'_>) -> Result<Stores, SettingError> {
         Stores::read(|key| keys.get(key)).map_err(|StoreError { key, why }| keys.error(key, why))
     }
 
-    /// Validates a client's DER certificates, its own first, and returns its subject. A handshake must have proven that it has the key.
+    /// Validates a client's DER certificate chain, which starts with the leaf, and returns its subject. A TLS handshake
+    /// must already have proven that the client has the private key.
     pub fn verify_client(&self, chain: &[Vec<u8>]) -> Result<String, String> {
         let chain = Vec::from_iter(chain.iter().map(|der| CertificateDer::from(der.as_slice())));
         let (own, signers) = chain.split_first().ok_or("the client presented none")?;
@@ -67,12 +69,14 @@ impl Stores {
         super::subject(own).ok_or_else(|| "it has no subject".to_owned())
     }
 
-    /// Fails unless a node with these stores would believe one that has the same.
+    /// Fails unless the truststore trusts the keystore's certificate, so that nodes with the same stores accept each
+    /// other.
     pub fn check_mutual(&self, keys: Keys<'_>) -> Result<(), SettingError> {
         let (Some(own), Some(trusted)) = (&self.identity, &self.trusted) else { return Ok(()) };
         let verifier = Verifier::new(trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
         match verifier.check_client(own.certificate(), own.signers(), UnixTime::now()) {
-            // One that is only for servers may do: whether nodes show it as clients, `ssl.client.auth` says.
+            // A server-only certificate may be enough: nodes present it as a client certificate only if
+            // `ssl.client.auth` requests one.
             Ok(()) | Err(Rejected::Usage(_)) => Ok(()),
             Err(why) => {
                 let why = explain(&why, own.certificate());
@@ -83,7 +87,8 @@ impl Stores {
 }
 
 impl Acceptor {
-    /// By a listener's settings and the `stores` that they name. What is followed in part is added to `warnings`.
+    /// Builds the configuration from a listener's settings and its `stores`. Settings that are only partly supported
+    /// are reported in `warnings`.
     pub fn read(
         keys: Keys<'_>,
         stores: &Stores,
@@ -98,7 +103,7 @@ impl Acceptor {
             builder.map_err(|_| keys.error(SUITES, format!("none of them is compatible with {PROTOCOLS}")))?;
         let builder = match (certificates, &stores.trusted) {
             (Certificates::None, _) => builder.with_no_client_auth(),
-            // Java would believe the public authorities, and so let everybody in.
+            // Java would fall back to the public CAs, and so accept any client with a publicly issued certificate.
             (_, None) => {
                 let why = format!("no CA is configured to verify client certificates; name a file in {TRUSTSTORE}");
                 return Err(keys.error("ssl.client.auth", why));
@@ -110,7 +115,8 @@ impl Acceptor {
             }
         };
         let mut config = builder.with_cert_resolver(identity.resolver().map_err(|why| keys.error(KEYSTORE, why))?);
-        // A session that is resumed shows no certificate. So none is where they count, and the keys of tickets are this value's alone.
+        // A resumed session presents no certificate, so resumption is enabled only without client authentication. Each
+        // configuration has its own session ticket keys.
         (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 1);
         if certificates == Certificates::None {
             config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new().map_err(|why| keys.error(KEYSTORE, why))?;
@@ -119,7 +125,7 @@ impl Acceptor {
         Ok(Acceptor::new(config))
     }
 
-    /// For a connection that was accepted.
+    /// Starts the TLS session of an accepted connection.
     pub fn begin(&self) -> ServerSession {
         let connection = UnbufferedServerConnection::new(self.current());
         ServerSession::new(
@@ -129,24 +135,27 @@ impl Acceptor {
 }
 
 impl Connector {
-    /// By a client's settings; blocks.
+    /// Builds the configuration from a client's settings. It blocks while it reads the stores.
     pub fn read(keys: Keys<'_>) -> Result<Connector, SettingError> {
         Connector::with(keys, &Stores::of(keys)?)
     }
 
-    /// The same with the `stores` that they name. Without a truststore, the one in `KAFKA_OPTS` or the system's CAs are trusted.
+    /// As [`Connector::read`], with `stores` that are already loaded. Without a truststore, it trusts the one in
+    /// `KAFKA_OPTS`, or else the system's CAs.
     pub fn with(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
         Connector::build(keys, stores, stores.identity.as_ref().filter(|_| !verifies_every_host(keys)))
     }
 
-    /// For a node's connections to a listener of its own that has these `stores`. It trusts that certificate, and presents none.
+    /// Builds the configuration with which a node connects to its own listener, whose stores are `stores`. It trusts
+    /// the listener's certificate, and presents no client certificate.
     pub fn to_own_listener(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
         let own = stores.identity.as_ref();
         let trusted = own.map(|own| Trusted::with_own(stores.trusted.as_ref(), own));
         Connector::build(keys, &Stores { identity: None, trusted }, own)
     }
 
-    /// Servers may have the `shared` certificate too.
+    /// `shared` is a certificate that all nodes may share. Truststore entries with its subject skip hostname
+    /// verification.
     fn build(keys: Keys<'_>, stores: &Stores, shared: Option<&Identity>) -> Result<Connector, SettingError> {
         let trusted =
             stores.trusted.clone().map_or_else(Trusted::by_default, Ok).map_err(|why| keys.error(TRUSTSTORE, why))?;
@@ -164,13 +173,13 @@ impl Connector {
             None => builder.with_no_client_auth(),
             Some(own) => builder.with_client_cert_resolver(own.map_err(|why| keys.error(KEYSTORE, why))?),
         };
-        // One that is resumed shows no certificate, so an expired one would go unnoticed.
+        // A resumed session presents no certificate, so an expired one would go unnoticed.
         config.resumption = rustls::client::Resumption::disabled();
         config.enable_secret_extraction = true;
         Ok(Connector::new(config))
     }
 
-    /// For a connection to `host`.
+    /// Starts the TLS session of a connection to `host`.
     pub fn begin(&self, host: &str) -> Result<ClientSession, String> {
         let name =
             ServerName::try_from(host.to_owned()).map_err(|_| format!("{host} is not a valid TLS server name"))?;
@@ -179,7 +188,8 @@ impl Connector {
     }
 }
 
-/// Whether hostname verification is requested explicitly. It then covers certificates that are themselves in the truststore too.
+/// Whether hostname verification is requested explicitly. It then covers certificates that are themselves in the
+/// truststore too.
 pub fn verifies_every_host(keys: Keys<'_>) -> bool {
     keys.get(NAME_CHECK).is_some()
 }
@@ -202,7 +212,7 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 
 type Versions = Vec<&'static SupportedProtocolVersion>;
 
-/// The suites and versions that are asked for and that there are.
+/// Selects the cipher suites and TLS versions that are both configured and supported.
 pub(crate) fn choose(
     keys: Keys<'_>,
     warnings: &mut Vec<SettingError>,

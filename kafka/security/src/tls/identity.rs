@@ -1,4 +1,4 @@
-//! What a side shows, and whom it believes.
+//! The loaded contents of a keystore ([`Identity`]) and of a truststore ([`Trusted`]).
 
 use super::certificate::{self, parse, sha256};
 use super::{TlsError, pem, provider};
@@ -9,16 +9,17 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A certificate chain and the key that belongs to it.
+/// A certificate chain and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Never empty.
+    /// The leaf certificate, followed by its issuers. It is never empty.
     chain: Vec<CertificateDer<'static>>,
     key: Arc<PrivateKeyDer<'static>>,
 }
 
 impl Identity {
-    /// The own certificate comes first in `chain`.
+    /// Creates an identity from a `chain` that starts with the leaf certificate. Fails unless `key` matches that
+    /// certificate.
     pub fn new(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Result<Identity, TlsError> {
         let own = parse(chain.first().ok_or(TlsError::NoCertificate)?).ok_or(TlsError::NotVersion3)?;
         let signer = provider().key_provider.load_private_key(key.clone_key())?;
@@ -28,70 +29,73 @@ impl Identity {
         Ok(Identity { chain, key: Arc::new(key) })
     }
 
-    /// From PEM without a password; both may be the same text.
+    /// Parses a PEM certificate chain and an unencrypted PEM key. Both arguments may be the same text.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Identity, TlsError> {
         Identity::new(pem::certificates(chain)?, pem::key(key, None)?)
     }
 
-    /// Chain and key, as rustls takes them.
+    /// Returns the chain and the private key in the form that rustls takes.
     pub fn into_parts(self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
         (self.chain, self.key.clone_key())
     }
 
-    /// The same in a form that may be of version 1, as those of many guides to Kafka are.
+    /// Returns the chain and the key as a rustls certificate resolver. This also works for X.509 v1 certificates, which
+    /// many Kafka setup guides produce.
     pub(super) fn resolver(&self) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let signer = provider().key_provider.load_private_key(self.key.clone_key())?;
         Ok(Arc::new(CertifiedKey::new(self.chain.clone(), signer).into()))
     }
 
-    /// The own certificate.
+    /// The leaf certificate.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.chain[0]
     }
 
-    /// Those that have signed it.
+    /// The rest of the chain after the leaf certificate.
     pub(super) fn signers(&self) -> &[CertificateDer<'static>] {
         &self.chain[1..]
     }
 
-    /// Fails unless the certificate is of version 3, which QUIC's clients insist on.
+    /// Fails if the leaf certificate is X.509 v1, because QUIC clients require v3.
     pub fn check_version(&self) -> Result<(), TlsError> {
         if certificate::is_version_1(self.certificate()) { Err(TlsError::NotVersion3) } else { Ok(()) }
     }
 
-    /// Of the own certificate, as clients take it: `sha256:` and 64 hexadecimal digits.
+    /// The leaf certificate's fingerprint, in the form that clients pin: `sha256:` and 64 hexadecimal digits.
     pub fn fingerprint(&self) -> String {
         format!("sha256:{}", sha256(self.certificate()).map(|byte| format!("{byte:02x}")).concat())
     }
 
-    /// Bytes that only the owner of the key can know, others for each `purpose`.
+    /// Derives a secret from the private key with HMAC-SHA256. Each `purpose` gives a different secret.
     pub fn secret(&self, purpose: &str) -> Vec<u8> {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, self.key.secret_der()), purpose.as_bytes()).as_ref().to_vec()
     }
 
-    /// As [`untimely`](super::untimely), of the own certificate now.
+    /// Describes the problem if the leaf certificate has expired or is not valid yet. See
+    /// [`untimely`](super::untimely).
     pub fn untimely(&self) -> Option<String> {
         super::untimely(&certificate::check_times(&parse(self.certificate())?, UnixTime::now()).err()?)
     }
 
-    /// Whole days until it expires.
+    /// The number of whole days until the leaf certificate expires.
     pub fn days_left(&self) -> i64 {
         let end = parse(self.certificate()).map_or(0, |own| own.validity().not_after.timestamp());
         (end - UnixTime::now().as_secs().cast_signed()).div_euclid(86_400)
     }
 
-    /// Whom it is for.
+    /// The leaf certificate's subject.
     pub fn subject(&self) -> String {
         certificate::subject(self.certificate()).unwrap_or_default()
     }
 
-    /// The hosts that it is for.
+    /// The DNS names and IP addresses among the leaf certificate's subject alternative names.
     pub fn hosts(&self) -> BTreeSet<String> {
         parse(self.certificate()).map(|own| certificate::hosts(&own)).unwrap_or_default()
     }
 }
 
-/// Certificates that the other side's must come from; at least one.
+/// The certificates of a truststore, of which there is at least one. A peer's certificate must be one of them, or chain
+/// to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trusted(Arc<[CertificateDer<'static>]>);
 
@@ -102,35 +106,36 @@ impl Trusted {
         Ok(Trusted(all.into()))
     }
 
-    /// From PEM.
+    /// Parses PEM certificates.
     pub fn from_pem(text: &[u8]) -> Result<Trusted, TlsError> {
         Trusted::new(pem::certificates(text)?)
     }
 
-    /// The authorities of this machine; blocks.
+    /// Loads the system's CA bundle. It blocks on file I/O.
     pub fn of_system() -> Result<Trusted, TlsError> {
         let all = rustls_native_certs::load_native_certs().certs;
         if all.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(Trusted(all.into())) }
     }
 
-    /// Every entry as an anchor, CA or not. To authenticate peers, use [`Verifier`](super::Verifier).
+    /// Returns every entry as a trust anchor, whether or not it is a CA. To authenticate peers, use
+    /// [`Verifier`](super::Verifier).
     pub fn roots(&self) -> Arc<RootCertStore> {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(self.0.iter().cloned());
         Arc::new(store)
     }
 
-    /// These, if any, and the certificates of `own`: what a node believes when it calls itself.
+    /// Combines `others` with the certificate chain of `own`. A node uses this truststore to connect to itself.
     pub fn with_own(others: Option<&Trusted>, own: &Identity) -> Trusted {
         Trusted(others.iter().flat_map(|it| it.0.iter().cloned()).chain(own.clone().into_parts().0).collect())
     }
 
-    /// That of the first.
+    /// The subject of the first certificate.
     pub fn first_subject(&self) -> Option<String> {
         super::subject(self.0.first()?)
     }
 
-    /// Whether this very certificate is among them.
+    /// Whether the truststore contains exactly this certificate.
     pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.0.iter().any(|one| one == certificate)
     }

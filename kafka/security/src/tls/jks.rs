@@ -1,4 +1,4 @@
-//! Java's own store. No crate is worth its weight for this:
+//! Reads Java's JKS keystore format, which is too simple to justify a dependency:
 //!
 //! ```text
 //! u32 FEEDFEED, u32 version, u32 count, entries, SHA-1(password, "Mighty Aphrodite", all before)
@@ -18,11 +18,11 @@ use x509_parser::der_parser::parse_der;
 pub(super) const MAGIC: [u8; 4] = [0xFE, 0xED, 0xFE, 0xED];
 const HASH_BYTES: usize = 20;
 
-/// A key as it lies in the store, with its chain.
+/// An encrypted private key, with its certificate chain.
 type Sealed<'a> = (&'a [u8], Vec<CertificateDer<'static>>);
 
-/// Reads a store. Without a `password`, which is the value of the key `called` so, it is not checked. Keys are opened by `key_password`,
-/// and left out without one.
+/// Reads a JKS store. `setting` names the setting that `password` comes from. Without a password, the integrity check
+/// is skipped. Private keys are decrypted with `key_password`, or omitted if that is `None`.
 pub(super) fn read(
     bytes: &[u8],
     (called, password): (&'static str, Option<&str>),
@@ -33,7 +33,7 @@ pub(super) fn read(
         return Err(TlsError::Password(called));
     }
     let (keys, mut certificates) = entries(body).map_err(|error| TlsError::Damaged(error.to_string()))?;
-    // Java trusts the certificate of a key, too.
+    // Java also trusts the leaf certificate of each private key entry.
     certificates.extend(keys.iter().filter_map(|(_, chain)| chain.first().cloned()));
     let opened = keys.into_iter().filter_map(|(key, chain)| Some((open(key, key_password?), chain)));
     let keys = opened.map(|(key, chain)| Ok((chain, key.ok_or(TlsError::Password(KEY_PASSWORD))?)));

@@ -10,16 +10,16 @@ use pkcs8::spki::AlgorithmIdentifierOwned;
 use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 
-/// As in p12-keystore. A damaged count would otherwise hold up startup for hours.
+/// The highest accepted iteration count, as in p12-keystore. A corrupt count would otherwise delay startup for hours.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
-/// Turns an `EncryptedPrivateKeyInfo` into PKCS #8.
+/// Decrypts an `EncryptedPrivateKeyInfo` into plain PKCS #8.
 pub(super) fn decrypt_key(der: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
     let key = EncryptedPrivateKeyInfo::from_der(der).map_err(|_| TlsError::OldEncryption)?;
     decrypt(&key.encryption_algorithm, key.encrypted_data.as_bytes(), (KEY_PASSWORD, password))
 }
 
-/// Decrypts a DER value. The password comes with the name of its setting.
+/// Decrypts a DER value. `setting` names the setting that `password` comes from, for the error message.
 pub(super) fn decrypt(
     scheme: &AlgorithmIdentifierOwned,
     data: &[u8],
@@ -38,7 +38,7 @@ pub(super) fn decrypt(
         _ => return Err(TlsError::OldEncryption),
     };
 
-    // One wrong password in 256 yields valid padding.
+    // One wrong password in 256 yields valid padding, so also check that the result is DER.
     plain.filter(|it| AnyRef::from_der(it).is_ok()).ok_or(TlsError::Password(setting))
 }
 

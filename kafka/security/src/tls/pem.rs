@@ -1,4 +1,4 @@
-//! Certificates and keys as text.
+//! Parses PEM certificates and private keys.
 
 use super::TlsError;
 use super::stores::KEY_PASSWORD;
@@ -14,7 +14,7 @@ pub(super) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     if found.is_empty() { Err(TlsError::NoCertificate) } else { Ok(found) }
 }
 
-/// The first key, which `password` opens if it is encrypted.
+/// Returns the first private key, and decrypts it with `password` if it is encrypted.
 pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = in_lines(text);
     if text.contains("4,ENCRYPTED") {
@@ -40,8 +40,8 @@ pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'
     Ok(PrivateKeyDer::Pkcs8(plain.as_bytes().to_vec().into()))
 }
 
-/// PEM with its markers on lines of their own. Continued lines of a properties file lose their ends, a variable has `\n` in two
-/// letters, and in UTF-16 every other byte is zero.
+/// Rewrites PEM so that its BEGIN and END markers are on lines of their own. A multi-line value in a properties file
+/// loses its line breaks, an environment variable may contain a literal `\n`, and in UTF-16 every other byte is zero.
 fn in_lines(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
     let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {

@@ -1,4 +1,4 @@
-//! The store that `keytool` and `openssl pkcs12` write. Nothing else knows the crate that reads it.
+//! Reads PKCS12 stores, as written by `keytool` and `openssl pkcs12`. Only this module uses the p12-keystore crate.
 
 use super::stores::Contents;
 use super::{TlsError, pbe};
@@ -10,8 +10,8 @@ use pkcs12::cms::encrypted_data::EncryptedData;
 use pkcs12::{PKCS_12_KEY_BAG_OID, PKCS_12_PKCS8_KEY_BAG_OID, Pfx, SafeBag};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Reads a store by its `password`, which is the value of the key `called` so. Java trusts only the certificates that `keytool` has
-/// marked; where none is marked, as by OpenSSL, all count here.
+/// Reads a PKCS12 store. `setting` names the setting that `password` comes from. Java trusts only the certificates that
+/// `keytool` has marked as trusted. If none is marked, as in a store that OpenSSL wrote, Ringlog trusts all of them.
 pub(super) fn read(
     bytes: &[u8],
     (called, password): (&'static str, Option<&str>),
@@ -22,7 +22,7 @@ pub(super) fn read(
         Ok(contents) => Ok(contents),
         Err(Error::MacError(_)) if password.is_none() => Err(TlsError::Without(called)),
         Err(Error::MacError(_)) => Err(TlsError::Password(called)),
-        // p12-keystore knows neither RC2-128 nor keys with their own password.
+        // p12-keystore supports neither RC2-128 nor a key password that differs from the store password.
         Err(_) if is_past_mac(bytes, text) => {
             contents(&decrypted(bytes, (called, text), key_password.unwrap_or(text))?, text).map_err(damaged)
         }
@@ -61,7 +61,7 @@ fn is_past_mac(bytes: &[u8], password: &str) -> bool {
         || matches!(contents(bytes, &format!("not {password}")), Err(Error::MacError(_)))
 }
 
-/// The same store without encryption and MAC.
+/// Re-encodes the store without encryption and without a MAC, so that p12-keystore can read it.
 fn decrypted(bytes: &[u8], password: (&'static str, &str), key_password: &str) -> Result<Vec<u8>, TlsError> {
     let Pfx { version, auth_safe, .. } = Pfx::from_der(bytes).map_err(damaged)?;
     let mut bags = Vec::new();

@@ -1,12 +1,15 @@
-//! `ssl.principal.mapping.rules`: from a certificate's subject to a user's name, exactly as by Kafka's `SslPrincipalMapper`.
+//! `ssl.principal.mapping.rules`: maps a certificate's subject to a principal name, as Kafka's `SslPrincipalMapper`
+//! does.
 
 use fancy_regex::{Captures, Regex, RegexBuilder};
 use std::str::FromStr;
 
-/// Backtracking steps for one match, which runs on a shard. Only patterns with look-around or backreferences backtrack.
+/// The most backtracking steps for one match, which runs on a shard. Only patterns with look-around or backreferences
+/// backtrack.
 const BACKTRACKS_MAX: usize = 100_000;
 
-/// `DEFAULT`, or `RULE:pattern/replacement/` with `L` or `U` behind it; with commas between.
+/// A comma-separated list of rules. Each is `DEFAULT`, or `RULE:pattern/replacement/` with an optional `L` or `U`
+/// suffix for lower or upper case.
 #[derive(Clone, Debug)]
 pub struct MappingRules {
     rules: Vec<Rule>,
@@ -25,7 +28,7 @@ impl Default for MappingRules {
     }
 }
 
-/// As they were read.
+/// Formats the rules as they were configured.
 impl std::fmt::Display for MappingRules {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.text)
@@ -58,7 +61,7 @@ impl FromStr for MappingRules {
                     };
                     let (anywhere, whole) = (compile(pattern)?, compile(&format!("^(?:{pattern})$"))?);
                     let case = rest.chars().next().filter(|letter| matches!(letter, 'L' | 'U'));
-                    // Kafka passes over what else stands before the comma.
+                    // Kafka ignores any other text before the comma.
                     let rest = rest.find(',').map_or("", |at| &rest[at..]);
                     (Rule::Replace { whole, anywhere, replacement: replacement.to_owned(), case }, rest)
                 }
@@ -73,7 +76,8 @@ impl FromStr for MappingRules {
 }
 
 impl MappingRules {
-    /// The name that the first rule which matches all of `subject` makes of it.
+    /// Maps `subject` to a principal name with the first rule that matches all of it. Returns `None` if no rule
+    /// matches.
     pub fn apply(&self, subject: &str) -> Option<String> {
         for rule in &self.rules {
             let Rule::Replace { whole, anywhere, replacement, case } = rule else { return Some(subject.to_owned()) };
@@ -107,7 +111,7 @@ fn from_java(pattern: &str) -> String {
     out + rest
 }
 
-/// What stands before the first slash without a backslash, and what behind it.
+/// Splits `text` at its first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut letters = text.char_indices();
     loop {
@@ -119,7 +123,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// Java's, which also finds an empty match right behind another match: `RULE:.*/a/` makes `aa`.
+/// Behaves like Java's `replaceAll`, which also finds an empty match directly after another match: `RULE:.*/a/` gives
+/// `aa`.
 fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> Option<String> {
     let (mut out, mut copied, mut from) = (String::new(), 0, 0);
     while from <= text.len()
@@ -134,7 +139,8 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> Option<String>
     Some(out + &text[copied..])
 }
 
-/// `$13` is group 1 and a 3 unless there are 13 groups; a group that there is not stays text.
+/// Expands the group references in `replacement`. `$13` is group 1 followed by a literal 3, unless there is a group 13.
+/// A reference to a group number that does not exist stays literal text.
 fn expand(found: &Captures<'_, str>, replacement: &str, out: &mut String) {
     let mut rest = replacement.chars();
     while let Some(letter) = rest.next() {

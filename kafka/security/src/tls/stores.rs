@@ -1,5 +1,6 @@
-//! Kafka's `ssl.keystore.*` and `ssl.truststore.*`, which mean the same to a broker and to a client. A store is a file, or PEM in the
-//! value itself (KIP-651). What a file is, its bytes say: `ssl.keystore.type` need not.
+//! Loads the stores from Kafka's `ssl.keystore.*` and `ssl.truststore.*` settings, for brokers and clients alike. A
+//! store is a file, or PEM in the setting's value (KIP-651). A file's format is detected from its contents, so
+//! `ssl.keystore.type` is not needed.
 
 use super::{Identity, TlsError, Trusted, jks, pem, pkcs12};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -16,39 +17,40 @@ const CERTIFICATES: &str = "ssl.truststore.certificates";
 const JVM_TRUSTSTORE: &str = "-Djavax.net.ssl.trustStore";
 const JVM_PASSWORD: &str = "-Djavax.net.ssl.trustStorePassword";
 
-/// More than all public authorities together.
+/// The most bytes that are read from a store's file. A bundle of all public CAs is smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// What the keys name.
+/// The keystore and the truststore of a listener or a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stores {
-    /// What this side shows.
+    /// The keystore's certificate chain and private key.
     pub identity: Option<Identity>,
-    /// Whom it believes.
+    /// The truststore's certificates.
     pub trusted: Option<Trusted>,
 }
 
-/// A key whose value cannot be used.
+/// An `ssl.*` setting whose value cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {why}")]
 pub struct StoreError {
-    /// The key.
+    /// The name of the setting.
     pub key: &'static str,
-    /// What is wrong.
+    /// The cause.
     pub why: TlsError,
 }
 
-/// What is in a file.
+/// The entries of a keystore or truststore file.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// Each with its chain, or why it cannot be opened.
+    /// Each private key with its certificate chain, or the error from reading it.
     pub(super) keys: Vec<Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError>>,
-    /// Those that are believed, if it is a trust store.
+    /// The certificates that are trusted if the file is used as a truststore.
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl Contents {
-    /// By its first bytes. `password` comes with the name of its key.
+    /// Parses a store, whose format is detected from its first bytes. `password` is paired with the name of its
+    /// setting.
     fn of(
         bytes: &[u8],
         password: (&'static str, Option<&str>),
@@ -71,7 +73,8 @@ impl Contents {
 }
 
 impl Identity {
-    /// The first key of a file's `bytes` that can be used. Its password is the store's, unless it has its own.
+    /// Reads the first usable private key and its chain from the `bytes` of a keystore. As in Kafka, `key_password`
+    /// defaults to the store's `password`.
     pub fn from_store(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Identity, TlsError> {
         let key_password = key_password.or(password);
         if bytes.starts_with(&jks::MAGIC) && key_password.is_none() {
@@ -85,13 +88,13 @@ impl Identity {
 }
 
 impl Trusted {
-    /// The certificates of a file's `bytes`.
+    /// Reads the certificates from the `bytes` of a truststore.
     pub fn from_store(bytes: &[u8], password: Option<&str>) -> Result<Trusted, TlsError> {
         Trusted::new(Contents::of(bytes, (TRUST_PASSWORD, password), None)?.certificates)
     }
 
-    /// What outgoing connections trust without a truststore of their own: the JVM's default truststore if `KAFKA_OPTS` names one,
-    /// or else the system's CAs. Like the JVM's, it applies to the whole process. Blocks.
+    /// Loads the default truststore for outgoing connections: the JVM's default truststore if `KAFKA_OPTS` names one,
+    /// or else the system's CAs. Like the JVM's, it applies to the whole process. It blocks on file I/O.
     pub(crate) fn by_default() -> Result<Trusted, String> {
         Trusted::of_jvm(&std::env::var_os("KAFKA_OPTS").unwrap_or_default().to_string_lossy())
     }
@@ -110,10 +113,11 @@ impl Trusted {
 }
 
 impl Stores {
-    /// The keys that name files.
+    /// The settings whose values are file paths.
     pub const FILES: [&str; 2] = [KEYSTORE, TRUSTSTORE];
 
-    /// Reads what `value_of` names; an empty value names nothing. It blocks.
+    /// Loads the stores from the settings that `value_of` looks up. An empty value counts as unset. It blocks on file
+    /// I/O.
     pub fn read<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Result<Stores, StoreError> {
         let value = |key| value_of(key).map(str::trim).filter(|value| !value.is_empty());
         let of = |key| move |why| StoreError { key, why };
@@ -146,7 +150,7 @@ impl Stores {
     }
 }
 
-/// The bytes of a file; blocks.
+/// Reads a keystore or truststore file. It blocks.
 pub fn read_store(path: impl AsRef<std::path::Path>) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;

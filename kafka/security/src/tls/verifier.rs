@@ -9,32 +9,35 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// All certificates from [`self_signed`](super::self_signed) have it, so it does not say that two belong together.
+/// The subject of every certificate from [`self_signed`](super::self_signed). Two certificates that share it may be
+/// unrelated.
 const GENERATED_SUBJECT: &str = "CN=rcgen self signed cert";
 
-/// Looks at the other side's certificate, as a server or as a client.
+/// Verifies the peer's certificate, on a server or on a client.
 #[derive(Debug)]
 pub struct Verifier {
     validator: Validator,
     exempt: Exempt,
-    /// Of all entries, as Java sends them: a client offers a self-signed certificate only if its subject is listed.
+    /// The subjects of all truststore entries, which Java also sends. A client offers a self-signed certificate only if
+    /// its subject is listed.
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// A server's certificate must name the host that was called (`ssl.endpoint.identification.algorithm`).
+    /// Whether hostname verification is enabled (`ssl.endpoint.identification.algorithm`).
     pub checks_names: bool,
-    /// A client must show one.
+    /// Whether a client must present a certificate (`ssl.client.auth=required`).
     pub is_mandatory: bool,
-    /// Clients are told whom the server believes, so that they can choose among their certificates.
+    /// Whether the `CertificateRequest` lists the truststore's subjects, so that a client can choose among its
+    /// certificates.
     pub names_authorities: bool,
 }
 
-/// Which truststore entries are valid for any host. In Java none is.
+/// The truststore entries that are exempt from hostname verification. Java exempts none.
 #[derive(Debug)]
 enum Exempt {
     None,
     /// This certificate, and those with its subject.
     Shared(CertificateDer<'static>),
-    /// All but those that are only for clients.
+    /// All entries except client-only certificates.
     Nodes,
 }
 
@@ -58,7 +61,7 @@ impl Exempt {
 }
 
 impl Verifier {
-    /// One that insists on all.
+    /// Creates a verifier that requires a client certificate and verifies hostnames.
     pub fn new(trusted: &Trusted) -> Result<Verifier, TlsError> {
         let algorithms = provider().signature_verification_algorithms;
         Ok(Verifier {
@@ -72,14 +75,15 @@ impl Verifier {
         })
     }
 
-    /// Skips hostname verification for truststore entries with the subject of `own`: one certificate that all nodes share, and
-    /// its successor during a rotation.
+    /// Skips hostname verification for truststore entries with the subject of `own`: one certificate that all nodes
+    /// share, and its successor during a rotation.
     #[must_use]
     pub(super) fn sharing(self, own: &Identity) -> Verifier {
         Verifier { exempt: Exempt::Shared(own.certificate().clone()), ..self }
     }
 
-    /// Skips hostname verification for every server certificate that is itself in the truststore, where that lists a cluster's nodes.
+    /// Skips hostname verification for every server certificate that is itself in the truststore. Use it when the
+    /// truststore lists the nodes of a cluster.
     #[must_use]
     pub fn for_node_links(self) -> Verifier {
         Verifier { exempt: Exempt::Nodes, ..self }
@@ -108,7 +112,7 @@ impl Verifier {
         self.validator.validate(certificate, chain, Role::Client, now)
     }
 
-    /// Hostname verification alone.
+    /// Verifies only the hostname, not the chain.
     pub fn check_name(&self, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
         self.check_host(certificate, host).map_err(|why| Error::General(why.to_string()))
     }
@@ -118,7 +122,7 @@ impl Verifier {
             return Ok(());
         }
 
-        // rustls takes such a name, and Java's `HostnameChecker` does not.
+        // rustls accepts a host name with an underscore, but Java's `HostnameChecker` does not.
         if host.to_str().contains('_') {
             return Err(Rejected::Invalid(format!(
                 "the host name {} has an underscore; rename the host, or set ssl.endpoint.identification.algorithm to an empty value",
@@ -141,14 +145,14 @@ impl Verifier {
     }
 }
 
-/// The reason with the certificate's subject and issuer, for the log.
+/// Formats the reason with the certificate's subject and issuer, for the log.
 pub(super) fn explain(why: &Rejected, certificate: &CertificateDer<'_>) -> String {
     let Some(parsed) = parse(certificate) else { return why.to_string() };
     let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));
     format!("{why} (subject {subject}, signed by {issuer})")
 }
 
-/// "expired 3 days ago" or "is valid only in 5 minutes", if that is what is wrong with a certificate.
+/// Describes a validity period error, such as "expired 3 days ago". Returns `None` for any other error.
 pub fn untimely(error: &CertificateError) -> Option<String> {
     let span = |one: &UnixTime, other: &UnixTime| match one.as_secs().abs_diff(other.as_secs()) {
         seconds @ ..120 => format!("{seconds} s"),
@@ -166,7 +170,8 @@ pub fn untimely(error: &CertificateError) -> Option<String> {
     }
 }
 
-/// The handshake signature checks of both of rustls' traits. rustls' helpers would parse the certificate again, by webpki's rules.
+/// The handshake signature checks of both of rustls' traits. rustls' helpers would parse the certificate again, by
+/// webpki's rules.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(

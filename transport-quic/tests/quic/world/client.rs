@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Datagrams of one send, as under tokio.
+/// The most datagrams in one send, as in quinn's tokio runtime.
 const SEGMENTS: usize = 10;
 
 /// What a stream has received, and what it has yet to send.

@@ -18,7 +18,7 @@ use transport::{Admission, ConnId, Event, Limits};
 use transport_quic::tls::{self, ClientAuth, Identity};
 use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
 
-/// Where the server is.
+/// The server's address.
 pub const SERVER: ([u8; 4], u16) = ([10, 0, 0, 9], 9092);
 
 /// One datagram in flight.
@@ -37,7 +37,7 @@ pub struct Shard {
     /// Pending sends.
     sends: Vec<(Token, Op)>,
     pub frames: Vec<(ConnId, u64, Slice)>,
-    /// Frames that were received in place: head and remainder.
+    /// Frames that got a zero-copy receive: head and remainder.
     pub placed: Vec<(ConnId, u64, Slice, Buf)>,
     pub log: Vec<String>,
     /// The peak memory of its channels, in bytes.
@@ -62,7 +62,7 @@ pub struct World {
     in_flight: BTreeMap<(Mono, u64), Packet>,
     sent: u64,
     pub certificate: String,
-    /// The position at which large frames are placed, if they are.
+    /// If set, large frames get a zero-copy receive from this byte position on.
     pub place_at: Option<usize>,
 }
 
@@ -164,7 +164,7 @@ impl World {
         shard.transport.reply(conn, seq, vec![Slice::from(framed(body))]);
     }
 
-    /// Advances time until `enough`. Fails after a virtual minute.
+    /// Advances time until `is_done` returns true. Fails after a virtual minute.
     pub fn run_until(&mut self, mut enough: impl FnMut(&World) -> bool) {
         let end = self.now.plus_millis(60_000);
         while !enough(self) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use transport::limits::RESPONSE_BYTES_MAX;
 use transport::{Dial, Dialer, LinkId, Sink};
 
-/// Without it, a frozen peer would keep the threads of a closed link.
+/// Without this timeout, a frozen peer would block the threads of a closed link forever.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct UnixDialer {

@@ -1,5 +1,5 @@
-//! An example transport: each listener is also served at `DIR/PORT.sock`, and links to other nodes go there.
-//! This file binds; `listener` and `dialer` are the two sides.
+//! An example transport: each listener is also served at `DIR/PORT.sock`, and links to other nodes go there. This file
+//! binds the sockets. `listener` is the server side, and `dialer` the client side.
 
 mod dialer;
 mod listener;
@@ -14,7 +14,7 @@ use transport::{Binding, Dialer, ListenContext, Listener, Plugin, TransportSet};
 
 /// The plugin.
 pub struct UnixSockets {
-    /// Where all nodes of the cluster have their sockets. Its permissions decide who can connect.
+    /// The directory with the sockets of all nodes of the cluster. Its permissions decide who can connect.
     pub dir: PathBuf,
 }
 

@@ -62,7 +62,7 @@ struct Conn {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Open,
-    /// Sends the responses that are due, then shuts down.
+    /// Sends the responses that are ready, then shuts down.
     Flushing,
     /// Shuts down at once.
     Aborting,
@@ -210,7 +210,7 @@ impl ServerTransport for UnixTransport {
                 self.open(Socket(socket), self.listeners[number as usize].1);
                 self.accept(number);
             }
-            // Out of descriptors, an immediate retry would spin.
+            // If the process is out of file descriptors, an immediate retry would spin.
             OpCompletion { op: Op::Accept { .. }, result: Err(error), token } => {
                 self.events.push_back(Event::AcceptFailed(error));
                 self.ops.push_back((token, Op::Timer { at: now.plus_millis(ACCEPT_RETRY_MS) }));

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use transport_unix::UnixSockets;
 
 fn main() -> ExitCode {
-    // Without one of its shards, a node would stay up and not respond.
+    // Abort on any panic. Otherwise a node that has lost a shard would stay up without responding.
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
         std::process::abort();

@@ -1,5 +1,5 @@
-//! Name constraints (RFC 5280 section 4.2.1.10), as Java's `NameConstraintsExtension` applies them. A name that cannot be compared
-//! with a subtree of its type counts as excluded and as not permitted.
+//! Name constraints (RFC 5280 section 4.2.1.10), as Java's `NameConstraintsExtension` applies them. A name that cannot
+//! be compared with a subtree of its type counts as excluded and as not permitted.
 
 use super::encoding::{elements, is_general_name, is_hostname};
 use super::names::{CanonicalName, common_name};
@@ -20,14 +20,15 @@ pub(super) struct Constraints<'a> {
 }
 
 impl<'a> Constraints<'a> {
-    /// Errors here continue a sentence whose subject is the CA.
+    /// Parses the name constraints of `ca`, if it has any. The caller prefixes an error message with the CA's name.
     pub(super) fn of(ca: &X509Certificate<'a>) -> Result<Option<Self>, String> {
         let extension = ca.extensions().iter().find(|it| it.oid == OID_X509_EXT_NAME_CONSTRAINTS);
         let unsupported = || "has malformed or unsupported name constraints".to_owned();
         extension.map(|it| Constraints::decode(it.value).ok_or_else(unsupported)).transpose()
     }
 
-    /// x509-parser drops a list that it cannot parse and ignores minimum and maximum, which would lift constraints.
+    /// x509-parser drops a list that it cannot parse and ignores minimum and maximum, which would weaken the
+    /// constraints.
     fn decode(der: &'a [u8]) -> Option<Self> {
         let mut constraints = Constraints::default();
         for list in elements(Any::from_der(der).ok()?.1.data)? {
@@ -90,7 +91,8 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// A certificate's subject and alternative names. Without the latter, email addresses in the subject count.
+/// A certificate's subject and alternative names. If it has no alternative names, the email addresses in its subject
+/// are used instead.
 pub(super) fn names<'a>(certificate: &'a X509Certificate<'_>) -> Vec<GeneralName<'a>> {
     let subject = certificate.subject();
     let mut names = match certificate.subject_alternative_name() {

@@ -1,12 +1,12 @@
 //! The checks that Java's certificate parser makes and x509-parser leaves to its caller.
 //!
-//! x509-parser ignores whatever follows the fields that it could read, so `CN=admin`, a malformed RDN, `O=guests` would be the
-//! principal `CN=admin`. It also takes any bytes for an OID.
+//! x509-parser ignores whatever follows the fields that it could read, so `CN=admin`, a malformed RDN, `O=guests` would
+//! be the principal `CN=admin`. It also accepts any bytes as an OID.
 
 use x509_parser::der_parser::asn1_rs::{Any, Class, Tag};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Name, X509Version};
 
-/// As in Java.
+/// The longest accepted OID, as in Java.
 const OID_BYTES_MAX: usize = 4_096;
 
 /// `None` unless `der` is one well-formed certificate.
@@ -45,12 +45,13 @@ fn is_readable(extension: &ParsedExtension<'_>) -> bool {
     }
 }
 
-/// An alternative name that Java cannot read. Java 17 then verifies a host by the common name alone, and Java 25 not at all.
+/// Returns the first subject alternative name that Java cannot parse. With such a name, Java 17 verifies the hostname
+/// against the common name only, and Java 25 fails the verification.
 pub(in crate::tls) fn malformed_name<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a GeneralName<'a>> {
     certificate.subject_alternative_name().ok()??.value.general_names.iter().find(|it| !is_general_name(it))
 }
 
-/// One name that fails this makes Java drop the whole extension.
+/// Whether Java can parse `name`. One name that it cannot parse makes it drop the whole extension.
 pub(super) fn is_general_name(name: &GeneralName<'_>) -> bool {
     match name {
         GeneralName::Invalid(..) => false,
@@ -62,7 +63,7 @@ pub(super) fn is_general_name(name: &GeneralName<'_>) -> bool {
     }
 }
 
-/// Labels of letters, digits and hyphens, none of which starts with a hyphen.
+/// Whether `text` consists of labels of letters, digits and hyphens, none of which starts with a hyphen.
 pub(super) fn is_hostname(text: &str) -> bool {
     text.split('.').all(|label| {
         label.starts_with(|it: char| it.is_ascii_alphanumeric())
@@ -81,7 +82,8 @@ fn is_uri(text: &str) -> bool {
         && rest.split('%').skip(1).all(is_escape)
 }
 
-/// Whether all of `name` was read. Otherwise its raw bytes are shorter than their header says, or an RDN has more elements.
+/// Whether all of `name` was read. Otherwise its raw bytes are shorter than their header says, or an RDN has more
+/// elements.
 fn is_distinguished_name(name: &X509Name<'_>) -> bool {
     let is_attribute = |attribute: &Any<'_>| {
         matches!(elements(attribute.data).as_deref(), Some([oid, value])
@@ -95,7 +97,7 @@ fn is_distinguished_name(name: &X509Name<'_>) -> bool {
     })
 }
 
-/// An OID has one encoding: no arc is padded or cut short.
+/// Whether `bytes` are a valid DER encoding of an OID: no arc is padded or truncated.
 fn is_oid(bytes: &[u8]) -> bool {
     bytes.len() <= OID_BYTES_MAX
         && bytes.last().is_some_and(|it| *it < 0x80)

@@ -1,8 +1,10 @@
-//! Certificate chain validation with the rules of Java's `PKIXValidator`, so that a PKI that works with Kafka works here.
+//! Certificate chain validation with the rules of Java's `PKIXValidator`, so that a PKI that works with Kafka works
+//! here.
 //!
-//! webpki implements the Web's rules, which differ in both directions: it ignores key usage and takes every truststore entry for a CA,
-//! and it rejects version 1, `CA:TRUE` peers and most types of name constraints. This module finds a path and verifies its signatures
-//! with rustls' algorithms; `path` validates it. The test in `oracle` compares the verdicts with the JDK's.
+//! webpki implements the Web PKI's rules, which differ in both directions: it ignores key usage and treats every
+//! truststore entry as a CA, and it rejects X.509 v1 certificates, `CA:TRUE` peers and most types of name constraints.
+//! This module finds a path and verifies its signatures with rustls' algorithms; `path` validates it. The test in
+//! `oracle` compares the verdicts with the JDK's.
 
 mod constraints;
 mod encoding;
@@ -21,11 +23,12 @@ use names::CanonicalName;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
 
-/// Certificates that a peer may send: Java's `jdk.tls.maxCertificateChainLength`.
+/// The most certificates that a peer may send: Java's `jdk.tls.maxCertificateChainLength`.
 const CHAIN_LENGTH_MAX: usize = 10;
-/// Intermediates in a path that is built from an unordered chain, as in Java.
+/// The most intermediates in a path that is built from an unordered chain, as in Java.
 const INTERMEDIATES_MAX: usize = 5;
-/// Candidate paths and signature checks for one chain. Ten certificates with one name would otherwise make thousands.
+/// The most candidate paths and signature checks for one chain. Ten certificates with the same subject would otherwise
+/// cause thousands.
 const STEPS_MAX: u32 = 64;
 
 /// Why a peer's certificate is rejected. Each message continues a sentence about the peer.
@@ -35,7 +38,7 @@ pub enum Rejected {
     /// No path leads to the truststore.
     #[error("its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its CA")]
     Untrusted,
-    /// The path ends at an entry that authenticates only itself.
+    /// The path ends at a truststore entry that is not a CA, and so cannot issue certificates.
     #[error(
         "its certificate is not trusted: the truststore's entry for its issuer is not a CA; add the certificate itself \
          to the truststore, or issue it from a CA with basicConstraints CA:TRUE and keyUsage keyCertSign"
@@ -44,7 +47,7 @@ pub enum Rejected {
     /// It has expired or is not valid yet.
     #[error("its certificate {0}; renew it, or check the clocks")]
     Validity(String),
-    /// It is not for this side of a connection.
+    /// Its extended key usage or Netscape certificate type does not allow the peer's role, client or server.
     #[error("its certificate lacks {0}; a client's must be for clients, a node's for servers and for clients")]
     Usage(&'static str),
     /// It does not name the host that was dialed.
@@ -55,7 +58,7 @@ pub enum Rejected {
     Hostname {
         /// The host that was dialed.
         host: String,
-        /// The hosts among its alternative names.
+        /// The hosts among the certificate's subject alternative names.
         names: String,
     },
     /// The chain breaks another rule.
@@ -63,12 +66,12 @@ pub enum Rejected {
     Invalid(String),
 }
 
-/// The peer's side of the connection.
+/// Whether the peer is the TLS client or the TLS server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Client,
     Server {
-        /// Hostname verification follows, for a DNS name, so the common name may stand in for it.
+        /// Hostname verification will check a DNS name, which the common name may match.
         by_dns_name: bool,
     },
 }
@@ -76,7 +79,7 @@ pub(super) enum Role {
 /// Validates chains against one truststore.
 #[derive(Debug)]
 pub(super) struct Validator {
-    /// With their subjects, so that a handshake parses only the entries that it needs.
+    /// The truststore's certificates, each with its subject, so that a handshake parses only the entries that it needs.
     entries: Vec<(CanonicalName, CertificateDer<'static>)>,
     algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
 }
@@ -90,7 +93,7 @@ impl Validator {
         Validator { entries: trusted.certificates().iter().filter_map(entry).collect(), algorithms }
     }
 
-    /// Whether this very certificate is in the truststore.
+    /// Whether exactly this certificate is in the truststore.
     pub(super) fn is_pinned(&self, certificate: &CertificateDer<'_>) -> bool {
         self.entries.iter().any(|(_, entry)| entry == certificate)
     }
@@ -128,7 +131,8 @@ impl Validator {
         self.entries.iter().filter(move |(name, _)| name == subject).filter_map(|(_, der)| Certificate::parse(der))
     }
 
-    /// The start of a chain that leads to the truststore in the order sent. Java then tries no other path.
+    /// Returns the prefix of `chain` that leads to the truststore in the order sent, if there is one. Java then tries
+    /// no other path.
     fn ordered_path<'a, 'b>(&self, chain: &'a [Certificate<'b>]) -> Option<&'a [Certificate<'b>]> {
         for (index, certificate) in chain.iter().enumerate().skip(1) {
             if certificate.subject != chain[index - 1].issuer {
@@ -155,7 +159,7 @@ impl Validator {
     }
 }
 
-/// Whether the key of `signer` is one for `algorithm`, and made `signature`.
+/// Whether the public key of `signer` is of the type that `algorithm` needs, and verifies `signature`.
 pub(super) fn has_signed(
     signer: &X509Certificate<'_>,
     algorithm: &dyn SignatureVerificationAlgorithm,
@@ -216,7 +220,8 @@ impl Search<'_> {
         false
     }
 
-    /// From the anchor down, so that no time goes into keys and constraints that a peer made up.
+    /// Verifies the signatures from the trust anchor down, so that no time is spent on keys and constraints that a peer
+    /// has forged.
     fn check_signatures(&mut self, path: &[&Certificate<'_>], anchor: &Certificate<'_>) -> Result<(), Rejected> {
         let mut issuer = anchor;
         for certificate in path.iter().rev() {
@@ -259,7 +264,7 @@ impl<'a> Certificate<'a> {
         self.subject == self.issuer
     }
 
-    /// Whether its authority key identifier, if any, fits `issuer`.
+    /// Whether its authority key identifier, if any, matches `issuer`.
     fn identifies(&self, issuer: &Certificate<'_>) -> bool {
         self.extensions().iter().all(|extension| {
             let ParsedExtension::AuthorityKeyIdentifier(wanted) = extension.parsed_extension() else { return true };
@@ -272,13 +277,13 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// Whether it is valid only while `issuer` is. That is not required of a version 3 issuer.
+    /// Whether its validity period lies within that of `issuer`. An X.509 v3 issuer is exempt from this check.
     fn is_within(&self, issuer: &Certificate<'_>) -> bool {
         let period = [self.validity().not_before, self.validity().not_after];
         issuer.version() == X509Version::V3 || period.into_iter().all(|time| issuer.validity().is_valid_at(time))
     }
 
-    /// `why` continues a sentence about this certificate.
+    /// Rejects this certificate, with a message that consists of its subject followed by `why`.
     fn invalid(&self, why: &str) -> Rejected {
         Rejected::Invalid(format!("{} {}", crate::printable(&name(self.subject())), crate::printable(why)))
     }

@@ -7,7 +7,8 @@ use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::oid_registry::OID_X509_COMMON_NAME;
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate, X509Name};
 
-/// A distinguished name without differences in ASCII case, spacing and string type: the sorted attributes of each RDN, as text.
+/// A distinguished name without differences in ASCII case, spacing and string type: the sorted attributes of each RDN,
+/// as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CanonicalName(Vec<Vec<String>>);
 
@@ -18,7 +19,8 @@ impl CanonicalName {
         CanonicalName(rdns)
     }
 
-    /// `None` if the answer depends on Unicode normalization, which Java applies and we do not.
+    /// Whether this name starts with the RDNs of `base`. `None` if the result depends on Unicode normalization, which
+    /// Java applies and we do not.
     pub(super) fn starts_with(&self, base: &CanonicalName) -> Option<bool> {
         if self.0.starts_with(&base.0) {
             return Some(true);
@@ -42,14 +44,15 @@ fn canonical(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The common name that stands in for a host: the first of the last RDN that has one.
+/// The common name that hostname verification uses: the first CN attribute of the last RDN that has one.
 pub(super) fn common_name(certificate: &X509Certificate<'_>) -> Option<String> {
     let of_each_rdn =
         certificate.subject().iter().filter_map(|rdn| rdn.iter().find(|it| *it.attr_type() == OID_X509_COMMON_NAME));
     text(of_each_rdn.last()?)
 }
 
-/// Hostname verification. The common name counts only without DNS alternative names, and never for an IP address.
+/// Verifies the hostname. The common name is used only if there are no DNS alternative names, and never for an IP
+/// address.
 pub(in crate::tls) fn is_for_host(certificate: &X509Certificate<'_>, host: &ServerName<'_>) -> bool {
     if malformed_name(certificate).is_some() {
         return false;
@@ -76,7 +79,8 @@ fn matches_host(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
     let Some((prefix, suffix)) = pattern.split_once('*') else { return pattern == host };
 
-    // A part of an internationalized label's encoding is no part of the label.
+    // A partial wildcard must not match Punycode, because a part of the encoded label is not a part of the Unicode
+    // label.
     let splits_punycode = host.starts_with("xn--") && !pattern.starts_with("*.");
 
     // Java forbids `*.com` below public CAs. We cannot tell those from private ones, so no CA may issue it.

@@ -1,5 +1,5 @@
-//! Validates one certification path (RFC 5280 section 6), with the checks of Java's `PKIXCertPathValidator` and `EndEntityChecker`.
-//! The parent module finds the path and verifies its signatures.
+//! Validates one certification path (RFC 5280 section 6), with the checks of Java's `PKIXCertPathValidator` and
+//! `EndEntityChecker`. The parent module finds the path and verifies its signatures.
 
 use super::constraints::{self, Constraints};
 use super::{Certificate, Rejected, Role};
@@ -10,7 +10,7 @@ use x509_parser::extensions::ParsedExtension as Extension;
 use x509_parser::prelude::{X509Certificate, X509Version};
 
 const ANY_POLICY: Oid<'static> = oid!(2.5.29.32.0);
-/// Java takes Netscape's and Microsoft's Server Gated Cryptography for `serverAuth`.
+/// Java accepts Netscape's and Microsoft's Server Gated Cryptography as `serverAuth`.
 const SERVER_GATED: [Oid<'static>; 2] = [oid!(2.16.840.1.113730.4.1), oid!(1.3.6.1.4.1.311.10.3.3)];
 const NS_CERT_TYPE: Oid<'static> = oid!(2.16.840.1.113730.1.1);
 /// The extensions that may be critical.
@@ -45,8 +45,9 @@ pub(super) fn validate(
         }
     }
 
-    // Java ignores an anchor's name constraints. Enforcing them keeps a constrained root constrained, but a common name counts only
-    // as a host, or a root for `example.com` could not issue `CN=alice`, which Java accepts.
+    // Java ignores a trust anchor's name constraints, but we enforce them. The common name is checked only where it
+    // serves as a hostname. Otherwise a root that is constrained to `example.com` could not issue `CN=alice`, which
+    // Java accepts.
     if let Some(constraints) = Constraints::of(anchor).map_err(|why| anchor.invalid(&why))? {
         for certificate in constrained(path) {
             constraints.check(&constraints::names(certificate)).map_err(|why| anchor.invalid(&why))?;
@@ -59,7 +60,8 @@ pub(super) fn validate(
     check_explicit_policy(path)
 }
 
-/// Checks that the peer's own certificate may be used in `role`. As in Java, its issuers' extended key usages do not matter.
+/// Checks that the peer's own certificate may be used in `role`. As in Java, its issuers' extended key usages do not
+/// matter.
 pub(super) fn check_usage(peer: &Certificate<'_>, role: Role) -> Result<(), Rejected> {
     for extension in peer.extensions() {
         let missing = match (extension.parsed_extension(), role) {
@@ -85,8 +87,8 @@ pub(super) fn check_usage(peer: &Certificate<'_>, role: Role) -> Result<(), Reje
 
 /// Whether a truststore entry may issue certificates.
 fn may_anchor(entry: &Certificate<'_>) -> bool {
-    // Version 1 has no extensions. Java takes all of them for CAs; we take only roots, because `openssl x509 -req` issues client
-    // certificates of this version.
+    // Version 1 has no extensions. Java treats every version 1 entry as a CA. We accept only self-issued ones, because
+    // `openssl x509 -req` issues client certificates of this version.
     if entry.version() == X509Version::V1 { entry.is_self_issued() } else { is_ca(entry) }
 }
 
@@ -102,7 +104,7 @@ fn check_extensions(certificate: &Certificate<'_>) -> Result<(), String> {
         }
 
         match extension.parsed_extension() {
-            // Ignoring it could lift a restriction.
+            // Ignoring a malformed extension could bypass a restriction.
             Extension::ParseError { .. } if is_enforced || *oid == NS_CERT_TYPE => {
                 return Err(format!("has the malformed extension {oid}"));
             }
@@ -144,12 +146,13 @@ fn check_intermediate(issuer: &Certificate<'_>, below: &[&Certificate<'_>], now:
     })
 }
 
-/// The certificates that constraints apply to: all but those with which a CA rolls its key over.
+/// The certificates that constraints apply to: all except self-issued intermediates, which a CA uses for key rollover.
 fn constrained<'a, 'b>(path: &[&'a Certificate<'b>]) -> impl Iterator<Item = &'a Certificate<'b>> {
     path.iter().enumerate().filter(|(index, it)| *index == 0 || !it.is_self_issued()).map(|(_, it)| *it)
 }
 
-/// Where any certificate requires an explicit policy, all must share one. That implies a valid policy tree without building it.
+/// Where any certificate requires an explicit policy, all must share one. That implies a valid policy tree without
+/// building it.
 fn check_explicit_policy(path: &[&Certificate<'_>]) -> Result<(), Rejected> {
     let (mut requiring, mut has_mappings, mut allows_any, mut policies) = (None, false, true, Vec::new());
     for certificate in path {

@@ -9,12 +9,12 @@ use x509_parser::der_parser::Oid;
 pub(super) const SAN: &str = "2.5.29.17";
 pub(super) const BASIC: &str = "2.5.29.19";
 pub(super) const TRUE: &[u8] = &[1, 1, 0xff];
-/// Indexes of keys. The lower ones are P-256.
+/// Indexes into `KEYS`. The keys at lower indexes are P-256.
 pub(super) const P384: usize = 10;
 pub(super) const ED25519: usize = 11;
 pub(super) const RSA: usize = 12;
 
-/// Each with the identifier of its signature algorithm.
+/// The key pairs, each with the identifier of its signature algorithm.
 static KEYS: LazyLock<Vec<(KeyPair, Vec<u8>)>> = LazyLock::new(|| {
     let mut kinds = vec![(&rcgen::PKCS_ECDSA_P256_SHA256, oid("1.2.840.10045.4.3.2")); P384];
     kinds.push((&rcgen::PKCS_ECDSA_P384_SHA384, oid("1.2.840.10045.4.3.3")));
@@ -26,14 +26,15 @@ static KEYS: LazyLock<Vec<(KeyPair, Vec<u8>)>> = LazyLock::new(|| {
 type Issued = (usize, Vec<u8>, Vec<u8>);
 
 thread_local! {
-    /// Signed parts and their certificates. Equal drafts give equal bytes, which pins them and lets the JDK cache its work.
+    /// The certificates issued so far, by issuer key and `TBSCertificate`. Equal drafts give identical bytes, so they
+    /// match as truststore entries and the JDK can cache its work.
     static ISSUED: RefCell<Vec<Issued>> = RefCell::default();
 }
 
 /// A certificate before it is signed.
 #[derive(Clone)]
 pub(super) struct Draft {
-    /// In encoding order, as in `O=corp/CN=alice`. `#` starts an attribute's DER in hexadecimal.
+    /// The subject's RDNs in encoding order, as in `O=corp/CN=alice`. `#` starts an attribute's DER in hexadecimal.
     pub(super) subject: String,
     pub(super) key: usize,
     pub(super) version: u8,
@@ -110,7 +111,7 @@ pub(super) fn oid(dotted: &str) -> Vec<u8> {
     der(6, dotted.parse::<Oid<'_>>().unwrap().as_bytes())
 }
 
-/// From OpenSSL's notation, such as `DNS:example.com` or `IP:10.0.0.0/255.0.0.0`.
+/// Encodes a `GeneralName` from OpenSSL's notation, such as `DNS:example.com` or `IP:10.0.0.0/255.0.0.0`.
 pub(super) fn general_name(text: &str) -> Vec<u8> {
     let octets = |ip: &str| match ip.parse().unwrap() {
         IpAddr::V4(ip) => ip.octets().to_vec(),

@@ -1,5 +1,5 @@
-//! Runs a generated table of certificate chains against [`Verifier`] and against the JDK on the `PATH`, and compares the verdicts.
-//! docs/certificate-rules.md lists the differences for operators.
+//! Runs a generated table of certificate chains against [`Verifier`] and against the JDK on the `PATH`, and compares
+//! the verdicts. docs/certificate-rules.md lists the differences for operators.
 
 mod draft;
 mod table;
@@ -13,7 +13,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use table::Row;
 
-/// Parts of the names of rows that we may reject although Java accepts them.
+/// We may reject a row that Java accepts if its name contains one of these strings.
 const STRICTER: &[&str] = &[
     // Accepting these would let a certificate do more than its issuer meant.
     "trusted intermediate: version 1",
@@ -71,7 +71,7 @@ fn chains_are_judged_as_in_java() {
     assert!((rows.len() / 4..rows.len() * 3 / 4).contains(&accepted));
 }
 
-/// Java reads these subjects, and not as `CN=admin`.
+/// x509-parser would read the malformed subjects as `CN=admin`. Java accepts them, but as a different principal.
 #[test]
 fn a_subject_is_never_read_in_part() {
     let root = draft::Draft::ca("CN=root", 1);

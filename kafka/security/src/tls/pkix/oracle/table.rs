@@ -23,7 +23,7 @@ impl Row {
         Row { name, trusted: vec![root.signed_by(root)], chain, host: None }
     }
 
-    /// With the peer's certificate twice, so that Java builds a path instead of taking the one sent.
+    /// Duplicates the peer's certificate, so that Java builds a path instead of taking the one sent.
     fn unordered(mut self) -> Row {
         self.chain.insert(0, self.chain[0].clone());
         Row { name: format!("unordered, {}", self.name), ..self }
@@ -92,7 +92,7 @@ fn extensions() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     ]
 }
 
-/// `draft` with one change each.
+/// Returns copies of `draft` with one change each.
 fn variants(draft: &Draft) -> Vec<(String, Draft)> {
     let (copy, unknown) = (|| draft.clone(), draft.with("1.2.3.4", &[5, 0]));
     let changed = [

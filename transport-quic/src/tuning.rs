@@ -53,8 +53,8 @@ pub(crate) fn server(peer: IpAddr, congestion: Congestion) -> TransportConfig {
 }
 
 fn common(congestion: Congestion) -> TransportConfig {
-    let mut search = MtuDiscoveryConfig::default();
-    search.upper_bound(DATAGRAM_BYTES);
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(DATAGRAM_BYTES);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     let mut config = TransportConfig::default();
@@ -62,7 +62,7 @@ fn common(congestion: Congestion) -> TransportConfig {
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .stream_receive_window(VarInt::from_u32(CHANNEL_WINDOW))
         .datagram_receive_buffer_size(None)
-        .mtu_discovery_config(Some(search))
+        .mtu_discovery_config(Some(discovery))
         .packet_threshold(REORDERING_PACKETS)
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(congestion.factory());

@@ -103,7 +103,7 @@ impl Ceiling {
     }
 
     /// Nothing arrived for several round trips (persistent congestion, RFC 9002 7.6).
-    pub(super) fn on_outage(&mut self, now: Instant) {
+    pub(super) fn on_persistent_congestion(&mut self, now: Instant) {
         *self = Ceiling { bytes: 0, rise_packets: PACKETS_MIN as f64, ..Ceiling::new(now) };
     }
 

@@ -4,7 +4,7 @@
 use crate::congestion::ceiling::Ceiling;
 use crate::congestion::delivery::Delivery;
 use crate::congestion::model::Model;
-use crate::congestion::stretch::Stretch;
+use crate::congestion::window_scale::WindowScale;
 use crate::limits::INITIAL_WINDOW_PACKETS;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory};
@@ -19,7 +19,14 @@ impl ControllerFactory for Rate {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let mtu = current_mtu.into();
         let (delivery, model, ceiling) = (Delivery::new(now), Model::new(now, mtu), Ceiling::new(now));
-        Box::new(RateController { delivery, model, ceiling, stretch: Stretch::NONE, mtu, has_mtu_shrunk: false })
+        Box::new(RateController {
+            delivery,
+            model,
+            ceiling,
+            window_scale: WindowScale::NONE,
+            mtu,
+            has_mtu_shrunk: false,
+        })
     }
 }
 
@@ -28,7 +35,7 @@ struct RateController {
     delivery: Delivery,
     model: Model,
     ceiling: Ceiling,
-    stretch: Stretch,
+    window_scale: WindowScale,
     mtu: u64,
     /// quinn has detected a black hole, and reports the losses that revealed it next.
     has_mtu_shrunk: bool,
@@ -45,11 +52,11 @@ impl Controller for RateController {
         }
         if let Some(sample) = self.delivery.end_acks(now, in_flight) {
             if !self.model.is_draining() {
-                self.stretch.on_sample(&sample, self.window());
+                self.window_scale.on_sample(&sample, self.window());
             }
             // Lost packets occupy the window too, but the model sees only delivered ones.
-            let stretch = self.stretch.factor / (1.0 - self.ceiling.random_loss());
-            self.model.on_sample(now, &sample, stretch, self.mtu);
+            let window_scale = self.window_scale.factor / (1.0 - self.ceiling.random_loss());
+            self.model.on_sample(now, &sample, window_scale, self.mtu);
             self.ceiling.on_sample(&sample, self.model.window(self.mtu), self.mtu);
         }
     }
@@ -61,7 +68,7 @@ impl Controller for RateController {
         } else if is_persistent_congestion {
             // The path may have changed during the outage.
             self.model = Model::new(now, self.mtu);
-            self.ceiling.on_outage(now);
+            self.ceiling.on_persistent_congestion(now);
         } else if lost_bytes == 0 {
             self.ceiling.on_marked(now, sent, self.window());
         } else {

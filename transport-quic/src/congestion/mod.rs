@@ -8,7 +8,7 @@ mod controller;
 mod delivery;
 mod loss;
 mod model;
-mod stretch;
+mod window_scale;
 
 use controller::Rate;
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};

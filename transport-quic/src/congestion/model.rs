@@ -95,8 +95,8 @@ impl Model {
         matches!(self.phase, Phase::Drain { .. } | Phase::ProbeRtt { .. })
     }
 
-    /// Updates the model. The steady-state window is multiplied by `stretch`.
-    pub(super) fn on_sample(&mut self, now: Instant, sample: &Sample, stretch: f64, mtu: u64) {
+    /// Updates the model. The steady-state window is multiplied by `window_scale`.
+    pub(super) fn on_sample(&mut self, now: Instant, sample: &Sample, window_scale: f64, mtu: u64) {
         self.rtt_min = self.rtt_min.min(sample.rtt);
         if sample.rtt <= self.rtt_min + self.rtt_min / 16 {
             self.rtt_min_at = now;
@@ -113,7 +113,7 @@ impl Model {
         let steady = bdp + surplus + SHARE_GAIN * (bdp * mtu as f64).sqrt();
         let target = match self.phase {
             Phase::StartUp { .. } => self.window.max(steady.max(bdp * START_GAIN) as u64),
-            Phase::Steady => (steady * stretch) as u64,
+            Phase::Steady => (steady * window_scale) as u64,
             Phase::Drain { .. } | Phase::ProbeRtt { .. } => self.window,
         };
         // Whatever a sample says, the window at most doubles in a round.

@@ -35,7 +35,7 @@ pub(crate) struct Shape {
 
 /// Packet counters.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Counters {
     pub(crate) queued: u64,
     /// Dropped by the full queue.
     pub(crate) dropped: u64,
@@ -45,16 +45,16 @@ pub(crate) struct Tally {
 
 /// Carries datagrams, each with the number of its flow.
 pub(crate) struct Link {
-    pub(crate) tally: Tally,
+    pub(crate) counters: Counters,
     random: u64,
     /// When all that is queued will have been transmitted.
     free_at_ns: u64,
-    travelling: VecDeque<(u64, usize, BytesMut)>,
+    in_flight: VecDeque<(u64, usize, BytesMut)>,
 }
 
 impl Link {
     pub(crate) fn new(seed: u64) -> Link {
-        Link { tally: Tally::default(), random: seed, free_at_ns: 0, travelling: VecDeque::new() }
+        Link { counters: Counters::default(), random: seed, free_at_ns: 0, in_flight: VecDeque::new() }
     }
 
     pub(crate) fn send(&mut self, now: Mono, shape: &Shape, flow: usize, datagram: &[u8]) {
@@ -64,23 +64,23 @@ impl Link {
         let ns_of = |bytes: usize| (bytes as f64 * 8e3 / shape.mbit) as u64;
         let wait_ns = self.free_at_ns.saturating_sub(now.0);
         if wait_ns > ns_of(shape.queue_bytes) {
-            self.tally.dropped += 1;
+            self.counters.dropped += 1;
             return;
         }
-        self.tally.queued += 1;
-        self.tally.waited_ns += wait_ns;
+        self.counters.queued += 1;
+        self.counters.waited_ns += wait_ns;
         self.free_at_ns = now.0 + wait_ns + ns_of(datagram.len() + HEADER_BYTES);
         if self.draw() >= shape.loss {
             let late_ns = if shape.reordered > 0.0 && self.draw() < shape.reordered { REORDERED_NS } else { 0 };
             let at_ns = self.free_at_ns + shape.rtt.as_nanos() as u64 / 2 + late_ns;
-            let before = self.travelling.iter().rposition(|(other_ns, ..)| *other_ns <= at_ns);
-            self.travelling.insert(before.map_or(0, |index| index + 1), (at_ns, flow, datagram.into()));
+            let before = self.in_flight.iter().rposition(|(other_ns, ..)| *other_ns <= at_ns);
+            self.in_flight.insert(before.map_or(0, |index| index + 1), (at_ns, flow, datagram.into()));
         }
     }
 
     /// The next datagram that has arrived by now.
     pub(crate) fn receive(&mut self, now: Mono) -> Option<(usize, BytesMut)> {
-        self.travelling.pop_front_if(|(at_ns, ..)| *at_ns <= now.0).map(|(_, flow, datagram)| (flow, datagram))
+        self.in_flight.pop_front_if(|(at_ns, ..)| *at_ns <= now.0).map(|(_, flow, datagram)| (flow, datagram))
     }
 
     /// Returns a random number in `0..1`, from SplitMix64.
@@ -93,8 +93,8 @@ impl Link {
 }
 
 #[test]
-fn packets_are_lost_as_often_as_asked() {
+fn packets_are_lost_at_the_configured_rate() {
     let (mut link, shape) = (Link::new(7), Shape { loss: 0.02, ..crate::table::LONG });
     (0..40_000).for_each(|_| link.send(Mono(0), &shape, 0, &[]));
-    assert!((720..880).contains(&(40_000 - link.travelling.len())));
+    assert!((720..880).contains(&(40_000 - link.in_flight.len())));
 }

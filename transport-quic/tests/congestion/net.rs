@@ -2,7 +2,7 @@
 //! opened.
 
 use crate::client::Client;
-use crate::link::{Link, Shape, Tally};
+use crate::link::{Counters, Link, Shape};
 use crate::server::Server;
 use engine::time::Mono;
 use std::time::{Duration, Instant};
@@ -85,17 +85,17 @@ impl Net {
 
     /// Advances the virtual clock by `ms`, and returns the measurements of that interval.
     pub(crate) fn run_ms(&mut self, ms: u64) -> Measured {
-        (self.up.tally, self.down.tally) = (Tally::default(), Tally::default());
+        (self.up.counters, self.down.counters) = (Counters::default(), Counters::default());
         let (before, end): (Vec<u64>, _) = (self.read_bytes().collect(), self.now.plus_millis(ms));
         while self.now < end {
             self.turn();
         }
         let mbit = |(after, before): (u64, u64)| (after - before) as f64 * 8e-3 / ms as f64;
-        let tally = std::cmp::max_by_key(&self.up.tally, &self.down.tally, |tally| tally.queued);
+        let counters = std::cmp::max_by_key(&self.up.counters, &self.down.counters, |counters| counters.queued);
         Measured {
             goodput: self.read_bytes().zip(before).map(mbit).collect(),
-            queue_ms: tally.waited_ns as f64 / 1e6 / tally.queued as f64,
-            dropped: tally.dropped as f64 / (tally.queued + tally.dropped) as f64,
+            queue_ms: counters.waited_ns as f64 / 1e6 / counters.queued as f64,
+            dropped: counters.dropped as f64 / (counters.queued + counters.dropped) as f64,
         }
     }
 

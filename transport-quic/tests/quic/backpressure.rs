@@ -28,7 +28,7 @@ fn a_client_that_does_not_read_holds_bounded_memory() {
         world.clients[other].send(quick, &framed(&[2; 100_000]));
         world.run_until(|world| world.clients[other].stream_state(quick).bytes.len() == round * 100_004);
     }
-    assert!(world.shards[0].spent_max < 4 << 20, "{} bytes", world.shards[0].spent_max);
+    assert!(world.shards[0].used_bytes_max < 4 << 20, "{} bytes", world.shards[0].used_bytes_max);
     world.clients[stalled].is_stalled = false;
     world.run_until(|world| world.clients[stalled].stream_state(channel).bytes.len() == 80 * 200_004);
 }
@@ -96,7 +96,7 @@ fn barely_started_frames_hold_little_memory() {
     }
     assert!(world.clients[client].connection.streams().open(quinn_proto::Dir::Bi).is_none(), "these are all");
     world.run_ms(1000);
-    assert!(world.shards[0].spent_max < 64 * 10_000, "{} bytes", world.shards[0].spent_max);
+    assert!(world.shards[0].used_bytes_max < 64 * 10_000, "{} bytes", world.shards[0].used_bytes_max);
 }
 
 #[test]
@@ -104,9 +104,9 @@ fn large_frames_are_received_in_place() {
     let (mut world, client, channel) = World::new(Limits::default()).connected();
     let body: Vec<u8> = (0..500_000).map(|at: usize| (at * 7 + at / 251) as u8).collect();
     world.clients[client].send(channel, &framed(&body));
-    world.place_at = Some(100);
-    world.run_until(|world| !world.shards[0].placed.is_empty());
-    let (conn, seq, head, rest): &(_, _, _, Buf) = &world.shards[0].placed[0];
+    world.zero_copy_at = Some(100);
+    world.run_until(|world| !world.shards[0].zero_copy_frames.is_empty());
+    let (conn, seq, head, rest): &(_, _, _, Buf) = &world.shards[0].zero_copy_frames[0];
     assert_eq!((&**head, rest.as_slice(), *seq), (&body[..100], &body[100..], 0));
     let conn = *conn;
     world.shards[0].transport.no_reply(conn, 0);
@@ -189,7 +189,7 @@ fn channels_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
         }
         assert!(world.now < begin.plus_millis(STALLED_MS / 2), "{responded} frames");
     }
-    assert!(world.shards[0].spent_max < 7 << 20, "{} bytes", world.shards[0].spent_max);
+    assert!(world.shards[0].used_bytes_max < 7 << 20, "{} bytes", world.shards[0].used_bytes_max);
 }
 
 #[test]

@@ -53,8 +53,8 @@ fn each_connection_stays_on_its_shard() {
         for (client, channel) in channels {
             assert_eq!(world.clients[client].stream_state(channel).bytes, framed(b"question"));
         }
-        let strays: usize = world.shards.iter().map(|shard| shard.strays).sum();
-        assert_eq!(strays > 0, round == 1);
+        let misrouted: usize = world.shards.iter().map(|shard| shard.misrouted).sum();
+        assert_eq!(misrouted > 0, round == 1);
     }
     assert!(world.shards.iter().filter(|shard| !shard.frames.is_empty()).count() >= 2, "they spread");
 }

@@ -16,9 +16,9 @@ use transport_quic::{ALPN_CLIENT, QuicTransport};
 
 fn bind(driver: &mut SimDriver, address: SocketAddr) -> (UdpId, SocketAddr) {
     driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });
-    let mut dones = Vec::new();
-    driver.reap(&mut dones);
-    let done = dones.pop().expect("it is done at once");
+    let mut completions = Vec::new();
+    driver.reap(&mut completions);
+    let done = completions.pop().expect("it is done at once");
     let Op::UdpBind { address } = done.op else { unreachable!("nothing else was asked for") };
     (UdpId(done.result.expect("it is free")), address)
 }
@@ -30,9 +30,9 @@ fn receive(driver: &mut SimDriver, socket: UdpId) {
 
 /// One turn of the server's shard, which echoes every frame.
 fn serve(driver: &mut SimDriver, transport: &mut QuicTransport) {
-    let (now, mut dones) = (driver.now(), Vec::new());
-    driver.reap(&mut dones);
-    dones.into_iter().for_each(|done| transport.handle(done, now));
+    let (now, mut completions) = (driver.now(), Vec::new());
+    driver.reap(&mut completions);
+    completions.into_iter().for_each(|done| transport.handle(done, now));
     if transport.next_deadline().is_some_and(|at| at <= now) {
         transport.tick(now);
     }
@@ -67,9 +67,9 @@ fn a_round_trip_over_simulated_sockets() {
     let (body, mut channel) = (vec![7; 300_000], None);
     for _ in 0..200_000 {
         serve(&mut near, &mut transport);
-        let (now, mut dones) = (instant(far.now()), Vec::new());
-        far.reap(&mut dones);
-        for done in dones {
+        let (now, mut completions) = (instant(far.now()), Vec::new());
+        far.reap(&mut completions);
+        for done in completions {
             if let Op::UdpRecv { buf, datagrams: Some(datagrams), .. } = done.op {
                 buf.as_slice().chunks(datagrams.each).for_each(|bytes| client.receive(bytes, now));
                 receive(&mut far, client_socket);

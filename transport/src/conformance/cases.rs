@@ -21,7 +21,7 @@ pub fn responses_keep_request_order(fixture: Fixture) {
     pair.transport().reply_copied(channel.conn, seqs[3]..seqs[5], &[framed(&[3]), framed(&[4])].concat());
     pair.transport().no_reply(channel.conn, seqs[1]);
     pair.reply(channel, seqs[2], &[2]);
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
     pair.reply(channel, seqs[0], &[0]);
     for byte in [0, 2, 3, 4, 5] {
         pair.expect_response(channel, &[byte]);
@@ -39,7 +39,7 @@ pub fn tiny_and_large_frames_arrive_intact(fixture: Fixture) {
 pub fn a_placed_frame_arrives_intact(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits::default());
     let channel = pair.open();
-    pair.places = true;
+    pair.uses_zero_copy = true;
     let bodies = [(1 << 20) + 1, 1].map(pattern);
     bodies.iter().for_each(|body| pair.send(channel, body));
     bodies.iter().for_each(|body| pair.echo(channel, body));
@@ -58,7 +58,7 @@ pub fn pending_requests_pause_only_their_wire(fixture: Fixture) {
     let body = pattern(64 << 10);
     (0..32).for_each(|_| pair.send(channel, &body));
     pair.wait("two requests", |pair| (pair.accepted[&channel.conn].unread.len() >= 2).then_some(()));
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
 
     // The receive that reaches the limit may bring several frames.
     let count = pair.accepted[&channel.conn].unread.len();
@@ -88,7 +88,7 @@ pub fn large_responses_are_served_one_at_a_time(fixture: Fixture) {
     let channel = pair.open();
     (0..2).for_each(|_| pair.send(channel, b"fetch"));
     let seq = pair.expect_request(channel, b"fetch");
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
     assert!(pair.accepted[&channel.conn].unread.is_empty());
 
     pair.reply(channel, seq, b"records");
@@ -101,7 +101,7 @@ pub fn a_muted_wire_delivers_nothing(fixture: Fixture) {
     let channel = pair.open();
     pair.transport().control(channel.conn, Control::Mute(true));
     pair.send(channel, b"throttled");
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
     assert!(pair.accepted[&channel.conn].unread.is_empty());
 
     pair.transport().control(channel.conn, Control::Mute(false));
@@ -120,7 +120,7 @@ pub fn the_listener_closes_after_earlier_responses(fixture: Fixture) {
     assert!(pair.receive(channel.link).is_err());
     assert!(matches!(pair.expect_closed(channel), CloseReason::Requested(reason) if reason == "enough"));
     pair.send(channel, b"dropped");
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
 }
 
 pub fn the_dialer_closes_with_a_request_pending(fixture: Fixture) {
@@ -144,7 +144,7 @@ pub fn a_refused_dial_fails_its_link(fixture: Fixture) {
     let link = pair.dial(pair.fixture.closed.clone());
     assert!(pair.receive(link).is_err());
     pair.dialer.close(link);
-    pair.exercise_another_wire();
+    pair.exercise_another_channel();
 }
 
 pub fn the_connection_limit_refuses_a_dial(fixture: Fixture) {

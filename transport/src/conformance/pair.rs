@@ -44,7 +44,7 @@ pub(super) struct Pair {
     pub(super) accepted: BTreeMap<ConnId, Accepted>,
     pub(super) refusals: Vec<CloseReason>,
     /// Whether large frames get a zero-copy receive, as the broker's Produce requests do.
-    pub(super) places: bool,
+    pub(super) uses_zero_copy: bool,
     transports: TransportSet,
     opened: VecDeque<ConnId>,
     /// The responses of each link, indexed by link id.
@@ -64,7 +64,7 @@ impl Pair {
         fixture.binding.listen(&context, &mut transports).expect("the transport opens");
 
         let (accepted, refusals, opened, received) = Default::default();
-        Pair { fixture, context, dialer, accepted, refusals, places: false, transports, opened, received }
+        Pair { fixture, context, dialer, accepted, refusals, uses_zero_copy: false, transports, opened, received }
     }
 
     pub(super) fn transport(&mut self) -> &mut dyn ServerTransport {
@@ -122,7 +122,7 @@ impl Pair {
 
     /// Completes many round trips on a new channel. By then, the other channels have made all the progress that they
     /// can.
-    pub(super) fn exercise_another_wire(&mut self) {
+    pub(super) fn exercise_another_channel(&mut self) {
         let channel = self.open();
         for _ in 0..100 {
             self.send(channel, b"ping");
@@ -170,10 +170,10 @@ impl Pair {
     }
 
     fn begin_turn(&mut self, io: &Io) {
-        let (mut dones, mut events) = (Vec::new(), VecDeque::new());
-        io.turn(&mut dones);
+        let (mut completions, mut events) = (Vec::new(), VecDeque::new());
+        io.turn(&mut completions);
         let now = io.now();
-        for done in dones {
+        for done in completions {
             match Namespace::of_op(done.token) {
                 Namespace::DIALER => self.dialer.handle(done, now),
                 namespace => self.transports.owner_mut(namespace).handle(done, now),
@@ -188,9 +188,9 @@ impl Pair {
     }
 
     fn end_turn(&mut self, io: &Io) {
-        let (places, transport) = (self.places, self.transport());
+        let (uses_zero_copy, transport) = (self.uses_zero_copy, self.transport());
         while let Some(conn) = transport.poll_large_frame() {
-            if places && let Some((_, len)) = transport.peek_large_frame(conn) {
+            if uses_zero_copy && let Some((_, len)) = transport.peek_large_frame(conn) {
                 transport.receive_into(conn, 1, Buf::with_capacity(len - 1));
             }
         }

@@ -6,8 +6,8 @@ use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa
 /// Generates a key and a self-signed certificate for `names`, and returns both as one PEM string. Clients pin the
 /// certificate by its fingerprint.
 pub fn self_signed(names: &[String]) -> Result<String, TlsError> {
-    let made = rcgen::generate_simple_self_signed(names)?;
-    Ok(made.signing_key.serialize_pem() + &made.cert.pem())
+    let generated = rcgen::generate_simple_self_signed(names)?;
+    Ok(generated.signing_key.serialize_pem() + &generated.cert.pem())
 }
 
 /// A certificate authority (CA) whose private key exists only in memory.
@@ -21,18 +21,18 @@ pub struct Authority {
 impl Authority {
     /// Creates a CA with this common name.
     pub fn new(name: &str) -> Result<Authority, TlsError> {
-        let (key, mut own) = (new_key()?, params(name, &[])?);
-        own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        own.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Ok(Authority { certificate: own.self_signed(&key)?.pem(), issuer: Issuer::new(own, key) })
+        let (key, mut cert_params) = (new_key()?, params(name, &[])?);
+        cert_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        cert_params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        Ok(Authority { certificate: cert_params.self_signed(&key)?.pem(), issuer: Issuer::new(cert_params, key) })
     }
 
     /// Issues a certificate with the subject `CN=name` and the subject alternative names `hosts`. Returns it with its
     /// new key as one PEM string, for use as a keystore.
     pub fn issue(&self, name: &str, hosts: &[String]) -> Result<String, TlsError> {
-        let (key, mut own) = (new_key()?, params(name, hosts)?);
-        own.use_authority_key_identifier_extension = true;
-        Ok(key.serialize_pem() + &own.signed_by(&key, &self.issuer)?.pem())
+        let (key, mut cert_params) = (new_key()?, params(name, hosts)?);
+        cert_params.use_authority_key_identifier_extension = true;
+        Ok(key.serialize_pem() + &cert_params.signed_by(&key, &self.issuer)?.pem())
     }
 }
 

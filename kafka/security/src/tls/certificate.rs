@@ -72,9 +72,9 @@ pub(super) fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
 }
 
 fn part(part: &AttributeTypeAndValue<'_>) -> String {
-    let (number, value) = (part.attr_type().to_id_string(), part.attr_value());
-    let (keyword, text) = (keyword(&number), text(part));
-    let mut out = format!("{}=", keyword.unwrap_or(&number));
+    let (oid, value) = (part.attr_type().to_id_string(), part.attr_value());
+    let (keyword, text) = (keyword(&oid), text(part));
+    let mut out = format!("{}=", keyword.unwrap_or(&oid));
     let Some(text) = text.filter(|_| keyword.is_some()) else {
         out.push('#');
         value.to_der_vec().unwrap_or_default().iter().for_each(|byte| _ = write!(out, "{byte:02x}"));
@@ -82,11 +82,11 @@ fn part(part: &AttributeTypeAndValue<'_>) -> String {
     };
     let blanks = [' ', '\r'];
     let inner = text.len() - text.trim_start_matches(blanks).len()..text.trim_end_matches(blanks).len();
-    for (at, letter) in text.char_indices() {
-        match letter {
+    for (at, character) in text.char_indices() {
+        match character {
             '\0' => out.push_str("\\00"),
-            _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => out.extend(['\\', letter]),
-            _ => out.push(letter),
+            _ if ",=+<>#;\"\\".contains(character) || !inner.contains(&at) => out.extend(['\\', character]),
+            _ => out.push(character),
         }
     }
     out
@@ -106,7 +106,7 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
 }
 
-pub(super) fn check_times(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {
+pub(super) fn check_validity(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {
     let valid = certificate.validity();
     let [not_before, not_after] = [valid.not_before, valid.not_after]
         .map(|at| UnixTime::since_unix_epoch(Duration::from_secs(at.timestamp().max(0).cast_unsigned())));

@@ -62,10 +62,10 @@ impl Stores {
     /// must already have proven that the client has the private key.
     pub fn verify_client(&self, chain: &[Vec<u8>]) -> Result<String, String> {
         let chain = Vec::from_iter(chain.iter().map(|der| CertificateDer::from(der.as_slice())));
-        let (own, signers) = chain.split_first().ok_or("the client presented none")?;
+        let (own, issuers) = chain.split_first().ok_or("the client presented none")?;
         let verifier = Verifier::new(self.trusted.as_ref().ok_or("the listener has no truststore")?);
         let verifier = verifier.map_err(|why| why.to_string())?;
-        verifier.check_client(own, signers, UnixTime::now()).map_err(|why| explain(&why, own))?;
+        verifier.check_client(own, issuers, UnixTime::now()).map_err(|why| explain(&why, own))?;
         super::subject(own).ok_or_else(|| "it has no subject".to_owned())
     }
 
@@ -74,7 +74,7 @@ impl Stores {
     pub fn check_mutual(&self, keys: Keys<'_>) -> Result<(), SettingError> {
         let (Some(own), Some(trusted)) = (&self.identity, &self.trusted) else { return Ok(()) };
         let verifier = Verifier::new(trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
-        match verifier.check_client(own.certificate(), own.signers(), UnixTime::now()) {
+        match verifier.check_client(own.certificate(), own.issuers(), UnixTime::now()) {
             // A server-only certificate may be enough: nodes present it as a client certificate only if
             // `ssl.client.auth` requests one.
             Ok(()) | Err(Rejected::Usage(_)) => Ok(()),
@@ -219,27 +219,27 @@ pub(crate) fn choose(
 ) -> Result<(Arc<CryptoProvider>, Versions), SettingError> {
     let mut provider = Arc::unwrap_or_clone(provider());
     let suites = provider.cipher_suites.iter().map(|suite| (java_name(suite), *suite)).collect();
-    provider.cipher_suites = chosen(keys, SUITES, suites, warnings)?;
+    provider.cipher_suites = select_supported(keys, SUITES, suites, warnings)?;
     let versions = vec![("TLSv1.3".to_owned(), &version::TLS13), ("TLSv1.2".to_owned(), &version::TLS12)];
-    Ok((Arc::new(provider), chosen(keys, PROTOCOLS, versions, warnings)?))
+    Ok((Arc::new(provider), select_supported(keys, PROTOCOLS, versions, warnings)?))
 }
 
-fn chosen<T>(
+fn select_supported<T>(
     keys: Keys<'_>,
     key: &str,
     all: Vec<(String, T)>,
     warnings: &mut Vec<SettingError>,
 ) -> Result<Vec<T>, SettingError> {
-    let (asked, names) = (keys.list(key), Vec::from_iter(all.iter().map(|(name, _)| name.as_str())));
-    let unknown: Vec<&str> = asked.iter().copied().filter(|name| !names.contains(name)).collect();
-    if !unknown.is_empty() && unknown == asked {
+    let (configured, names) = (keys.list(key), Vec::from_iter(all.iter().map(|(name, _)| name.as_str())));
+    let unknown: Vec<&str> = configured.iter().copied().filter(|name| !names.contains(name)).collect();
+    if !unknown.is_empty() && unknown == configured {
         return Err(keys.error(key, format!("none of them is supported; these are: {}", names.join(", "))));
     } else if !unknown.is_empty() {
         warnings.push(keys.error(key, format!("ignored as outdated or unknown: {}", unknown.join(", "))));
     }
     Ok(all
         .into_iter()
-        .filter(|(name, _)| asked.is_empty() || asked.contains(&name.as_str()))
+        .filter(|(name, _)| configured.is_empty() || configured.contains(&name.as_str()))
         .map(|(_, it)| it)
         .collect())
 }

@@ -52,7 +52,7 @@ impl Identity {
     }
 
     /// The rest of the chain after the leaf certificate.
-    pub(super) fn signers(&self) -> &[CertificateDer<'static>] {
+    pub(super) fn issuers(&self) -> &[CertificateDer<'static>] {
         &self.chain[1..]
     }
 
@@ -74,7 +74,7 @@ impl Identity {
     /// Describes the problem if the leaf certificate has expired or is not valid yet. See
     /// [`untimely`](super::untimely).
     pub fn untimely(&self) -> Option<String> {
-        super::untimely(&certificate::check_times(&parse(self.certificate())?, UnixTime::now()).err()?)
+        super::untimely(&certificate::check_validity(&parse(self.certificate())?, UnixTime::now()).err()?)
     }
 
     /// The number of whole days until the leaf certificate expires.
@@ -149,36 +149,36 @@ impl Trusted {
 mod tests {
     use super::*;
 
-    fn made() -> String {
+    fn generate_pem() -> String {
         crate::tls::self_signed(&["localhost".to_owned()]).expect("a name that is one")
     }
 
     #[test]
-    fn a_fingerprint_tells_certificates_apart() {
+    fn fingerprints_differ_between_certificates() {
         let of =
             |text: &str| Identity::from_pem(text.as_bytes(), text.as_bytes()).expect("both are in it").fingerprint();
-        let text = made();
+        let text = generate_pem();
         let fingerprint = of(&text);
         let digits = fingerprint.strip_prefix("sha256:").expect("it says how it was made");
         assert!(digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()), "{fingerprint}");
-        assert!(fingerprint == of(&text) && fingerprint != of(&made()));
+        assert!(fingerprint == of(&text) && fingerprint != of(&generate_pem()));
     }
 
     #[test]
-    fn what_lacks_is_named() {
-        let text = made();
+    fn errors_name_the_missing_or_invalid_part() {
+        let text = generate_pem();
         let at = text.find("-----BEGIN CERTIFICATE").expect("it has one");
         let (key, chain) = text.split_at(at);
-        let (encrypted, other) = (key.replace("PRIVATE", "ENCRYPTED PRIVATE"), made());
-        for (chain, key, said) in [
+        let (encrypted, other) = (key.replace("PRIVATE", "ENCRYPTED PRIVATE"), generate_pem());
+        for (chain, key, expected) in [
             (key, key, "no certificate in it"),
             (chain, chain, "no private key in it"),
             (chain, &encrypted, "requires ssl.key.password"),
             (&chain[..chain.len() - 30], key, "damaged"),
             (chain, &other, "does not match the first certificate"),
         ] {
-            let error = Identity::from_pem(chain.as_bytes(), key.as_bytes()).expect_err(said).to_string();
-            assert!(error.contains(said), "{error}");
+            let error = Identity::from_pem(chain.as_bytes(), key.as_bytes()).expect_err(expected).to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

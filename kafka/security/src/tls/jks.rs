@@ -19,28 +19,28 @@ pub(super) const MAGIC: [u8; 4] = [0xFE, 0xED, 0xFE, 0xED];
 const HASH_BYTES: usize = 20;
 
 /// An encrypted private key, with its certificate chain.
-type Sealed<'a> = (&'a [u8], Vec<CertificateDer<'static>>);
+type EncryptedKey<'a> = (&'a [u8], Vec<CertificateDer<'static>>);
 
 /// Reads a JKS store. `setting` names the setting that `password` comes from. Without a password, the integrity check
 /// is skipped. Private keys are decrypted with `key_password`, or omitted if that is `None`.
 pub(super) fn read(
     bytes: &[u8],
-    (called, password): (&'static str, Option<&str>),
+    (setting, password): (&'static str, Option<&str>),
     key_password: Option<&str>,
 ) -> Result<Contents, TlsError> {
     let (body, hash) = bytes.split_at(bytes.len().saturating_sub(HASH_BYTES));
     if password.is_some_and(|password| sha1(password, &[b"Mighty Aphrodite", body].concat()) != hash) {
-        return Err(TlsError::Password(called));
+        return Err(TlsError::Password(setting));
     }
     let (keys, mut certificates) = entries(body).map_err(|error| TlsError::Damaged(error.to_string()))?;
     // Java also trusts the leaf certificate of each private key entry.
     certificates.extend(keys.iter().filter_map(|(_, chain)| chain.first().cloned()));
-    let opened = keys.into_iter().filter_map(|(key, chain)| Some((open(key, key_password?), chain)));
-    let keys = opened.map(|(key, chain)| Ok((chain, key.ok_or(TlsError::Password(KEY_PASSWORD))?)));
+    let decrypted = keys.into_iter().filter_map(|(key, chain)| Some((decrypt_key(key, key_password?), chain)));
+    let keys = decrypted.map(|(key, chain)| Ok((chain, key.ok_or(TlsError::Password(KEY_PASSWORD))?)));
     Ok(Contents { keys: keys.collect(), certificates })
 }
 
-fn entries(body: &[u8]) -> Result<(Vec<Sealed<'_>>, Vec<CertificateDer<'static>>), DecodeError> {
+fn entries(body: &[u8]) -> Result<(Vec<EncryptedKey<'_>>, Vec<CertificateDer<'static>>), DecodeError> {
     fn text<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
         r.u16().and_then(|len| r.take(len.into()))
     }
@@ -66,12 +66,12 @@ fn entries(body: &[u8]) -> Result<(Vec<Sealed<'_>>, Vec<CertificateDer<'static>>
     Ok((keys, certificates))
 }
 
-fn open(envelope: &[u8], password: &str) -> Option<PrivateKeyDer<'static>> {
+fn decrypt_key(envelope: &[u8], password: &str) -> Option<PrivateKeyDer<'static>> {
     let (_, envelope) = parse_der(envelope).ok()?;
     let (salt, rest) = envelope.as_sequence().ok()?.get(1)?.as_slice().ok()?.split_at_checked(HASH_BYTES)?;
-    let (sealed, check) = rest.split_at(rest.len().checked_sub(HASH_BYTES)?);
+    let (encrypted, check) = rest.split_at(rest.len().checked_sub(HASH_BYTES)?);
     let stream = std::iter::successors(Some(sha1(password, salt)), |last| Some(sha1(password, last))).flatten();
-    let key: Vec<u8> = sealed.iter().zip(stream).map(|(byte, mask)| byte ^ mask).collect();
+    let key: Vec<u8> = encrypted.iter().zip(stream).map(|(byte, mask)| byte ^ mask).collect();
     (sha1(password, &key) == check).then(|| PrivateKeyDer::Pkcs8(key.into()))
 }
 

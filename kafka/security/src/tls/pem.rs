@@ -9,14 +9,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY-----";
 
 pub(super) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(in_lines(text).as_bytes()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(normalize(text).as_bytes()).collect();
     let found = found.map_err(TlsError::Pem)?;
     if found.is_empty() { Err(TlsError::NoCertificate) } else { Ok(found) }
 }
 
 /// Returns the first private key, and decrypts it with `password` if it is encrypted.
 pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let text = in_lines(text);
+    let text = normalize(text);
     if text.contains("4,ENCRYPTED") {
         return Err(TlsError::OldEncryption);
     }
@@ -29,11 +29,11 @@ pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'
         return Ok(key);
     }
     let password = password.ok_or(TlsError::Without(KEY_PASSWORD))?;
-    let Ok(sealed) = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()) else {
+    let Ok(encrypted) = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()) else {
         // The pkcs8 crate lacks PKCS #12's schemes, such as PBE-SHA1-3DES.
         return super::pbe::decrypt_key(key.secret_der(), password).map(|plain| PrivateKeyDer::Pkcs8(plain.into()));
     };
-    let plain = sealed.decrypt(password).map_err(|error| match error {
+    let plain = encrypted.decrypt(password).map_err(|error| match error {
         pkcs8::Error::EncryptedPrivateKey(pkcs8::pkcs5::Error::NoPbes1CryptSupport) => TlsError::OldEncryption,
         _ => TlsError::Password(KEY_PASSWORD),
     })?;
@@ -42,7 +42,7 @@ pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'
 
 /// Rewrites PEM so that its BEGIN and END markers are on lines of their own. A multi-line value in a properties file
 /// loses its line breaks, an environment variable may contain a literal `\n`, and in UTF-16 every other byte is zero.
-fn in_lines(text: &[u8]) -> String {
+fn normalize(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
     let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
         true => format!("-----{part}-----\n"),

@@ -14,17 +14,17 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// `keytool` has marked as trusted. If none is marked, as in a store that OpenSSL wrote, Ringlog trusts all of them.
 pub(super) fn read(
     bytes: &[u8],
-    (called, password): (&'static str, Option<&str>),
+    (setting, password): (&'static str, Option<&str>),
     key_password: Option<&str>,
 ) -> Result<Contents, TlsError> {
     let text = password.unwrap_or_default();
     match contents(bytes, text) {
         Ok(contents) => Ok(contents),
-        Err(Error::MacError(_)) if password.is_none() => Err(TlsError::Without(called)),
-        Err(Error::MacError(_)) => Err(TlsError::Password(called)),
+        Err(Error::MacError(_)) if password.is_none() => Err(TlsError::Without(setting)),
+        Err(Error::MacError(_)) => Err(TlsError::Password(setting)),
         // p12-keystore supports neither RC2-128 nor a key password that differs from the store password.
         Err(_) if is_past_mac(bytes, text) => {
-            contents(&decrypted(bytes, (called, text), key_password.unwrap_or(text))?, text).map_err(damaged)
+            contents(&decrypted(bytes, (setting, text), key_password.unwrap_or(text))?, text).map_err(damaged)
         }
         Err(error) => Err(damaged(error)),
     }
@@ -67,9 +67,9 @@ fn decrypted(bytes: &[u8], password: (&'static str, &str), key_password: &str) -
     let mut bags = Vec::new();
     for safe in Vec::<ContentInfo>::from_der(auth_safe.content.value()).map_err(damaged)? {
         let plain = match safe.content.decode_as::<EncryptedData>().map(|it| it.enc_content_info) {
-            Ok(sealed) => {
-                let data = sealed.encrypted_content.as_ref().map_or(&[][..], |it| it.as_bytes());
-                pbe::decrypt(&sealed.content_enc_alg, data, password)?
+            Ok(encrypted) => {
+                let data = encrypted.encrypted_content.as_ref().map_or(&[][..], |it| it.as_bytes());
+                pbe::decrypt(&encrypted.content_enc_alg, data, password)?
             }
             Err(_) => safe.content.value().to_vec(),
         };

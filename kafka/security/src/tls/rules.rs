@@ -43,15 +43,15 @@ impl FromStr for MappingRules {
         loop {
             text = text.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
             let number = rules.len() + 1;
-            let wrong = || {
+            let syntax_error = || {
                 format!("rule {number}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ with L, U or nothing after it")
             };
             let (rule, rest) = match text.strip_prefix("RULE:") {
                 None if text.is_empty() => return Ok(MappingRules { rules, text: all.to_owned() }),
-                None => (Rule::Default, text.strip_prefix("DEFAULT").ok_or_else(wrong)?),
+                None => (Rule::Default, text.strip_prefix("DEFAULT").ok_or_else(syntax_error)?),
                 Some(rest) => {
-                    let (pattern, rest) = until_slash(rest).ok_or_else(wrong)?;
-                    let (replacement, rest) = until_slash(rest).ok_or_else(wrong)?;
+                    let (pattern, rest) = split_at_slash(rest).ok_or_else(syntax_error)?;
+                    let (replacement, rest) = split_at_slash(rest).ok_or_else(syntax_error)?;
                     let compile = |pattern: &str| {
                         RegexBuilder::new(&from_java(pattern))
                             .backtrack_limit(BACKTRACKS_MAX)
@@ -60,14 +60,14 @@ impl FromStr for MappingRules {
                             .map_err(|error| format!("rule {number}: {}", error.to_string().replace('\n', " ")))
                     };
                     let (anywhere, whole) = (compile(pattern)?, compile(&format!("^(?:{pattern})$"))?);
-                    let case = rest.chars().next().filter(|letter| matches!(letter, 'L' | 'U'));
+                    let case = rest.chars().next().filter(|character| matches!(character, 'L' | 'U'));
                     // Kafka ignores any other text before the comma.
                     let rest = rest.find(',').map_or("", |at| &rest[at..]);
                     (Rule::Replace { whole, anywhere, replacement: replacement.to_owned(), case }, rest)
                 }
             };
             if !rest.trim_start().is_empty() && !rest.trim_start().starts_with(',') {
-                return Err(wrong());
+                return Err(syntax_error());
             }
             rules.push(rule);
             text = rest;
@@ -112,12 +112,12 @@ fn from_java(pattern: &str) -> String {
 }
 
 /// Splits `text` at its first unescaped slash.
-fn until_slash(text: &str) -> Option<(&str, &str)> {
-    let mut letters = text.char_indices();
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
+    let mut characters = text.char_indices();
     loop {
-        match letters.next()? {
+        match characters.next()? {
             (at, '/') => return Some((&text[..at], &text[at + 1..])),
-            (_, '\\') => _ = letters.next(),
+            (_, '\\') => _ = characters.next(),
             _ => {}
         }
     }
@@ -143,25 +143,25 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> Option<String>
 /// A reference to a group number that does not exist stays literal text.
 fn expand(found: &Captures<'_, str>, replacement: &str, out: &mut String) {
     let mut rest = replacement.chars();
-    while let Some(letter) = rest.next() {
+    while let Some(character) = rest.next() {
         let after = rest.as_str();
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
         let number = |len: usize| Some((after[..len].parse().ok().filter(|group| *group < found.len())?, len));
         let named = || after.strip_prefix('{')?.split_once('}');
-        match letter {
+        match character {
             '\\' => out.extend(rest.next()),
             '$' => {
                 if let Some((group, len)) = (1..=digits).rev().find_map(number) {
                     out.push_str(found.get(group).map_or("", |it| it.as_str()));
                     rest = after[len..].chars();
-                } else if let Some((name, behind)) = named() {
+                } else if let Some((name, remainder)) = named() {
                     out.push_str(found.name(name).map_or("", |it| it.as_str()));
-                    rest = behind.chars();
+                    rest = remainder.chars();
                 } else {
-                    out.push(letter);
+                    out.push(character);
                 }
             }
-            _ => out.push(letter),
+            _ => out.push(character),
         }
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subjects_become_names_as_in_kafka() {
+    fn subjects_map_to_principals_as_in_kafka() {
         for (rules, subject, name) in [
             ("DEFAULT", "CN=a,O=b", Some("CN=a,O=b")),
             ("RULE:^CN=(.*?),OU=Users.*$/$1/L, DEFAULT", "CN=Duke,OU=Users,O=x", Some("duke")),
@@ -192,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_is_none_is_named() {
-        for (rules, said) in
+    fn errors_name_the_invalid_rule() {
+        for (rules, expected) in
             [("DEFAULT,RULE:a/b", "rule 2: expected"), ("DEFAULTS", "rule 1"), ("RULE:(a/b/", "parenthesis")]
         {
             let error = rules.parse::<MappingRules>().unwrap_err();
-            assert!(error.contains(said), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

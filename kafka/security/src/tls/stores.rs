@@ -209,16 +209,16 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_named() {
+    fn errors_name_the_conflicting_or_invalid_setting() {
         assert_eq!(read(&[]), Ok(Stores::default()));
-        for (pairs, said) in [
+        for (pairs, expected) in [
             (&[(KEY, "k")][..], "ssl.keystore.key: it also requires ssl.keystore.certificate.chain"),
             (&[(KEY, "k"), (KEYSTORE, "f")], "ssl.keystore.location: ssl.keystore.key is set too"),
             (&[(KEY, "k"), (CHAIN, "c")], "ssl.keystore.certificate.chain: there is no certificate"),
             (&[(TRUSTSTORE, "/no/such/file")], "ssl.truststore.location: it cannot be read"),
         ] {
-            let error = read(pairs).expect_err(said);
-            assert!(error.starts_with(said), "{error}");
+            let error = read(pairs).expect_err(expected);
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -305,10 +305,11 @@ mod tests {
         let verifier = Arc::new(Verifier::new(&Trusted::with_own(None, &owner)).unwrap());
         for (version, signer) in rustls::ALL_VERSIONS.iter().flat_map(|it| [(*it, &owner), (*it, &other)]) {
             let key = provider().key_provider.load_private_key(signer.clone().into_parts().1).unwrap();
-            let shown = SingleCertAndKey::from(CertifiedKey::new(vec![owner.certificate().clone()], key));
+            let presented = SingleCertAndKey::from(CertifiedKey::new(vec![owner.certificate().clone()], key));
             let server = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
             let mut server =
-                ServerConnection::new(server.with_no_client_auth().with_cert_resolver(Arc::new(shown)).into()).unwrap();
+                ServerConnection::new(server.with_no_client_auth().with_cert_resolver(Arc::new(presented)).into())
+                    .unwrap();
             let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
             let client = client.dangerous().with_custom_certificate_verifier(verifier.clone()).with_no_client_auth();
             let mut client = ClientConnection::new(client.into(), "host".try_into().unwrap()).unwrap();

@@ -38,12 +38,12 @@ pub struct Shard {
     sends: Vec<(Token, Op)>,
     pub frames: Vec<(ConnId, u64, Slice)>,
     /// Frames that got a zero-copy receive: head and remainder.
-    pub placed: Vec<(ConnId, u64, Slice, Buf)>,
+    pub zero_copy_frames: Vec<(ConnId, u64, Slice, Buf)>,
     pub log: Vec<String>,
     /// The peak memory of its channels, in bytes.
-    pub spent_max: usize,
+    pub used_bytes_max: usize,
     /// Datagrams that came from other shards.
-    pub strays: usize,
+    pub misrouted: usize,
 }
 
 /// The server, the clients and the network.
@@ -63,7 +63,7 @@ pub struct World {
     sent: u64,
     pub certificate: String,
     /// If set, large frames get a zero-copy receive from this byte position on.
-    pub place_at: Option<usize>,
+    pub zero_copy_at: Option<usize>,
 }
 
 /// `body` with its length prefix.
@@ -91,8 +91,17 @@ impl World {
             let seed = Some([own_shard as u8; 32]);
             let mut transport = QuicTransport::new(limits.clone(), Arc::clone(&admission), &server, own_shard, seed);
             transport.listen(UdpId(0), SERVER.into());
-            let (receives, frames, placed, log) = (VecDeque::new(), Vec::new(), Vec::new(), Vec::new());
-            Shard { transport, receives, sends: Vec::new(), frames, placed, log, spent_max: 0, strays: 0 }
+            let (receives, frames, zero_copy_frames, log) = (VecDeque::new(), Vec::new(), Vec::new(), Vec::new());
+            Shard {
+                transport,
+                receives,
+                sends: Vec::new(),
+                frames,
+                zero_copy_frames,
+                log,
+                used_bytes_max: 0,
+                misrouted: 0,
+            }
         };
         World {
             shards: (0..shards).map(shard).collect(),
@@ -106,7 +115,7 @@ impl World {
             in_flight: BTreeMap::new(),
             sent: 0,
             certificate,
-            place_at: None,
+            zero_copy_at: None,
         }
     }
 
@@ -165,9 +174,9 @@ impl World {
     }
 
     /// Advances time until `is_done` returns true. Fails after a virtual minute.
-    pub fn run_until(&mut self, mut enough: impl FnMut(&World) -> bool) {
+    pub fn run_until(&mut self, mut is_done: impl FnMut(&World) -> bool) {
         let end = self.now.plus_millis(60_000);
-        while !enough(self) {
+        while !is_done(self) {
             assert!(self.now < end, "it never came: {:?}", self.log());
             self.step(end);
         }
@@ -247,18 +256,18 @@ impl World {
         }
         while let Some(conn) = shard.transport.poll_large_frame() {
             let front = shard.transport.peek_large_frame(conn).map(|(_, len)| len);
-            if let (Some(at), Some(len)) = (self.place_at, front) {
+            if let (Some(at), Some(len)) = (self.zero_copy_at, front) {
                 shard.transport.receive_into(conn, at, Buf::with_capacity(len - at));
             }
         }
         shard.submit();
         let sent = std::mem::take(&mut shard.sends);
-        shard.spent_max = shard.spent_max.max(shard.transport.used_bytes());
-        let strays: Vec<_> = std::iter::from_fn(|| shard.transport.poll_misrouted()).collect();
-        for (owner, stray) in strays {
+        shard.used_bytes_max = shard.used_bytes_max.max(shard.transport.used_bytes());
+        let misrouted: Vec<_> = std::iter::from_fn(|| shard.transport.poll_misrouted()).collect();
+        for (owner, datagrams) in misrouted {
             assert_ne!(owner, number, "it is not ours");
-            self.shards[owner].strays += 1;
-            self.shards[owner].transport.receive_forwarded(stray, now);
+            self.shards[owner].misrouted += 1;
+            self.shards[owner].transport.receive_forwarded(datagrams, now);
         }
         for (token, op) in sent {
             let Op::UdpSend { datagrams, bufs, .. } = &op else { unreachable!("only sends are there") };
@@ -292,7 +301,7 @@ impl Shard {
                 }
                 self.frames.push((conn, seq, frame));
             }
-            Event::Placed { conn, seq, head, rest } => self.placed.push((conn, seq, head, rest)),
+            Event::Placed { conn, seq, head, rest } => self.zero_copy_frames.push((conn, seq, head, rest)),
             Event::Closed { peer, reason, .. } => self.log.push(format!("closed {}: {reason}", peer.port())),
             Event::Refused { peer, reason } => self.log.push(format!("refused {}: {reason}", peer.port())),
             Event::AcceptFailed(error) => self.log.push(format!("receive failed: {error}")),

@@ -16,7 +16,7 @@ mod path;
 pub(super) use encoding::malformed_name;
 pub(super) use names::is_for_host;
 
-use super::certificate::{check_times, name, parse};
+use super::certificate::{check_validity, name, parse};
 use super::{Trusted, untimely};
 use encoding::content;
 use names::CanonicalName;
@@ -117,7 +117,7 @@ impl Validator {
             return Ok(());
         }
         let peer = &chain[0];
-        check_times(peer, now).map_err(|error| Rejected::Validity(untimely(&error).unwrap_or_default()))?;
+        check_validity(peer, now).map_err(|error| Rejected::Validity(untimely(&error).unwrap_or_default()))?;
 
         let mut search = Search { validator: self, role, now, steps: 0, rejected: Rejected::Untrusted };
         let is_valid = match self.ordered_path(&chain) {
@@ -186,8 +186,9 @@ impl Search<'_> {
     fn extend<'a, 'b>(&mut self, path: &mut Vec<&'a Certificate<'b>>, pool: &'a [Certificate<'b>]) -> bool {
         // Java's path builder ignores key identifiers, but checks the dates of an anchor above an intermediate.
         let (last, now) = (path[path.len() - 1], self.now);
-        let selects =
-            |anchor: &Certificate<'_>| last.is_within(anchor) && (path.len() == 1 || check_times(anchor, now).is_ok());
+        let selects = |anchor: &Certificate<'_>| {
+            last.is_within(anchor) && (path.len() == 1 || check_validity(anchor, now).is_ok())
+        };
         if self.is_anchored(path, &selects) {
             return true;
         }

@@ -3,7 +3,7 @@
 
 use super::constraints::{self, Constraints};
 use super::{Certificate, Rejected, Role};
-use crate::tls::certificate::check_times;
+use crate::tls::certificate::check_validity;
 use rustls::pki_types::UnixTime;
 use x509_parser::der_parser::{Oid, oid};
 use x509_parser::extensions::ParsedExtension as Extension;
@@ -129,7 +129,7 @@ fn check_extensions(certificate: &Certificate<'_>) -> Result<(), String> {
 
 /// `below` is the path from the peer's certificate to the one that `issuer` signed.
 fn check_intermediate(issuer: &Certificate<'_>, below: &[&Certificate<'_>], now: UnixTime) -> Result<(), String> {
-    check_times(issuer, now).map_err(|error| crate::tls::untimely(&error).unwrap_or_default())?;
+    check_validity(issuer, now).map_err(|error| crate::tls::untimely(&error).unwrap_or_default())?;
     if !is_ca(issuer) {
         return Err("is not a CA, which needs basicConstraints CA:TRUE and keyUsage keyCertSign".to_owned());
     }

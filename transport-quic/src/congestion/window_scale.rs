@@ -13,7 +13,7 @@ const USED: f64 = 0.85;
 const FACTOR_MAX: f64 = 8.0;
 
 #[derive(Clone, Debug)]
-pub(super) struct Stretch {
+pub(super) struct WindowScale {
     /// The factor by which the window is scaled, from 1 to [`FACTOR_MAX`].
     pub(super) factor: f64,
     /// The largest fraction of the window that was in flight in this round.
@@ -22,16 +22,16 @@ pub(super) struct Stretch {
     was_app_limited: bool,
 }
 
-impl Stretch {
-    pub(super) const NONE: Stretch = Stretch { factor: 1.0, used: 0.0, was_app_limited: false };
+impl WindowScale {
+    pub(super) const NONE: WindowScale = WindowScale { factor: 1.0, used: 0.0, was_app_limited: false };
 
     pub(super) fn on_sample(&mut self, sample: &Sample, window: u64) {
         self.used = self.used.max((sample.in_flight_bytes + sample.acked_bytes) as f64 / window as f64);
         self.was_app_limited |= sample.is_app_limited;
         if sample.ends_round {
             let needed = if self.used >= USED { 1.0 } else { self.used.recip() };
-            let most = if self.was_app_limited { self.factor } else { FACTOR_MAX };
-            *self = Stretch { factor: needed.min(most), ..Stretch::NONE };
+            let factor_max = if self.was_app_limited { self.factor } else { FACTOR_MAX };
+            *self = WindowScale { factor: needed.min(factor_max), ..WindowScale::NONE };
         }
     }
 }

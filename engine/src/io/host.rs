@@ -7,8 +7,8 @@ use std::mem::MaybeUninit;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Whether `path` is on a FUSE file system. io_uring must not write there: it puts the rest of a short direct write in
-/// the wrong place.
+/// Whether `path` is on a FUSE file system. io_uring must not write there, because it writes the remainder of a short
+/// direct write at the wrong file offset.
 pub fn is_fuse(path: &Path) -> io::Result<bool> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut stat = MaybeUninit::<libc::statfs>::zeroed();
@@ -21,7 +21,8 @@ pub fn is_fuse(path: &Path) -> io::Result<bool> {
     Ok(kind == libc::FUSE_SUPER_MAGIC)
 }
 
-/// Sets an open file description lock on a whole file, or fails with `WouldBlock`. `kind` is `F_WRLCK`, `F_RDLCK` or `F_UNLCK`.
+/// Sets an open file description (OFD) lock on a whole file, or fails with `WouldBlock`. `kind` is `F_WRLCK`, `F_RDLCK`
+/// or `F_UNLCK`.
 ///
 /// Unlike `flock`, it conflicts with a broker's POSIX lock. Unlike that lock, it also excludes other descriptors of
 /// this process.

@@ -1,7 +1,7 @@
 //! The limits of the drivers.
 
 /// The buffer size of a receive into [`RecvInto::Any`](super::RecvInto::Any), in bytes. A small request wastes most of
-/// it, so users release it soon or copy what they keep. Untouched pages cost nothing.
+/// it, so callers release the buffer soon or copy what they keep. Untouched pages use no physical memory.
 pub(super) const RECV_BUFFER_BYTES: usize = 64 << 10;
 
 /// The number of provided buffers per ring. The kernel requires a power of two.
@@ -10,21 +10,21 @@ pub(super) const RING_BUFFERS: u16 = 64;
 /// The most iovecs in one call: the kernel's UIO_MAXIOV.
 pub(super) const IOVECS_MAX: usize = 1024;
 
-/// The most datagrams in one call: the kernel's UDP_MAX_SEGMENTS.
+/// The maximum number of datagrams in one GSO send: the kernel's UDP_MAX_SEGMENTS.
 pub(super) const SEGMENTS_MAX: usize = 64;
 
-/// Their largest total size: the maximum UDP payload.
+/// The maximum total size of one GSO send, in bytes, which is the maximum UDP payload.
 pub(super) const SEGMENTS_BYTES_MAX: usize = 65_507;
 
-/// The send and receive buffer size that a UDP socket requests, in bytes: a burst on a WAN link. The kernel may grant
-/// less (`net.core.rmem_max`).
+/// The send and receive buffer size that a UDP socket requests, in bytes. It is meant to absorb a burst on a WAN link.
+/// The kernel may grant less (`net.core.rmem_max`).
 pub(super) const UDP_SOCKET_BYTES: usize = 4 << 20;
 
-/// The range of ring sizes. The largest is tried first and halved on ENOMEM, because rings count against the
-/// locked-memory limit since Linux 6.14.
+/// The range of submission queue sizes. The largest is tried first and halved on ENOMEM, because rings count against
+/// the locked-memory limit (`RLIMIT_MEMLOCK`) since Linux 6.14.
 pub(super) const RING_ENTRIES: std::ops::RangeInclusive<u32> = 64..=1024;
 
-/// How long a closed ring may still count against that limit, in milliseconds.
+/// How long a closed ring may still count against the locked-memory limit, in milliseconds.
 pub(super) const RING_TEARDOWN_MS: u64 = 200;
 
 /// How long a dropped io_uring driver waits for the kernel to release its buffers before it leaks them, in
@@ -39,7 +39,7 @@ pub(super) const ZERO_COPY_LINGER_MS: u32 = 1000;
 /// connections would pin a large buffer for each.
 pub(super) const BURST_COMPLETIONS_MIN: usize = 16;
 
-/// The largest receive that is copied in such a burst, in bytes.
+/// The largest receive that is copied after [`BURST_COMPLETIONS_MIN`] completions, in bytes.
 pub(super) const BURST_COPY_BYTES_MAX: usize = 4 << 10;
 
 /// The most events per `epoll_wait`.

@@ -40,11 +40,11 @@ pub struct Token(pub u64);
 pub enum Owner {
     /// An [`OpFuture`](crate::shard::OpFuture) of a task.
     Task = 1,
-    /// The log set's writer and flusher.
+    /// The log set (`LogSet`), for its writes and flushes.
     Log = 2,
     /// A transport.
     Net = 3,
-    /// The node's loop.
+    /// The node's event loop.
     Node = 4,
 }
 
@@ -119,13 +119,13 @@ pub struct Datagrams {
     pub each: usize,
 }
 
-/// The minimum buffer of a datagram receive, in bytes: the most that GRO coalesces.
+/// The minimum buffer size for a UDP receive, in bytes. GRO coalesces at most this much.
 pub const DATAGRAM_ROOM: usize = 64 << 10;
 
-/// The most buffers in a datagram send.
+/// The maximum number of buffers in one [`Op::UdpSend`].
 pub const DATAGRAM_PIECES_MAX: usize = limits::IOVECS_MAX;
 
-/// One core of this process.
+/// Identifies a shard of this process: a thread that runs on one core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ShardId(pub u16);
 
@@ -138,8 +138,8 @@ pub enum OpenMode {
     ReadDirect,
     /// An existing or new file, for buffered writes.
     Write,
-    /// An existing or new file, for direct writes in whole blocks. If the file system lacks direct I/O, it is buffered
-    /// and [`Caps::direct`] is cleared.
+    /// An existing or new file, for direct writes in whole blocks. If the file system lacks direct I/O, the file uses
+    /// buffered I/O and [`Caps::direct`] is cleared.
     WriteDirect,
     /// A file that must not exist yet, otherwise as [`OpenMode::WriteDirect`].
     CreateDirect,
@@ -181,16 +181,17 @@ pub enum Op {
     /// Closes a file. It reports no error; use [`Op::SyncData`] for durability.
     Close { file: FileId },
     /// Fills the spare capacity of `buf` from position `at`. The result is the byte count, which is short only at the
-    /// end of the file. For a direct file, `at` and the capacity must be whole blocks; if the device needs larger ones,
-    /// the read is buffered.
+    /// end of the file. For a file opened for direct I/O, `at` and the capacity must be multiples of the block size. If
+    /// the device needs larger blocks, the read falls back to buffered I/O.
     Read { file: FileId, at: u64, buf: Buf },
     /// Opens, reads and closes a small file in one op, because start-up reads thousands. A file above `max` bytes fails
     /// with `FileTooLarge`.
     ReadSmall { path: PathBuf, max: u64, bytes: Vec<u8> },
-    /// Writes all `bufs`, in order, from byte `at`. With a direct file every slice is whole blocks, block-aligned in
-    /// memory. The result is the full byte count: a driver finishes short writes itself or fails.
+    /// Writes all `bufs`, in order, from byte `at`. For direct I/O, the address and the length of every slice must be
+    /// multiples of the block size. The result is the full byte count: a driver finishes short writes itself or fails.
     WriteV { file: FileId, at: u64, bufs: Vec<Slice> },
-    /// As [`Op::WriteV`], and completes only once these bytes are durable. Other writes to the file may not be.
+    /// As [`Op::WriteV`], but completes only once these bytes are durable. It does not make other writes to the file
+    /// durable.
     WriteSynced { file: FileId, at: u64, bufs: Vec<Slice> },
     /// fdatasync: makes all writes to `file` that completed before this op was submitted durable. Like every failed
     /// flush, it fails with [`FlushFailed`].
@@ -202,10 +203,10 @@ pub enum Op {
     SetLen { file: FileId, len: u64 },
     /// Renames within one file system, replacing `to`.
     Rename { from: PathBuf, to: PathBuf },
-    /// Renames a file, or fails with `AlreadyExists` if `to` exists. The result is 1 if the file may have a hard link
-    /// or be open, and 0 otherwise.
+    /// Renames a file, or fails with `AlreadyExists` if `to` exists. The result is 1 if the file may have another hard
+    /// link or be open elsewhere, and 0 otherwise.
     RenameNew { from: PathBuf, to: PathBuf },
-    /// Removes a file. The space of a large one may come back gradually, unless the disk is nearly full.
+    /// Removes a file. The blocks of a large file may be freed gradually, unless the disk is nearly full.
     Unlink { path: PathBuf },
     /// Creates a directory, unless it exists. Its parent must exist.
     MakeDir { path: PathBuf },
@@ -263,8 +264,8 @@ pub struct OpCompletion {
     pub op: Op,
 }
 
-/// A failed flush. It has its own type because the errno is irrelevant: even after ENOSPC, the data that it covered may
-/// be lost, and a later flush would not report that.
+/// A failed flush (fsync or fdatasync). It has its own type because the errno is irrelevant: even after ENOSPC, the
+/// data that the flush covered may be lost, and a later flush would not report that.
 #[derive(Debug, thiserror::Error)]
 #[error("flush failed: {0}")]
 pub struct FlushFailed(#[source] io::Error);
@@ -295,9 +296,9 @@ pub struct Caps {
     pub name: &'static str,
     /// O_DIRECT works in the log directories.
     pub direct: bool,
-    /// Smallest block of a direct write, in bytes; a power of two up to 4096.
+    /// The block size for direct writes, in bytes. It is a power of two up to 4096.
     pub block: u32,
-    /// Its features and fallbacks, for the start-up banner.
+    /// Descriptions of the driver's features and fallbacks, for the start-up banner.
     pub notes: Vec<String>,
 }
 
@@ -333,11 +334,11 @@ pub trait Driver {
     fn caps(&self) -> &Caps;
     /// A waker for this driver, to be given to the other shards.
     fn waker(&self) -> std::sync::Arc<dyn Waker>;
-    /// The wakers of all shards by [`ShardId`], for [`Op::Wake`]; called once at boot.
+    /// Sets the wakers of all shards, indexed by [`ShardId`], which [`Op::Wake`] uses. It is called once at startup.
     fn set_peers(&mut self, peers: Vec<std::sync::Arc<dyn Waker>>);
     /// Keeps `files` open while the kernel may still perform this driver's ops, even after the process is killed. A
-    /// lock on one of them then shows the next process when the last write has finished. Called once at boot, on the
-    /// driver's thread. A driver whose ops end with the process does nothing.
+    /// lock on one of them is therefore released only after the last write, so the next process can wait for it. It is
+    /// called once at startup, on the driver's thread. A driver whose ops end with the process does nothing.
     fn hold(&mut self, files: &[std::sync::Arc<std::fs::File>]) -> io::Result<()> {
         let _ = files;
         Ok(())

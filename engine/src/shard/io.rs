@@ -155,7 +155,8 @@ impl Io {
         &self.0.caps
     }
 
-    /// Gives access to the driver's other functions: listeners, wakers and peer addresses. Calls must not be nested.
+    /// Gives access to the driver's other functions, such as adopting listeners and setting wakers. Calls must not be
+    /// nested.
     pub fn with_driver<T>(&self, then: impl FnOnce(&mut dyn Driver) -> T) -> T {
         then(self.0.driver.borrow_mut().as_mut())
     }
@@ -165,7 +166,8 @@ impl Io {
         self.0.executor.running()
     }
 
-    /// Drops every task. Tasks hold this handle, so without it a shard with unfinished tasks would never be freed.
+    /// Drops every task. Tasks hold clones of this handle, so a shard with unfinished tasks is never freed unless this
+    /// breaks the reference cycle.
     pub fn abandon_tasks(&self) {
         self.0.abandoning.set(true);
         self.0.executor.clear();

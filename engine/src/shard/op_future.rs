@@ -16,7 +16,7 @@ pub struct OpFuture {
     finished: bool,
 }
 
-/// Ready in the next turn of the shard.
+/// A future that completes in the next turn of the shard's event loop.
 #[must_use = "futures do nothing unless awaited"]
 pub struct YieldNow {
     io: Io,
@@ -32,7 +32,7 @@ pub(super) struct PendingOps {
 
 enum Slot {
     Free,
-    /// Submitted. It has the task to wake, once one has polled the future.
+    /// The op is in flight. The value is the task to wake, once a task has polled the future.
     Pending(Option<TaskId>),
     Done(Box<OpCompletion>),
     /// The result will be discarded, but the op holds its slot until it completes.

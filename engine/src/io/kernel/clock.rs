@@ -3,7 +3,7 @@
 use crate::time::{Mono, Wall};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// CLOCK_MONOTONIC, so that all shards of a process agree.
+/// Reads CLOCK_MONOTONIC, so that the times of all shards are comparable.
 pub(in crate::io) fn mono() -> Mono {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel fills the struct we own; the clock always exists.
@@ -12,7 +12,7 @@ pub(in crate::io) fn mono() -> Mono {
     Mono(time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64)
 }
 
-/// Milliseconds since 1970; negative on a machine whose clock was never set.
+/// Milliseconds since the Unix epoch. The value is negative if the clock is set to an earlier time.
 pub(in crate::io) fn wall() -> Wall {
     match SystemTime::now().duration_since(UNIX_EPOCH) {
         Ok(since) => Wall(since.as_millis() as i64),
@@ -20,7 +20,7 @@ pub(in crate::io) fn wall() -> Wall {
     }
 }
 
-/// 64 bits from the kernel.
+/// Returns 64 random bits from `getrandom`.
 pub(in crate::io) fn random() -> u64 {
     let mut bytes = [0; 8];
     // SAFETY: the kernel writes at most 8 bytes into the array we own.

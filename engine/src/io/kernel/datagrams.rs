@@ -18,10 +18,11 @@ use std::mem::size_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-/// Binds a socket with SO_REUSEPORT, and returns it with its address. Drivers that make the calls themselves need it
-/// non-blocking.
+/// Binds a socket with SO_REUSEPORT, and returns it with its address. `is_nonblocking` is for drivers that call
+/// `sendmsg` and `recvmsg` directly instead of through io_uring.
 pub(in crate::io) fn bind(address: SocketAddr, is_nonblocking: bool) -> io::Result<(OwnedFd, SocketAddr)> {
-    // With SO_REUSEPORT set, the kernel could assign a port that other sockets already share, and take their datagrams.
+    // Port 0 is bound exclusively. With SO_REUSEPORT set, the kernel could assign a port that other sockets already
+    // share, and this socket would receive some of their datagrams.
     open(address, is_nonblocking, address.port() == 0)
 }
 
@@ -133,7 +134,7 @@ impl MessageHeader {
                 }
                 _ => {}
             }
-            // SAFETY: as for the first.
+            // SAFETY: as for CMSG_FIRSTHDR above.
             next = unsafe { libc::CMSG_NXTHDR(&raw const self.msghdr, next) };
         }
         Some(datagrams)
@@ -160,7 +161,7 @@ impl MessageHeader {
         let peer = SockAddr::from(datagrams.peer);
         self.msghdr = socket::message(&mut self.iovecs);
         self.msghdr.msg_namelen = peer.len();
-        // SAFETY: the crate's storage is the kernel's.
+        // SAFETY: a `SockAddr` is backed by a whole `sockaddr_storage`.
         self.peer = unsafe { *peer.as_ptr().cast() };
         self.msghdr.msg_name = (&raw mut self.peer).cast();
         self.msghdr.msg_control = self.control.0.as_mut_ptr().cast();
@@ -208,11 +209,12 @@ impl MessageHeader {
         // SAFETY: these macros only compute sizes.
         let (len, space) = unsafe { (libc::CMSG_LEN(size), libc::CMSG_SPACE(size)) };
         assert!(*at + space as usize <= CONTROL_BYTES, "all control messages fit");
-        // SAFETY: all zeros is a valid cmsghdr. musl's has a private field, and other types.
+        // SAFETY: all zeros is a valid cmsghdr. A struct literal is not portable: musl's has a private field and
+        // different field types.
         let mut msghdr: libc::cmsghdr = unsafe { std::mem::zeroed() };
         (msghdr.cmsg_len, msghdr.cmsg_level, msghdr.cmsg_type) = (len as _, level, kind);
         let message = self.control.0[*at..].as_mut_ptr().cast::<libc::cmsghdr>();
-        // SAFETY: the message fits the buffer, which is aligned as messages are, and so is every message's end.
+        // SAFETY: the message fits the buffer. The buffer is aligned for `cmsghdr`, and CMSG_SPACE keeps `at` aligned.
         unsafe {
             message.write(msghdr);
             libc::CMSG_DATA(message).cast::<T>().write_unaligned(value);
@@ -251,7 +253,7 @@ pub(in crate::io) fn recv(
     message_header: &mut MessageHeader,
 ) -> io::Result<(usize, Option<Datagrams>)> {
     let msghdr = message_header.for_receive(buf);
-    // SAFETY: the header points to memory of the envelope and to the spare capacity of `buf`, which live across the call.
+    // SAFETY: `msghdr` points into `message_header` and to the spare capacity of `buf`, which live across the call.
     let got = check(unsafe { libc::recvmsg(socket, msghdr, libc::MSG_DONTWAIT) } as i64)?;
     // SAFETY: the kernel wrote that many bytes.
     unsafe { buf.advance(got) };
@@ -269,7 +271,7 @@ pub(in crate::io) fn send(
 ) -> io::Result<usize> {
     let mut send = |uses_gso| {
         let msghdr = message_header.for_send(datagrams, bufs, sent, uses_gso);
-        // SAFETY: the header points to memory of the envelope and to slices of the op, which live across the call.
+        // SAFETY: `msghdr` points into `message_header` and `bufs`, which live across the call.
         check(unsafe { libc::sendmsg(socket, msghdr, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) } as i64)
     };
     match send(*uses_gso) {

@@ -4,7 +4,7 @@
 //! | Operation | Runs |
 //! |---|---|
 //! | Reads, direct writes, flushes, allocation | Concurrently, because each waits for the device |
-//! | Writes to the page cache | Those of one turn in one task, because a wake-up costs more than the write |
+//! | Writes to the page cache | Batched into one task per turn, because waking a thread costs more than a write |
 //! | Opening, closing, renaming, listing | In order, because they contend for the same directories |
 
 use super::files::Files;
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
-/// An operation with everything that it needs.
+/// A disk operation, with the pool and the file descriptor that it uses.
 struct Job {
     token: Token,
     op: Op,
@@ -44,7 +44,7 @@ struct CompletionSender {
     waker: Arc<dyn Waker>,
 }
 
-/// Jobs that run in order. `None` while no thread works on them.
+/// Jobs that run in order. It is `None` while no task is draining the queue.
 type SerialQueue = Mutex<Option<VecDeque<Job>>>;
 
 /// Submits disk operations to the pools, and collects their results.
@@ -52,9 +52,9 @@ pub(in crate::io) struct DiskClient {
     pools: Arc<Pools>,
     completion_sender: Arc<CompletionSender>,
     completed: Receiver<CompletedJob>,
-    /// By pool.
+    /// The serial queues, indexed by pool.
     serial_queues: Vec<Arc<SerialQueue>>,
-    /// By pool: the writes to the page cache since the last [`DiskClient::dispatch`].
+    /// The writes to the page cache since the last [`DiskClient::dispatch`], indexed by pool.
     buffered_writes: Vec<Vec<Job>>,
     /// Jobs whose result has not been taken yet.
     pending: usize,
@@ -83,7 +83,7 @@ impl DiskClient {
         self.pools.limits.per_ring
     }
 
-    /// Whether a write that an acknowledgement waits for would start at once.
+    /// Whether a task of [`Priority::Urgent`], such as a synchronous write, would start at once.
     pub(in crate::io) fn has_free_thread(&self, pool_id: PoolId) -> bool {
         self.pools.has_free_thread(pool_id)
     }
@@ -173,7 +173,7 @@ impl DiskClient {
 }
 
 impl Drop for DiskClient {
-    /// No write outlives the driver: the log directory's lock may be released next.
+    /// Waits for all jobs. No write may outlive the driver, because the log directory's lock may be released next.
     fn drop(&mut self) {
         self.dispatch();
         // Without the driver's own sender, the channel closes when the last task has ended, even by a panic.
@@ -194,7 +194,7 @@ impl CompletionSender {
                 _ => fs::perform(&mut op, fd),
             };
             drop(file);
-            // The driver receives until its last job has ended.
+            // The send cannot fail, because the driver keeps the receiver until its last job has ended.
             let _ = self.completed.send(CompletedJob { token, op, outcome, pool_id });
         }
         self.waker.wake();

@@ -42,7 +42,7 @@ impl Common {
         self.ready.push(OpCompletion { token, result, op });
     }
 
-    /// When a timer or a deadline is due.
+    /// The earliest expiry among the timers and connect timeouts.
     fn next_due(&self) -> Option<Mono> {
         self.timers.next().into_iter().chain(self.deadlines.next()).min()
     }

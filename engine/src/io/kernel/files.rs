@@ -46,7 +46,8 @@ impl Files {
         self.file(file).is_write_through
     }
 
-    /// Writes to the file will overwrite existing blocks.
+    /// Records the hint that further writes overwrite existing blocks, and checks whether the device then needs a
+    /// flush.
     pub(in crate::io) fn expect_overwrites(&mut self, file: FileId) {
         let is_write_through = fs::needs_no_flush(self.fd(file));
         self.0.get_mut(file.0).into_iter().for_each(|file| file.is_write_through = is_write_through);
@@ -63,12 +64,12 @@ impl Files {
         *supports_dsync.get_or_init(|| fs::supports_dsync(descriptor.as_raw_fd()))
     }
 
-    /// The descriptor, for another thread.
+    /// A shared reference to the descriptor, which keeps it open while a pool thread uses it.
     pub(in crate::io) fn share(&self, file: FileId) -> Arc<OwnedFd> {
         Arc::clone(&self.file(file).descriptor)
     }
 
-    /// Forgets the file. It closes with the last reference to its descriptor.
+    /// Removes the file from the table. It is closed when the last reference to its descriptor is dropped.
     pub(in crate::io) fn take(&mut self, file: FileId) -> Arc<OwnedFd> {
         #[expect(clippy::expect_used, reason = "a FileId is issued by Open only, and valid until Close")]
         self.0.remove(file.0).expect("the file is open").descriptor

@@ -94,7 +94,8 @@ pub(super) fn path_of(op: &Op) -> Option<&Path> {
     }
 }
 
-/// As [`perform`], for a write to a file of which [`supports_dsync`] is known to be true.
+/// As [`perform`], for a write to a file for which [`supports_dsync`] is true. A synchronous write uses RWF_DSYNC
+/// instead of a separate fdatasync.
 pub(in crate::io) fn perform_dsync_write(op: &Op, fd: RawFd) -> Outcome {
     let (Op::WriteV { at, bufs, .. } | Op::WriteSynced { at, bufs, .. }) = op else {
         unreachable!("{op:?} is not a write")
@@ -126,14 +127,14 @@ pub(in crate::io) fn supports_dsync(fd: RawFd) -> bool {
 pub(super) fn needs_no_flush(fd: RawFd) -> bool {
     let Ok(device) = device(fd) else { return false };
     let device = format!("/sys/dev/block/{}:{}", libc::major(device), libc::minor(device));
-    // A partition has the queue of its disk.
+    // A disk partition has no `queue` directory in sysfs, so also look in that of its parent disk.
     let read = |name: &str| {
         ["queue", "../queue"].iter().find_map(|queue| std::fs::read(format!("{device}/{queue}/{name}")).ok())
     };
     read("write_cache").is_some_and(|mode| mode == b"write through\n") || read("fua").is_some_and(|fua| fua == b"1\n")
 }
 
-/// Whether `fd` is on one of the well-known disk file systems.
+/// Whether `fd` is on ext4, XFS, Btrfs or F2FS.
 pub(super) fn is_on_local_disk(fd: RawFd) -> bool {
     // SAFETY: all zeros is a valid statfs.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
@@ -235,7 +236,8 @@ fn read_small(path: &Path, max: u64) -> io::Result<Vec<u8>> {
     if bytes.len() as u64 > max { Err(io::Error::from_raw_os_error(libc::EFBIG)) } else { Ok(bytes) }
 }
 
-/// Never retried, even after EINTR: a second fdatasync would not report what the first one lost.
+/// Calls fdatasync. It is never retried, even after EINTR, because a second call would not report a write-back error
+/// that the first one consumed.
 fn sync_data(fd: RawFd) -> io::Result<u32> {
     // SAFETY: a call without pointers on a descriptor that the driver holds open.
     check_status(unsafe { libc::fdatasync(fd) }).map_err(flush_failed)
@@ -319,7 +321,8 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // The entry has the file type, which saves a `stat` for each of ten thousand partition directories.
+        // The directory entry includes the file type, which saves a `stat` for each of possibly thousands of partition
+        // directories.
         let kind = entry.file_type()?;
         if kind.is_dir() {
             entries.push(DirEntry { name, is_dir: true, is_link: false, len: 0 });

@@ -9,7 +9,7 @@ use std::path::Path;
 /// An address of this machine and the interface that has it.
 type Local = (IpAddr, String);
 
-/// What is known of this machine's interfaces.
+/// A cache of this machine's network interfaces and their addresses.
 #[derive(Default)]
 pub(in crate::io) struct Interfaces {
     /// Reloaded when a local address is missing from it.
@@ -49,7 +49,7 @@ fn locals() -> Vec<Local> {
     while let Some(entry) = unsafe { next.as_ref() } {
         // SAFETY: as above; each address has the size of its family.
         if let Some(address) = unsafe { socket::address_at(entry.ifa_addr) } {
-            // SAFETY: as above; a name is always there.
+            // SAFETY: as above; `ifa_name` is never null.
             let name = unsafe { CStr::from_ptr(entry.ifa_name) };
             found.push((address.ip(), name.to_string_lossy().into_owned()));
         }

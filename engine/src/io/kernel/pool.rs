@@ -1,8 +1,8 @@
 //! The threads that make blocking system calls for all drivers of a process. Each log directory has its own pool, so
 //! that a hung disk does not block the others.
 //!
-//! Threads start on demand up to a limit, and end when they are idle. One stays, so work never fails for lack of a
-//! thread.
+//! Threads start on demand up to a limit, and exit when they are idle. Each pool keeps one thread, so a task never
+//! fails for lack of a thread.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,10 +16,10 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The shortest time slice that Linux grants.
 const SLICE_NS: u64 = 100_000;
 
-/// The most threads for all other paths, if the log directories have pools of their own.
+/// The maximum number of threads for paths outside the log directories, if those have pools of their own.
 const OTHER_PATHS_THREADS: usize = 4;
 
-/// The limits for new drivers, and the pools of those that exist.
+/// The limits for new drivers, and the pools that the existing drivers share.
 static CURRENT: Mutex<(DiskThreads, Weak<Pools>)> = Mutex::new((DiskThreads::DEFAULT, Weak::new()));
 
 /// Bounds the threads that the drivers of this process use for file I/O.
@@ -30,7 +30,7 @@ pub struct DiskThreads {
     pub dirs: Vec<PathBuf>,
     /// The most threads of one pool.
     pub per_dir: usize,
-    /// The most kernel workers of one ring of the `uring` driver.
+    /// The maximum number of io-wq kernel workers for disk I/O per ring of the `uring` driver.
     pub per_ring: u32,
 }
 
@@ -38,13 +38,14 @@ impl DiskThreads {
     /// One pool for all paths.
     pub const DEFAULT: DiskThreads = DiskThreads { dirs: Vec::new(), per_dir: 40, per_ring: 4 };
 
-    /// Applies to the drivers that are created from now on.
+    /// Makes these limits apply to the drivers that are created from now on.
     pub fn install(self) {
         *lock(&CURRENT) = (self, Weak::new());
     }
 }
 
-/// The urgency of a task. A quarter of each pool is kept for the writes that acknowledgements usually wait for.
+/// The priority of a task. A quarter of each pool's threads is reserved for urgent tasks, which are the writes that
+/// acknowledgements usually wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
     /// A write with its fsync, or the writes to the page cache of one turn.
@@ -73,12 +74,12 @@ struct Pool {
 
 #[derive(Default)]
 struct State {
-    /// By [`Priority`].
+    /// The queued tasks, indexed by [`Priority`].
     queues: [VecDeque<Task>; 2],
     /// The running tasks of [`Priority::Other`].
     others_running: usize,
     threads: Vec<JoinHandle<()>>,
-    /// The most recently used is last, and is woken first. The others can then end.
+    /// The idle threads, as a stack. The most recently used is woken first, so that the others can time out and exit.
     idle: Vec<Thread>,
     is_closed: bool,
 }
@@ -216,12 +217,12 @@ impl Pool {
     }
 }
 
-/// Tasks run outside the lock, so a panic leaves the state intact.
+/// Locks `mutex` even if it is poisoned. Tasks run outside the lock, so a panic leaves the state intact.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A thread that `spawn` starts blocks all signals, regardless of its parent's mask.
+/// Calls `spawn` with all signals blocked, so that the new thread inherits a mask that blocks them all.
 fn with_signals_blocked<T>(spawn: impl FnOnce() -> T) -> T {
     // SAFETY: all zeros is a valid sigset_t, and both sets live across the calls that read and fill them.
     let before = unsafe {
@@ -236,10 +237,10 @@ fn with_signals_blocked<T>(spawn: impl FnOnce() -> T) -> T {
     spawned
 }
 
-/// A new thread inherits the single core of the shard that started it. It serves all shards, so it takes the main
-/// thread's cores.
+/// Resets the calling thread's CPU affinity to that of the main thread. A new thread inherits the single core of the
+/// shard that started it, but it serves all shards.
 fn unpin() {
-    // SAFETY: all zeros is a valid cpu_set_t; the kernel fills and reads a struct that we own. A refusal only costs
+    // SAFETY: all zeros is a valid cpu_set_t; the kernel fills and reads a struct that we own. A failure only costs
     // latency.
     unsafe {
         let mut cores: libc::cpu_set_t = std::mem::zeroed();
@@ -249,7 +250,8 @@ fn unpin() {
     }
 }
 
-/// Since Linux 6.12, a thread with a shorter slice can preempt a busy shard when it wakes. This needs no privilege.
+/// Requests a short scheduler time slice. Since Linux 6.12, that lets the thread preempt a busy shard when it wakes. It
+/// needs no privilege.
 fn shorten_time_slice() {
     // SAFETY: all zeros is a valid sched_attr.
     let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
@@ -257,7 +259,7 @@ fn shorten_time_slice() {
     let read = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size_of_val(&attributes), 0) };
     if read == 0 && attributes.sched_policy == libc::SCHED_OTHER as u32 {
         attributes.sched_runtime = SLICE_NS;
-        // SAFETY: the kernel reads the struct that it has just filled. A refusal only costs latency.
+        // SAFETY: the kernel reads the struct that it has just filled. A failure only costs latency.
         unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
     }
 }

@@ -16,22 +16,25 @@ use std::time::{Duration, Instant};
 /// A smaller file is freed at once.
 const GRADUAL_BYTES_MIN: u64 = 4 << 20;
 
-/// Each waiting file takes a descriptor; further ones are freed at once.
+/// The maximum number of files that are freed gradually at a time, since each holds a descriptor. Further files are
+/// freed at once.
 const FILES_MAX: usize = 64;
 
-/// With less than this part of the disk free, space matters more than latency.
+/// With less than 1 / `FREE_DIVISOR` of the disk free, files are freed at once, because space matters more than
+/// latency.
 const FREE_DIVISOR: u64 = 10;
 
-/// The rate with an empty backlog. It grows by as much for every [`FILES_PER_RATE`] waiting files.
+/// The base rate at which blocks are freed. The total rate rises by this amount for every [`FILES_PER_RATE`] files in
+/// the backlog.
 const BYTES_PER_S: f64 = 200e6;
 const FILES_PER_RATE: f64 = 16.0;
 
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 
-/// Files that are being freed, by all shards. They share the rate.
+/// The number of files that are being freed, across all shards. They share the total rate.
 static BACKLOG: AtomicUsize = AtomicUsize::new(0);
 
-/// Removes the name of a file. Its space may come back later: after 5 s for a single gigabyte.
+/// Unlinks a file. Its blocks may be freed later, which takes about 5 s for a single 1 GB file.
 pub(super) fn unlink(path: &Path) -> io::Result<()> {
     let held = open_for_reclaim(path);
     std::fs::remove_file(path)?;
@@ -68,12 +71,13 @@ fn has_free_space(file: &File) -> bool {
     is_known && stat.f_bavail >= stat.f_blocks / FREE_DIVISOR
 }
 
-/// A backup may have a hard link to the file, or be reading it.
+/// Whether the unlinked `file` has no other hard link and no other open descriptor. A backup may have either.
 fn is_last_reference(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0) && try_lease(file).is_ok()
 }
 
-/// Whether the file may have another name, or be open. On a network file system that is unknown.
+/// Whether the file may have another link, or be open elsewhere. That cannot be checked on a network file system, so
+/// the result is true there.
 pub(super) fn is_shared(path: &Path) -> bool {
     let is_open = |file: File| {
         !is_on_local_disk(file.as_raw_fd())
@@ -83,12 +87,12 @@ pub(super) fn is_shared(path: &Path) -> bool {
     has_link || File::open(path).is_ok_and(is_open)
 }
 
-/// The kernel grants a write lease only to a file's sole user.
+/// Takes and releases a write lease, which the kernel grants only if the file has no other open descriptor.
 fn try_lease(file: &File) -> io::Result<()> {
     // SAFETY: a call without pointers on a descriptor that `file` holds open.
     let control =
         |command: i32, argument: i32| super::check(unsafe { libc::fcntl(file.as_raw_fd(), command, argument) });
-    // An open that races with the lease would send SIGIO, which ends a process. SIGURG is ignored.
+    // An open that races with the lease would send SIGIO, which terminates the process. SIGURG is ignored by default.
     const F_SETSIG: i32 = 10;
     control(F_SETSIG, libc::SIGURG)?;
     control(libc::F_SETLEASE, libc::F_WRLCK)?;
@@ -107,11 +111,12 @@ fn shrink(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// A step covers the time since the last one, so a busy disk gets larger steps rather than a lower rate.
+/// The file's length after the next truncation. The step is proportional to the time since the last one, so a busy disk
+/// gets larger steps rather than a lower rate.
 fn next_len(len: u64, elapsed: Duration, backlog: usize) -> u64 {
     let step = elapsed.as_secs_f64() * BYTES_PER_S * (1.0 + backlog as f64 / FILES_PER_RATE) / backlog as f64;
     let len = len.saturating_sub(step as u64);
-    // Truncating inside a block would write it.
+    // Truncating in the middle of a block would cause a write to zero the rest of it.
     len - len % crate::mem::BLOCK as u64
 }
 

@@ -60,7 +60,7 @@ pub(in crate::io) struct RingOp {
     /// The socket of a connect.
     pub(in crate::io) socket: Option<OwnedFd>,
     pub(in crate::io) scratch: Box<Scratch>,
-    /// [`BUFFERS_FILLED`] when a receive last found no buffer.
+    /// The value of [`BUFFERS_FILLED`] when this receive last failed with ENOBUFS.
     starved_at: Option<u64>,
 }
 
@@ -84,12 +84,12 @@ pub(in crate::io) enum Flush {
     InWrite,
     /// By an fdatasync after the write, because the file system is not known to honour RWF_DSYNC.
     AfterWrite,
-    /// That fdatasync is in flight.
+    /// The write has completed, and its fdatasync is in flight.
     InProgress,
 }
 
 impl Flush {
-    /// The mode for `op`.
+    /// Chooses how `op` is flushed.
     pub(in crate::io) fn of(op: &Op, files: &Files) -> Flush {
         match op {
             Op::WriteSynced { file, .. } if !files.supports_dsync(*file) => Flush::AfterWrite,
@@ -115,13 +115,13 @@ pub(in crate::io) enum Call {
     },
     /// fdatasync.
     SyncData,
-    /// With SOCK_CLOEXEC, without requesting the peer's address.
+    /// An accept with SOCK_CLOEXEC, which does not request the peer's address.
     Accept,
     Connect {
         to: *const libc::sockaddr,
         len: libc::socklen_t,
     },
-    /// Into a provided buffer.
+    /// A receive into a provided buffer.
     RecvAny,
     Recv {
         into: *mut u8,
@@ -149,7 +149,7 @@ pub(in crate::io) enum Step {
     DirectIoRejected,
     /// The zero-copy send was rejected: resubmit it as an ordinary send.
     ZeroCopyRejected,
-    /// The kernel could not start a worker for a disk op, and did nothing. Run it on a disk thread.
+    /// The kernel could not start an io-wq worker for a disk op, and did not perform it. Run it in the thread pool.
     NoWorker,
 }
 
@@ -247,8 +247,9 @@ impl RingOp {
             (libc::EINTR | libc::EAGAIN, _) => Step::Again,
             (libc::ENOBUFS, &Op::Recv { conn, into: RecvInto::Any }) => {
                 // The provided buffers have run out. Earlier completions normally replenish them, so retry. If none was
-                // filled since the last ENOBUFS, blocked kernel workers hold them all, and this receive gets a buffer
-                // of its own. A peer can force receives into workers with TCP urgent data, which wakes them in vain.
+                // filled since the last ENOBUFS, blocked io-wq workers hold them all, and this receive gets a buffer of
+                // its own. A peer can force receives into workers by sending TCP urgent data, which causes spurious
+                // wake-ups.
                 if self.starved_at.replace(BUFFERS_FILLED.get()) == Some(BUFFERS_FILLED.get()) {
                     self.op = Op::Recv { conn, into: RecvInto::Buf(Buf::with_capacity(RECV_BUFFER_BYTES)) };
                 }

@@ -14,7 +14,7 @@ struct Conn {
     socket: OwnedFd,
     receiving: bool,
     sending: bool,
-    /// Whether large sends are zero-copy. It is decided at the first one.
+    /// Whether large sends are zero-copy. It is `None` until the first large send.
     zero_copy: Option<bool>,
 }
 
@@ -23,7 +23,7 @@ struct Udp {
     socket: OwnedFd,
     /// The number of pending ops.
     pending: usize,
-    /// UDP segmentation offload (GSO) works on it.
+    /// Whether UDP segmentation offload (GSO) is used. It is cleared if GSO fails on this socket.
     uses_gso: bool,
 }
 
@@ -53,8 +53,9 @@ impl RingSockets {
         self.conns.insert(Conn { socket, receiving: false, sending: false, zero_copy: None })
     }
 
-    /// Whether `op` is for [`RingSockets::perform`]. That includes UDP sends without GSO: in the ring, the datagrams of
-    /// several sends would interleave, and the peer would mistake the reordering for loss.
+    /// Whether `op` runs synchronously in [`RingSockets::perform`] instead of in the ring. That includes UDP sends
+    /// without GSO: in the ring, the datagrams of several sends would interleave, and the peer would mistake the
+    /// reordering for loss.
     pub(in crate::io) fn is_immediate(&mut self, op: &Op) -> bool {
         match op {
             Op::UdpSend { socket, .. } => !self.udp(*socket).uses_gso,
@@ -175,12 +176,13 @@ impl RingSockets {
         Ok(ConnId(self.insert(socket)))
     }
 
-    /// `socket` must be blocking, as connections are.
+    /// Takes over a UDP socket, which must be in blocking mode.
     pub(in crate::io) fn adopt_datagrams(&mut self, socket: OwnedFd) -> UdpId {
         UdpId(self.udp.insert(Udp { socket, pending: 0, uses_gso: true }))
     }
 
-    /// The listener is made blocking, because a ring does not wait on a non-blocking socket.
+    /// Takes over a listener, and puts it in blocking mode, because io_uring may fail with EAGAIN on a non-blocking
+    /// socket instead of waiting.
     pub(in crate::io) fn adopt_listener(&mut self, listener: TcpListener) -> io::Result<ListenerId> {
         listener.set_nonblocking(false)?;
         Ok(ListenerId(self.listeners.insert(listener)))

@@ -1,5 +1,5 @@
-//! Finds the descriptors of rings that tokio-uring and glommio create and hide, so that files can be registered with
-//! them.
+//! Serializes the creation of rings, and registers files with them. For that it also finds the descriptors of the rings
+//! that tokio-uring and glommio create but do not expose.
 //!
 //! Every driver creates its rings under one lock, so any ring that appears in `/proc/self/fd` meanwhile is that
 //! driver's.
@@ -16,7 +16,7 @@ static CREATION_LOCK: Mutex<()> = Mutex::new(());
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 const RING: &str = "anon_inode:[io_uring]";
 
-/// The attempts to create and identify a driver's rings.
+/// The maximum number of attempts to create and identify a driver's rings.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 const TRIES: usize = 10;
 
@@ -35,8 +35,9 @@ fn with_new_rings<T>(make: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
     (made, after)
 }
 
-/// Runs `make`, which creates `count` rings, and returns their descriptors; none if they cannot be identified. A ring
-/// that another thread closes meanwhile may pass its descriptor to a new one and hide it, so `make` is retried.
+/// Runs `make`, which creates `count` rings, and returns their descriptors, or none if they cannot be identified. If
+/// another thread closes a ring meanwhile, a new ring may reuse its descriptor number and not appear to be new, so
+/// `make` is retried.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 pub(in crate::io) fn create_and_find<T, E>(
     count: usize,
@@ -83,7 +84,7 @@ pub(in crate::io) fn hold(ring: RawFd, files: &[impl AsRawFd]) -> io::Result<()>
 mod tests {
     use super::*;
 
-    /// Each test opens and closes rings outside the lock, which the other would see.
+    /// Serializes the tests. Each opens and closes rings outside `CREATION_LOCK`, which the other test would see.
     static SERIAL: Mutex<()> = Mutex::new(());
 
     #[test]

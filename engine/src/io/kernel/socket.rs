@@ -54,7 +54,7 @@ pub(super) fn set(socket: RawFd, level: i32, option: i32, value: i32) -> io::Res
     check(rc).map(|_| ())
 }
 
-/// Receives into the spare capacity of `buf`, which must not be 0. Returns 0 at EOF.
+/// Receives into the spare capacity of `buf`, which must not be full. Returns 0 at EOF.
 pub(in crate::io) fn recv(socket: RawFd, buf: &mut Buf) -> io::Result<usize> {
     // SAFETY: the spare capacity is ours and writable for its whole length.
     let rc = unsafe { libc::recv(socket, buf.spare_ptr().cast(), buf.spare_len(), libc::MSG_DONTWAIT) };
@@ -73,7 +73,7 @@ pub(in crate::io) fn send(
 ) -> io::Result<usize> {
     vectors::remaining(bufs, done, iovecs);
     let message = message(iovecs);
-    // SAFETY: the message points to `iovecs`, these to slices of the op, and all live across the call.
+    // SAFETY: the message points to `iovecs`, which point into `bufs`, and all of them live across the call.
     let rc = unsafe { libc::sendmsg(socket, &raw const message, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
     check(rc as i64)
 }

@@ -14,7 +14,8 @@ pub(in crate::io) struct EventWaker {
 }
 
 impl EventWaker {
-    /// Non-blocking for epoll; blocking where a ring waits for it, because a ring does not wait on non-blocking files.
+    /// Creates the eventfd with the additional `flags`. It must be non-blocking for epoll, and blocking for io_uring,
+    /// which may fail with EAGAIN on a non-blocking file instead of waiting.
     pub(in crate::io) fn new(flags: i32) -> io::Result<EventWaker> {
         // SAFETY: a call without pointers.
         let fd = check(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | flags) })?;
@@ -27,7 +28,7 @@ impl EventWaker {
         self.event.as_raw_fd()
     }
 
-    /// Empties the eventfd, which must be non-blocking, and then the flag.
+    /// Reads and resets the eventfd, which must be non-blocking, and then clears the [`Signal`].
     pub(in crate::io) fn drain(&self) {
         let mut value = 0u64;
         // SAFETY: the kernel writes 8 bytes into the value we own. EAGAIN means that there was nothing to drain.
@@ -35,7 +36,7 @@ impl EventWaker {
         self.clear();
     }
 
-    /// Clears the flag after the eventfd was read.
+    /// Clears the [`Signal`] after the eventfd was read.
     pub(in crate::io) fn clear(&self) {
         self.signal.lower();
     }

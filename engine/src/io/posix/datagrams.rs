@@ -13,9 +13,9 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 struct Udp {
     socket: OwnedFd,
     receives: VecDeque<(Token, Op)>,
-    /// Each with its bytes sent so far.
+    /// The waiting sends, each with the number of bytes sent so far.
     sends: VecDeque<(Token, Op, usize)>,
-    /// UDP segmentation offload (GSO) works on it.
+    /// Whether UDP segmentation offload (GSO) is used. It is cleared if GSO fails on this socket.
     uses_gso: bool,
 }
 

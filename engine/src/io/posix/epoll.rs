@@ -58,7 +58,7 @@ impl Epoll {
 
     /// Stops watching `fd`, which stays open.
     pub(super) fn unwatch(&self, fd: RawFd) {
-        // SAFETY: a call without pointers. It fails only for what was not watched.
+        // SAFETY: the event pointer may be null for this call. It fails only if `fd` is not registered.
         unsafe { libc::epoll_ctl(self.0.as_raw_fd(), libc::EPOLL_CTL_DEL, fd, std::ptr::null_mut()) };
     }
 
@@ -79,7 +79,8 @@ impl Epoll {
         events[..count].iter().map(|event| Source::from_data(event.u64)).collect()
     }
 
-    /// Waits until something is ready or `limit` has passed. epoll_wait counts milliseconds, ppoll nanoseconds.
+    /// Waits until something is ready or `limit` has passed. It uses `ppoll`, whose timeout is in nanoseconds, because
+    /// that of `epoll_wait` is in milliseconds.
     pub(super) fn wait(&self, limit: Option<Duration>) {
         let mut poll = libc::pollfd { fd: self.0.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let limit = limit

@@ -1,7 +1,7 @@
 //! The `posix` driver: epoll for sockets, and thread pools for disks. It is the automatic fallback on kernels without
 //! io_uring, and in containers whose seccomp profile blocks it.
 //!
-//! A socket op is tried when it is submitted, and waits for an epoll edge only if it would block.
+//! A socket op is tried when it is submitted, and waits for an edge-triggered epoll event only if it would block.
 
 mod datagrams;
 mod epoll;

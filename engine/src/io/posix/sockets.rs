@@ -18,7 +18,7 @@ struct Listener {
 
 struct Conn {
     socket: OwnedFd,
-    /// Set until it is connected.
+    /// The pending connect, until the connection is established.
     connect: Option<(Token, Op)>,
     recv: Option<Receiving>,
     send: Option<Sending>,

@@ -8,14 +8,14 @@ use std::io;
 use std::mem::size_of;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The one buffer group of a ring.
+/// The id of the only buffer group that the driver registers.
 pub(super) const GROUP: u16 = 0;
 
 /// The buffers that are provided to the kernel.
 pub(super) struct BufRing {
-    /// The entries that the kernel reads; alive until the ring is gone.
+    /// The ring entries that the kernel reads. They must stay allocated while they are registered.
     entries: Entries,
-    /// By buffer id.
+    /// The buffers, indexed by buffer id.
     bufs: Vec<Buf>,
     tail: u16,
     /// The total of bytes copied out of receive buffers.
@@ -35,8 +35,8 @@ impl BufRing {
         Ok(this)
     }
 
-    /// Each receive adds a buffer until the ring is full. With huge pages, even an unused buffer is resident and has to
-    /// be zeroed.
+    /// Adds one buffer unless the ring is full. Buffers are added one per receive instead of up front, because with
+    /// huge pages even an unused buffer is resident and has to be zeroed.
     fn grow(&mut self) {
         let id = self.bufs.len() as u16;
         if id < RING_BUFFERS {
@@ -91,7 +91,8 @@ impl BufRing {
     }
 }
 
-/// [`RING_BUFFERS`] zeroed entries at the start of a page, as the kernel requires. A buffer only starts at a block.
+/// [`RING_BUFFERS`] zeroed entries, page-aligned as the kernel requires. A [`Buf`] is only aligned to [`BLOCK`], which
+/// may be smaller than a page.
 struct Entries {
     memory: Buf,
     /// Where the page starts in `memory`.
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn entries_start_a_page_of_any_size() {
         for page_bytes in [4 << 10, 16 << 10, 64 << 10] {
-            // Several at once, since one may be aligned by chance.
+            // Test several allocations, because one may be aligned by chance.
             for mut entries in Vec::from_iter((0..16).map(|_| Entries::new(page_bytes))) {
                 assert_eq!(entries.as_mut_ptr().addr() % page_bytes, 0);
             }

@@ -19,8 +19,8 @@ pub(super) fn of(fd: RawFd, call: Call) -> Entry {
         Call::SyncData => opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(),
         Call::Accept => opcode::Accept::new(fd, null.cast(), null.cast()).flags(libc::SOCK_CLOEXEC).build(),
         Call::Connect { to, len } => opcode::Connect::new(fd, to, len).build(),
-        // Pass the buffer's length. 0 means that only since Linux 6.0; 5.19 would receive nothing, which looks like
-        // EOF.
+        // Pass the buffer's length explicitly. A length of 0 selects the whole buffer only since Linux 6.0; 5.19 would
+        // receive nothing, which looks like EOF.
         Call::RecvAny => opcode::Recv::new(fd, null, RECV_BUFFER_BYTES as u32)
             .buf_group(bufring::GROUP)
             .build()

@@ -6,7 +6,7 @@ use io_uring::{Probe, opcode};
 /// A kernel release, by the io_uring features that the driver uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kernel {
-    /// 5.11: the oldest supported release. It has waits with a timeout.
+    /// 5.11: the oldest supported release, and the first in which `io_uring_enter` takes a timeout.
     V5_11,
     /// 5.19: buffer rings and cooperative task work.
     V5_19,

@@ -5,8 +5,8 @@
 //!         ─ what blocks, or is slower in the ring ─────▶ thread pools ────▶ reap
 //!         ─ timers ─▶ a table here; the wait in park ends in time for the earliest
 //! ```
-//! `route` decides between the ring and the threads. Accepts are one-shot, so that a shard which stops submitting them
-//! takes no connections.
+//! `route` decides between the ring and the threads. Accepts are single-shot, not multishot, so that a shard can stop
+//! accepting connections by not submitting another.
 
 mod bufring;
 mod entry;
@@ -43,12 +43,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use zero_copy::ZeroCopy;
 
-/// The user data of the eventfd read. Ops use their slot.
+/// The `user_data` of the eventfd read. That of an op is its slot in `ring_ops`.
 const WAKE: u64 = u64::MAX;
-/// The user data of cancellations, whose completions are ignored.
+/// The `user_data` of cancellations, whose completions are ignored.
 const CANCEL: u64 = u64::MAX - 1;
 
-/// A read of this size is worth a system call of its own.
+/// A read of at least this size is submitted at once, with its own `io_uring_enter`, instead of with the next batch.
 const EAGER_READ_BYTES_MIN: usize = 256 << 10;
 
 /// One shard's driver over its own ring. Create it on the thread that uses it, because the ring has a single issuer.
@@ -68,7 +68,7 @@ pub struct UringDriver {
     waker: Arc<EventWaker>,
     /// The destination of the eventfd read.
     wake_count: Box<u64>,
-    /// That read is in flight.
+    /// Whether the eventfd read is in flight.
     wake_armed: bool,
     zero_copy: ZeroCopy,
     completions: Vec<Completion>,
@@ -114,7 +114,7 @@ impl UringDriver {
 
         let waker = Arc::new(EventWaker::new(0).map_err(UringRefused::Other)?);
         let disk_client = DiskClient::start(Arc::<EventWaker>::clone(&waker)).map_err(UringRefused::Other)?;
-        // Limit the kernel's disk workers (Linux 5.15 and later). The 0 keeps the default limit for sockets, which
+        // Limit the io-wq workers for disk I/O (Linux 5.15 and later). The 0 keeps the default limit for sockets, which
         // rarely need a worker.
         let _ = ring.submitter().register_iowq_max_workers(&mut [disk_client.workers_per_ring(), 0]);
 
@@ -221,8 +221,8 @@ impl UringDriver {
             return self.disk_client.submit(token, op, &mut self.files);
         };
 
-        // The kernel holds back disk requests until it has started all entries of a submission, and large sends take
-        // long to start.
+        // The block layer holds back (plugs) disk requests until the kernel has issued all SQEs of a submission, and
+        // large sends are slow to issue.
         let is_eager = matches!(&op, Op::Read { buf, .. } if buf.capacity() >= EAGER_READ_BYTES_MIN);
         self.submit_op(token, op, self.files.fd(file));
         if is_eager {

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-/// Before Linux 6.15, a wait in the ring counts as iowait. One that has lasted this long continues in `ppoll`, which
-/// counts as idle.
+/// The longest wait in `io_uring_enter` before Linux 6.15, which accounts such a wait as iowait. A longer wait
+/// continues in `ppoll`, which counts as idle time.
 const IOWAIT_MAX: Duration = Duration::from_millis(2);
 
 /// A completion: user data, result, flags.
@@ -106,8 +106,8 @@ impl Queue {
             None => types::SubmitArgs::new(),
         };
         let (queued, flags) = (self.ring.submission().len(), flags | EnterFlags::GETEVENTS | EnterFlags::EXT_ARG);
-        // SAFETY: with EXT_ARG the kernel reads `args`, which has its layout, and the limit; both live across the call.
-        // The errors are as in `enter`, and ETIME: all of them only end the wait.
+        // SAFETY: with EXT_ARG the kernel reads `args`, which has the layout that it expects, and the timeout; both
+        // live across the call. The possible errors are those of `enter` and ETIME, and they only end the wait.
         let _ = unsafe { self.ring.submitter().enter(queued as u32, 1, flags.bits(), Some(&args)) };
     }
 

@@ -11,7 +11,8 @@ use crate::io::Op;
 use crate::io::kernel::files::Files;
 use crate::io::kernel::vectors;
 
-/// Bandwidth bounds larger writes, and ext4 may lock the file against readers throughout a blocking one.
+/// The largest synchronous write that prefers a thread. Larger writes are limited by bandwidth, not latency, and ext4
+/// may lock the file against readers throughout a blocking write.
 const THREAD_WRITE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

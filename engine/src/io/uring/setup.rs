@@ -34,7 +34,7 @@ pub enum UringRefused {
 }
 
 /// A ring that no thread uses yet. The rings of all shards are created up front, because they share the locked-memory
-/// limit, and a fallback is possible only before any is used.
+/// limit, and falling back to smaller rings or another driver is possible only before any is used.
 pub struct Ring {
     ring: IoUring,
     mode: TaskWorkMode,
@@ -200,7 +200,8 @@ fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
                 rings.first().map_or(Ok(()), |ring| check(&ring.ring))?;
                 return Ok(rings);
             }
-            // The rings of the failed attempt stay charged until the kernel has torn them down.
+            // The rings of the failed attempt count against the locked-memory limit until the kernel has torn them
+            // down.
             Err(UringRefused::NoMemory(_)) if Instant::now() < uncharged => {
                 std::thread::sleep(Duration::from_millis(5))
             }
@@ -244,7 +245,7 @@ pub(in crate::io) fn refusal(error: io::Error, entries: u32) -> UringRefused {
     }
 }
 
-/// EPERM has two common causes, with different fixes.
+/// Distinguishes the two common causes of EPERM, the sysctl and a seccomp profile, which have different fixes.
 fn not_permitted() -> UringRefused {
     let sysctl = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
     match sysctl.trim().parse() {

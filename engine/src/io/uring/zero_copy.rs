@@ -73,7 +73,7 @@ impl ZeroCopy {
         }
     }
 
-    /// Records it if a CQE of the op in `slot` announces a notification.
+    /// Counts an outstanding notification if a CQE of the op in `slot` has `IORING_CQE_F_MORE` set.
     pub(super) fn expect_notification(&mut self, slot: u32, flags: u32) {
         if cqueue::more(flags) {
             self.awaited.entry(slot).or_default().notifications += 1;
@@ -127,7 +127,7 @@ mod tests {
         zero_copy.expect_notification(1, MORE);
         assert!(zero_copy.on_result(1, Ok(7)).is_none());
         assert!(matches!(zero_copy.on_notification(1, 0), Some(Ok(7))));
-        // The slot is free for others.
+        // The slot can be reused by another op.
         assert!(matches!(zero_copy.on_result(1, Ok(9)), Some(Ok(9))));
     }
 

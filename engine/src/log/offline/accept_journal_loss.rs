@@ -1,8 +1,8 @@
 //! `ringlog accept-loss` for a journal that is lost or corrupt.
 //!
-//! Nothing records which logs had records in it, or how many, because the checkpoint is seconds older. So every log
-//! skips more offsets than a journal can hold, with an empty batch as in [`accept_loss`](mod@super::accept_loss). A
-//! consumer that has read the lost records then misses no new one.
+//! It is unknown which logs had records in the journal, or how many, because the checkpoint lags by seconds. So every
+//! log skips more offsets than a journal can hold, with an empty batch as in [`accept_loss`](mod@super::accept_loss).
+//! The lost offsets are then never reused, so a consumer that has read them misses no new record.
 
 use super::verify::CheckpointState;
 use crate::log::dirs::recover_hints::RecoverHints;
@@ -25,14 +25,14 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Logs that are changed concurrently, so that their flushes can be merged.
+/// How many logs are changed concurrently, so that their flushes can be merged.
 const LOG_CONCURRENCY: usize = 16;
 
 /// Removes the lost `journal` of a log directory that nothing else uses, and returns the offsets that each of `logs`
 /// has skipped.
 ///
-/// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is
-/// created. If this is interrupted, the journal still makes startup fail, and the call can be repeated.
+/// `logs` lists the directory, topic id and partition of every log that may have had records in the journal. A missing
+/// directory is created. If this is interrupted, the journal still makes startup fail, and the call can be repeated.
 pub async fn accept_journal_loss(
     io: &Io,
     journal: &Path,
@@ -55,7 +55,8 @@ pub async fn accept_journal_loss(
     replay(io, &intact, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
     remove(io, intact).await.map_err(io::Error::other)?;
 
-    // A corrupt block costs only the logs that it had records of. Their later records follow a hole, and are set aside.
+    // Replay the intact blocks of a corrupt journal, so that only the logs with records in a corrupt block lose data.
+    // Their later records follow a hole in the segment, and are moved to a `-stray` directory.
     for path in &lost {
         if let Ok(corrupt) = BlockIndex::load(io, path).await {
             let journals = [(path.clone(), corrupt.ignoring_corruption())];
@@ -108,14 +109,14 @@ fn in_dir(dir: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", dir.display()))
 }
 
-/// What giving up the journal does to one log.
+/// The changes to one log when the loss of the journal is accepted.
 #[derive(Default)]
 struct Plan {
     needs_dir: bool,
     /// The valid parts of its unsealed segments.
     truncations: Vec<SegmentIndex>,
-    /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with
-    /// their leader epochs.
+    /// The offset ranges to skip, each with its leader epoch: the gaps between segments that the journal would have
+    /// filled, and the offsets after the log end offset that it may have held.
     fillers: Vec<(Range<i64>, i32)>,
     mark: Option<CleanerCheckpoint>,
 }
@@ -123,13 +124,13 @@ struct Plan {
 impl Plan {
     async fn of(io: &Io, dir: &Path, uid: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
         let owner = topic_file::read_topic_id(io, dir, partition).await?.0;
-        // A log takes no records while a deleted topic has its name.
+        // The directory still belongs to a deleted topic of the same name, so this log cannot have had any appends.
         if owner.is_some_and(|other| other != uid) {
             return Ok(Plan::default());
         }
         let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
 
-        // A directory without an identity is renamed to `-stray` when the new one is created, so its contents are
+        // A directory without a topic id is renamed to `-stray` when the new one is created, so its contents are
         // ignored.
         let (mut entries, mut known) = (Vec::new(), CleanerCheckpoint::default());
         if !plan.needs_dir {
@@ -143,7 +144,8 @@ impl Plan {
         let (mut fillers, mut end, mut epoch) = (Vec::new(), 0, 0);
         for (at, &base) in bases.iter().enumerate() {
             let next = bases.get(at + 1).copied();
-            // These were flushed before they were compacted, and the next start may have to finish their swap.
+            // Skip compacted segments. They were flushed before compaction, and the next startup may have to finish
+            // swapping them in.
             if next.is_some_and(|next| next <= known.gaps_below) {
                 continue;
             }
@@ -156,12 +158,12 @@ impl Plan {
                     index
                 }
                 (ValidPart::OldFormat, Some(_)) => continue,
-                // Such a log takes no appends.
+                // A log whose last segment has a legacy message format accepts no appends.
                 (ValidPart::OldFormat, None) => return Ok(plan),
             };
 
             (end, epoch) = (index.end_offset, index.epochs.last().map_or(epoch, |&(newest, _)| newest));
-            // Kafka's compaction leaves gaps between segments.
+            // In a log that Kafka created, gaps between segments may come from compaction, so they are not filled.
             let hole = next.map(|next| end..next).filter(|hole| has(FileKind::Origin) && !hole.is_empty());
             fillers.extend(hole.map(|hole| (hole, epoch)));
         }
@@ -188,8 +190,8 @@ impl Plan {
             write_filler(io, dir, offsets, *epoch).await?;
         }
 
-        // This comes last, because a repeated run skips the segments below the gap limit. It makes recovery accept
-        // batches that differ from the checkpointed header checksum.
+        // The cleaner checkpoint is written last, because a repeated run skips the segments below its `gaps_below`. It
+        // makes recovery accept batches that differ from the checkpointed header checksum.
         match &self.mark {
             Some(mark) => mark.write(io, dir).await,
             None => Ok(()),
@@ -201,7 +203,7 @@ enum ValidPart {
     /// An index covers the whole file.
     Sealed(SegmentIndex),
     Unsealed(SegmentIndex),
-    /// The segment is left alone.
+    /// The segment has a legacy message format, and is not changed.
     OldFormat,
 }
 
@@ -233,7 +235,7 @@ async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
     file_ops::truncate(io, &path, valid.bytes).await
 }
 
-/// The end of the last block with anything but zeros from the position `from` on, or `from` if there is none.
+/// The end of the last block that has a non-zero byte at or after the position `from`, or `from` if there is none.
 async fn end_of_data(file: &OpenFile, from: u64) -> io::Result<u64> {
     let mut end = from;
     for at in (from - from % BLOCK_BYTES..file.len).step_by(READ_BYTES) {

@@ -1,11 +1,11 @@
 //! One shard's side of a log directory's [journal](crate::log::write::journal), a write-ahead log in which the small
 //! batches of many partitions share one flush.
 //!
-//! This module submits the records of the shard's logs, and applies their completions. `journal/file.rs` does the I/O
-//! that falls to this shard, and `write_back.rs` later writes the batches to their segments.
+//! This module submits the records of the shard's logs, and applies their completions. `journal/file.rs` does this
+//! shard's share of the journal I/O, and `write_back.rs` later writes the batches to their segments.
 //!
-//! Any shard may write the block that has a log's record. The completion therefore returns through the directory's
-//! shared state, from which the next pump collects it (`handle_device_notification` in `pump.rs`).
+//! Any shard may write the block that holds a log's record. The completion therefore returns through the directory's
+//! shared state, from which the next [`LogSet::pump`] collects it (`handle_device_notification` in `pump.rs`).
 
 mod file;
 
@@ -36,9 +36,9 @@ pub(super) struct ShardJournal {
     pub(super) retry_at: Option<Mono>,
     /// Empty between pumps, and kept for its capacity.
     pub(super) completions: Vec<Completion>,
-    /// The records of this pump.
+    /// The records that the next [`LogSet::pump_journal`] submits.
     outbox: RecordGroup,
-    /// The records that have not completed.
+    /// The number of records that have not completed.
     in_flight: usize,
     /// The logs that wait because too many bytes are in flight to the journal, oldest first.
     waiting: VecDeque<LogId>,
@@ -51,11 +51,11 @@ pub(super) struct ShardJournal {
     has_warned: bool,
 }
 
-/// How far the cancellation of a log's creation record has come.
+/// The progress of cancelling a log's creation record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CancelProgress {
     Done,
-    /// The log is queued again when that changes.
+    /// The cancellation is not durable yet. The log is put on the run queue again when there is progress.
     Pending,
     /// The journal has failed, and cannot be removed.
     Impossible,
@@ -67,7 +67,7 @@ impl ShardJournal {
         bytes <= self.status.record_bytes_max && self.file.is_open()
     }
 
-    /// Adds the log's unrouted batches to the records of this pump.
+    /// Adds the log's batches that are not yet routed to the journal or the segment file to the outbox, as one record.
     pub(super) fn add_batches(&mut self, log: &mut Log) {
         let Some(writer) = log.writers.back_mut() else { unreachable!("a log with waiting batches has a writer") };
         let (base, range) = (writer.base, writer.appended - writer.unrouted_bytes()..writer.appended);
@@ -93,8 +93,8 @@ impl ShardJournal {
         self.count_in_flight(log);
     }
 
-    /// Has the log processed again when fewer bytes are in flight. A record of this shard completes before that, and
-    /// wakes the shard.
+    /// Queues the log until fewer bytes are in flight. No timer is needed: the shard has a record in flight, whose
+    /// completion wakes it.
     pub(super) fn wait_at_in_flight_limit(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.journal.is_waiting, true) {
             self.waiting.push_back(log.id);
@@ -114,7 +114,8 @@ impl ShardJournal {
         }
     }
 
-    /// Has the log queued again when the failed journal is removed, or its removal has become impossible.
+    /// Remembers the log, to put it on the run queue when the failed journal is removed or its removal has become
+    /// impossible.
     fn await_removal(&mut self, id: LogId) {
         if !self.awaiting_removal.contains(&id) {
             self.awaiting_removal.push(id);
@@ -181,7 +182,7 @@ impl LogSet {
         }
     }
 
-    /// Submits this pump's records, reports which older ones the shard still needs, and starts the I/O that is due.
+    /// Submits the records in the outbox, reports the shard's pins, and starts the journal I/O that is due.
     pub(super) fn pump_journal(&mut self, index: usize) {
         let (dir, now) = (&mut self.dirs[index], self.now);
         let journal = &mut dir.journal;
@@ -190,7 +191,8 @@ impl LogSet {
         }
         journal.retry_at = None;
 
-        // Any shard may write the records of all. One that is shutting down must not be kept busy by the others.
+        // Any shard may write the records of all shards. One that is shutting down writes only while it has records in
+        // flight, so that the others cannot keep it busy.
         let can_write = journal.file.is_open() && (!self.is_closing.get() || journal.in_flight > 0);
         let pins = PinSummary { is_stuck: !journal.unwritable.is_empty(), ..journal.pins.summary() };
         let mut steps = Vec::new();
@@ -226,8 +228,8 @@ impl LogSet {
             }
         };
         for id in Vec::from_iter(journal.pins.older_than(flush_below)) {
-            // A failed journal reaches this loop on every status update. A redundant request would wake the other shards, and their
-            // requests would wake this one again.
+            // A failed journal reaches this loop on every status update. A redundant request would wake the other
+            // shards, and their requests would wake this one again.
             let needs_request = |log: &Log| log.writers.iter().any(SegmentWriter::needs_flush_request);
             if status.phase == Phase::Open || self.logs.get_any(id).is_some_and(needs_request) {
                 self.request_flush(id);

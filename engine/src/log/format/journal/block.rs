@@ -1,10 +1,11 @@
-//! One block of a journal: a header, records, a checksum, and zeros up to the next whole block of the device.
+//! One block of a journal: a header, records, a checksum, and zero padding to a multiple of [`BLOCK_BYTES`].
 //!
 //! ```text
 //!  0        8  10 12      16        24     32      40       48          64           64 + n    68 + n
 //!  | magic | v | k | n   | sequence| nonce| needed| durable| zeros     | records    | CRC-32C | zeros ...
 //! ```
-//! The nonce is random for each file. No producer knows it, so record data cannot pass for a block.
+//! `v` is the format version, `k` the file kind, and `n` the length of the records. The nonce is random for each file.
+//! No producer knows it, so a producer's data cannot be mistaken for a block.
 
 use crate::log::format::envelope::MAGIC;
 use crate::log::limits::BLOCK_BYTES;
@@ -23,7 +24,7 @@ pub(crate) const HEADER_LEN: usize = 64;
 const CRC_LEN: usize = 4;
 /// The length of a [`RecordHeader`].
 pub(crate) const RECORD_HEADER_LEN: usize = 40;
-/// Bytes of the longest [`Creation`].
+/// The maximum length of an encoded [`Creation`].
 pub(crate) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
 
 /// The header fields of a block.
@@ -33,7 +34,7 @@ pub(crate) struct Block {
     pub(crate) sequence: u64,
     /// The file's nonce.
     pub(crate) nonce: u64,
-    /// The blocks below this sequence number are fully flushed to their segments.
+    /// The sequence number of the oldest block that replay needs. All earlier blocks are flushed to their segments.
     pub(crate) needed: u64,
     /// The blocks up to this sequence number were durable when this block was built.
     pub(crate) durable: u64,
@@ -75,10 +76,10 @@ pub(crate) struct RecordHeader {
     pub(crate) position: u64,
 }
 
-/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a
-/// checksum.
+/// The file in a log directory that points to a journal on another device. It is a regular file, not a symbolic link,
+/// and holds a header, that journal's path and a checksum.
 ///
-/// No journal has its length, so every release that does not know links refuses to start.
+/// Its length is never a valid journal length, so a release that does not support links refuses to start.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) target: PathBuf,

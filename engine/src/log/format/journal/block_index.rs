@@ -13,16 +13,17 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// A header and a path fit into this many bytes.
+/// The maximum length of a link file, which holds a header and a path.
 const LINK_BYTES_MAX: u64 = 2 * BLOCK_BYTES;
 
-/// Well above the largest block that any release writes.
+/// The largest block length that the scan accepts from an unverified header. It is well above the largest block that
+/// any release writes.
 const CLAIMED_BYTES_MAX: u64 = 2 * JOURNAL_BLOCK_MAX;
 
 /// The locations of a journal's blocks.
 #[derive(Debug)]
 pub(crate) struct BlockIndex {
-    /// The journal itself, not a link to it.
+    /// The path of the journal itself, never that of a link to it.
     pub(crate) path: PathBuf,
     /// The file's length, without a trailer.
     pub(crate) file_bytes: u64,
@@ -36,7 +37,7 @@ pub(crate) struct BlockIndex {
 pub(crate) struct Region {
     /// The consecutive blocks from the start of the region.
     pub(crate) run: Vec<IndexedBlock>,
-    /// The valid blocks after those: leftovers of an earlier cycle, or blocks after a corrupt one.
+    /// The valid blocks after those: stale blocks from before the ring wrapped, or blocks after a corrupt one.
     pub(crate) detached: Vec<IndexedBlock>,
     pub(crate) unknown: Vec<UnknownBlock>,
     /// The region's range in the file, and the position up to which it is scanned.
@@ -53,7 +54,8 @@ pub(crate) struct IndexedBlock {
     pub(crate) controls: Vec<Control>,
 }
 
-/// A record that affects how others are replayed: an invalidation, a creation or a cancellation.
+/// A journal record that affects how others are replayed: an invalidation, a creation or a cancellation. It is
+/// unrelated to Kafka's control records.
 #[derive(Debug)]
 pub(crate) struct Control {
     /// Its index among the records of its block.

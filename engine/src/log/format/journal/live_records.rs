@@ -55,8 +55,8 @@ pub(crate) fn unknown_version(file: &BlockIndex) -> Option<u16> {
     unknown.find(|block| block.starts_region || nonces.contains(&block.nonce)).map(|block| block.version)
 }
 
-/// The live records of `file`. They end at the first missing block, which is damage if a later block records it as
-/// durable.
+/// The live records of `file`. They end at the first missing block, which counts as corruption if a later block records
+/// it as durable.
 pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     if !file.has_journal_length() {
         return Err(JournalDamage { position: file.file_bytes, sequence: 0 });
@@ -71,7 +71,7 @@ pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, Journal
     let detached = file.regions.iter().flat_map(|region| &region.detached).map(|found| &found.block);
     let detached = detached.filter(|block| block.nonce == newest.nonce);
 
-    // The newest blocks say where replay starts, and how far the journal must at least reach.
+    // The newest blocks record where replay starts (`needed`), and up to which block none may be missing (`durable`).
     let needed = runs.last().and_then(|run| run.last()).map_or(0, |found| found.block.needed);
     let needed = detached.clone().map(|block| block.needed).fold(needed, u64::max);
     let in_runs = runs.iter().copied().flatten();
@@ -91,7 +91,7 @@ pub(crate) fn read_journal(file: &BlockIndex) -> Result<LiveRecords<'_>, Journal
     LiveRecords::of(&file.path, blocks)
 }
 
-/// The intact blocks of a corrupt journal that are still needed, also those after the damage.
+/// The records of a corrupt journal's intact blocks that are still needed, including those after the corruption.
 pub(crate) fn salvage(file: &BlockIndex) -> Result<LiveRecords<'_>, JournalDamage> {
     let newest = file.regions.iter().flat_map(|region| &region.run).max_by_key(|found| found.block.sequence);
     let all = file.regions.iter().flat_map(|region| region.run.iter().chain(&region.detached));
@@ -244,7 +244,7 @@ mod tests {
             File { bytes: vec![0; REGION * JOURNAL_REGIONS] }
         }
 
-        /// Writes block `sequence` as the n-th of a region. An empty text makes its record an invalidation.
+        /// Writes block `sequence` as the n-th of a region. An empty `text` makes its record an invalidation.
         fn put(&mut self, region: usize, n: usize, sequence: u64, needed: u64, text: &'static [u8]) -> &mut File {
             let block = Block { sequence, nonce: 9, needed, durable: sequence.saturating_sub(3) };
             let sealed =

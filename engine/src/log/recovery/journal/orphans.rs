@@ -1,8 +1,8 @@
 //! Keeps the records of a journal whose segment is missing at startup, in `-stray` directories. They may exist nowhere
 //! else, even if the missing files are restored later.
 //!
-//! Most such records are of deleted topics or expired segments. Only the log directory's owner knows which logs should
-//! exist.
+//! Most such records belong to deleted topics or expired segments. Only the caller, which owns the log directory, knows
+//! which logs should exist.
 
 use super::replay::live_records;
 use crate::io::{Op, OpenMode};
@@ -34,8 +34,8 @@ struct StrayFile {
     next_offset: i64,
 }
 
-/// The logs that lack a segment for another reason than retention, which removes the oldest. Only those segments stay
-/// in `missing`.
+/// Returns the logs with a missing segment that retention cannot explain, and keeps only such segments in `missing`.
+/// Retention deletes only the oldest segments.
 pub(crate) async fn affected_logs(
     io: &Io,
     missing: &mut MissingSegments,
@@ -59,7 +59,7 @@ fn logs_of(missing: &MissingSegments) -> Vec<LogKey> {
 /// Durably copies the batches of the `missing` segments of the `wanted` logs, from each log's start offset on. Returns
 /// the end offset of each segment's batches. A failure leaves no directory.
 ///
-/// `wanted` has the directory that a log should have, its start offset, and the label of its stray directory.
+/// For each log, `wanted` gives its partition directory, its log start offset and the label of its stray directory.
 pub(crate) async fn set_aside(
     io: &Io,
     journals: &[(PathBuf, BlockIndex)],
@@ -81,7 +81,7 @@ pub(crate) async fn set_aside(
 
     if let Err(error) = copy(io, journals, &mut files, window_bytes).await {
         for stray in &dirs {
-            // The journal stays, so the next start begins again.
+            // The journal is kept, so the next startup repeats the copy.
             let _ = file_ops::remove_dir_all(io, stray).await;
         }
         return Err(error);

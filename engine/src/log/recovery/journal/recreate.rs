@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Logs that are created concurrently, so that their flushes can be merged.
+/// How many logs are created concurrently, so that their flushes can be merged.
 const CREATE_CONCURRENCY: usize = 32;
 
 /// Durably creates what is missing in `log_dir`, and removes only temporary files. Returns whether the journals had any
@@ -44,11 +44,11 @@ pub(crate) async fn recreate(
 async fn create(io: &Io, dir: &Path, header: &RecordHeader, creation: &Creation<'_>) -> io::Result<()> {
     let segment = names::segment(dir, header.base);
     let exists = file_ops::if_exists(OpenFile::open(io, &segment, OpenMode::Read).await)?.is_some();
-    // A first segment gets its name only after its log's identity files are durable.
+    // A log's first segment gets its final name only after the files that record its topic id are durable.
     let needs_dir = creation.has_new_dir && !exists;
     match topic_file::read_topic_id(io, dir, header.partition).await?.0 {
         Some(uid) if uid != header.topic_id => return Ok(()),
-        // The log was deleted, or the replay reports a directory without an identity.
+        // Either the log was deleted, or its directory has no topic id, which the replay reports.
         None if !needs_dir => return Ok(()),
         Some(_) | None => {}
     }

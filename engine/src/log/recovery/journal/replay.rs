@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How many logs are written and flushed concurrently. A disk flushes many in little more than the time of one.
+/// How many logs are written and flushed concurrently. Many concurrent flushes take little longer than a single one.
 const REPLAY_CONCURRENCY: usize = 64;
 
 /// The positions and batches of each segment's records, by base offset. The positions ascend, unless the log was
@@ -58,10 +58,12 @@ pub(crate) fn live_records<'a>(path: &Path, file: &'a BlockIndex) -> Result<Live
     live.map_err(damaged)
 }
 
-/// Durably writes the records of `journals` to the segments of `logs`, and returns the segments that are missing. It
-/// fails if a record of a missing log could belong to one of the `unknown` directories, which are keyed by partition.
+/// Durably writes the records of `journals` to the segments of `logs`, and returns the segments that are missing.
+/// `unknown` has the directories without a known topic id, keyed by partition. The replay fails if a record of a
+/// missing log could belong to one of them.
 ///
-/// It holds `window_bytes` of a journal at a time. Each window costs a flush of the segments that it has records for.
+/// It keeps `window_bytes` of a journal in memory at a time. Each window costs a flush of the segments that it has
+/// records for.
 pub(crate) async fn replay(
     io: &Io,
     journals: &[(PathBuf, BlockIndex)],

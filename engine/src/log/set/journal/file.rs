@@ -1,4 +1,4 @@
-//! The I/O on a journal's file that falls to this shard: creating, opening, writing, growing and removing it.
+//! This shard's share of the I/O on a journal's file: creating, opening, writing, growing and removing it.
 //!
 //! The journal's shared state decides which shard takes each [`Step`]. This module reports the results back to it.
 
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Each shard has its own descriptor, because an operation belongs to one driver.
+/// This shard's descriptor of the journal. Each shard opens its own, because a file id is valid in only one driver.
 pub(super) enum JournalFile {
     Closed { retry_at: Mono },
     Opening,
@@ -42,7 +42,7 @@ impl JournalFile {
 pub(in crate::log::set) enum FileOutcome {
     Created(io::Result<Created>),
     Opened(io::Result<Rc<OpenFile>>),
-    /// With the new size.
+    /// The result holds the new size of the ring.
     Grown(io::Result<u64>),
     Removed(io::Result<()>),
 }
@@ -77,7 +77,7 @@ impl LogSet {
         dir.device.with(|state, _| state.journal.external_prefix = prefix);
     }
 
-    /// What [`LogSet::place_journal`] was last given for the log directory `data`, unless its journal is disabled.
+    /// The prefix that [`LogSet::place_journal`] last set for the log directory `data`, unless its journal is disabled.
     pub fn journal_prefix(&self, data: &Path) -> Option<PathBuf> {
         let dir = self.dirs.find(data).filter(|dir| dir.journal.status.phase != Phase::Off)?;
         dir.device.with(|state, _| state.journal.external_prefix.clone())
@@ -89,7 +89,8 @@ impl LogSet {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
     }
 
-    /// A group commit went to its segment file only because there is no journal. After enough of those, one is created.
+    /// Counts a group commit that went to its segment file only because there is no journal. After enough of those, it
+    /// starts creating the journal.
     pub(in crate::log::set) fn count_small_flush(&mut self, index: usize) {
         let (dir, now) = (&self.dirs[index], self.now);
         if dir.journal.status.phase != Phase::Absent {
@@ -205,7 +206,8 @@ impl LogSet {
                 tracing::debug!(%data, %error, "the journal keeps its size for now");
                 dir.device.with(|state, _| state.journal.handle_growth_failure(now));
             }
-            // The error of a failed flush may belong to a block, whose own write would then not report it.
+            // The failed flush may have consumed the write-back error of a block, whose own write would then not report
+            // it.
             FileOutcome::Grown(Err(error)) => dir.fail_journal(&error),
 
             FileOutcome::Removed(Ok(())) => dir.device.with(|state, _| state.journal.handle_removed()),

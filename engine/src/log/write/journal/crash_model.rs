@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 const BYTES: u64 = JOURNAL_REGIONS as u64 * 4 * BLOCK_BYTES;
 
-/// A log, and the end of its bytes in a block.
+/// A log's index, and the segment position at which its record in a block ends.
 type LogEnd = (usize, u64);
 
 struct Model {
@@ -20,9 +20,9 @@ struct Model {
     file: Vec<u8>,
     /// The blocks in flight: sequence number, file offset and bytes.
     in_flight: Vec<(u64, u64, Slice)>,
-    /// Bytes of each log that were given to the journal, are durable there, and are flushed in the segment.
+    /// For each log, the bytes that were submitted to the journal, are durable there, and are flushed to the segment.
     logs: [(u64, u64, u64); 3],
-    /// The position of each log's oldest durable block that is not flushed.
+    /// For each log, the ring position of its oldest durable block whose batches are not flushed to the segment.
     pins: [Option<u64>; 3],
 }
 

@@ -62,7 +62,8 @@ impl Location {
         if free / SPACE_SHARE >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
-    /// Removes the journal durably. A link goes first, because one without its journal makes startup fail.
+    /// Removes the journal durably. If it has a link, that is removed first, because a link without its journal makes
+    /// startup fail.
     pub(crate) async fn remove(&self, io: &Io) -> io::Result<()> {
         file_ops::unlink(io, &self.entry).await?;
         file_ops::sync_dir(io, names::parent(&self.entry)).await?;
@@ -83,7 +84,8 @@ pub(crate) async fn create(
     closing: &Cell<bool>,
 ) -> io::Result<Created> {
     let nonce = io.random();
-    // Skip the directory flushes if possible: on the slow disks that need a journal most, each takes a second.
+    // Skip the directory flushes if the directory exists: on the slow disks that need a journal most, each takes a
+    // second.
     let private = names::parent(&options.entry);
     if file_ops::if_exists(file_ops::list(io, private).await)?.is_none() {
         file_ops::create_private_dirs(io, names::parent(private)).await?;
@@ -141,7 +143,7 @@ pub(crate) async fn grow(
     let zeros = zeros.freeze();
 
     let [stride, from, to] = [file_bytes, sizes.start, sizes.end].map(|bytes| bytes / JOURNAL_REGIONS as u64);
-    // Each region gets one extent, however small the writes are.
+    // Preallocate, so that the added part of each region is one extent, however small the writes are.
     let allocate = |region| io.call(Op::Allocate { file: file.id, at: region * stride + from, len: to - from });
     for done in join_bounded(JOURNAL_REGIONS, (0..JOURNAL_REGIONS as u64).map(allocate)).await {
         match done.result {
@@ -156,7 +158,8 @@ pub(crate) async fn grow(
             return Err(io::ErrorKind::Interrupted.into());
         }
 
-        // All regions advance together, because on a slow disk each round of writes waits behind a flush of every log.
+        // Zero all regions concurrently, because on a slow disk each round of writes queues behind a flush of every
+        // log.
         let wanted = ZERO_BYTES.min((to - at) as usize) * JOURNAL_REGIONS;
         let admitted = scheduler.admit(io, Background::Maintenance, wanted).await;
         let len = (admitted / JOURNAL_REGIONS).next_multiple_of(BLOCK_BYTES as usize);

@@ -26,8 +26,8 @@ pub(crate) struct LogPins {
     due: u64,
 }
 
-/// Keeps the journal from the ring `position` on, until the segment with the base offset `base` is flushed up to the
-/// byte position `upto`.
+/// Prevents the journal from being overwritten from the ring `position` on, until the segment with the base offset
+/// `base` is flushed up to the byte position `upto`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pin {
     pub(crate) position: u64,
@@ -42,8 +42,8 @@ impl LogPins {
 }
 
 impl Pins {
-    /// Adds a pin, or extends the log's last one. A pin up to `flushing_upto` is not extended, because a requested
-    /// flush is about to release it.
+    /// Adds a pin, or extends the log's last one. A pin that ends at or below `flushing_upto` is not extended, because
+    /// a requested flush is about to release it.
     pub(crate) fn add(
         &mut self,
         (id, log): (LogId, &mut LogPins),

@@ -138,7 +138,8 @@ impl Queue {
         (group, tags, Block::len_with(bytes))
     }
 
-    /// Removes and returns the queued records. With `keeps_control_records`, those without batches stay.
+    /// Removes and returns the queued records. With `keeps_control_records`, invalidations and cancellations stay
+    /// queued.
     pub(super) fn reject(&mut self, keeps_control_records: bool) -> Vec<(Member, RecordTag)> {
         let (kept, rejected): (VecDeque<_>, _) =
             std::mem::take(self).records.into_iter().partition(|(_, record)| keeps_control_records && record.len == 0);

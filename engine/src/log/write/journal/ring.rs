@@ -11,12 +11,14 @@
 //!
 //! Only the front of each region is in use at first. The rest is a hole in the file, into which the journal grows.
 //!
-//! A *position* counts the bytes that the ring has passed. Unlike an offset in the file, it never wraps.
+//! A *ring position* counts the bytes that the ring has written or skipped since its creation. Unlike an offset in the
+//! file, it never wraps.
 
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
 use std::collections::VecDeque;
 
-/// Each block in flight carries a `T`, which comes back when the block is durable.
+/// The state of the journal's ring buffer. Each block in flight carries a `T`, which is returned when the block is
+/// durable.
 pub(super) struct Ring<T> {
     /// The distance between the starts of two regions in the file.
     stride: u64,
@@ -59,11 +61,11 @@ struct InFlightBlock<T> {
 /// Where the next block may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockSlot {
-    /// At this offset in the file, with at most this length.
+    /// The block can be written at this file offset, and may have at most this length.
     At(u64, u64),
-    /// Not yet: an empty block at this offset must first record that the next region is free.
+    /// The block must wait until an empty block at this file offset has recorded that the next region is free.
     EmptyBlockFirst(u64),
-    /// Nowhere: the next region is still needed, or the empty block that frees it is in flight.
+    /// There is no space: the next region is still needed, or the empty block that frees it is in flight.
     Full,
 }
 
@@ -208,7 +210,8 @@ impl<T: Default> Ring<T> {
         durable
     }
 
-    /// The journal has failed: the blocks in flight count as never written.
+    /// Removes the blocks in flight after the journal has failed, and returns their payloads. They count as never
+    /// written.
     pub(super) fn abandon(&mut self) -> impl Iterator<Item = T> {
         self.in_flight.drain(..).map(|block| block.payload)
     }

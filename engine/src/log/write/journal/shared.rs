@@ -1,8 +1,8 @@
 //! The state of a journal that all shards share: the queue of records for the next block, and the life cycle of the
 //! file. It does no I/O.
 //!
-//! Any shard submits records. The shard that finds a block due writes it on behalf of all, and reports the result. Each
-//! shard then collects the [`Completion`]s of its own records.
+//! Any shard submits records. The shard that finds the next block due writes it on behalf of all shards, and reports
+//! the result. Each shard then collects the [`Completion`]s of its own records.
 //!
 //! ```text
 //!   Absent ─▶ Creating ─▶ Open ─▶ Failed ─▶ Off
@@ -68,7 +68,7 @@ enum Removal {
 
 struct Open {
     location: Location,
-    /// A random number in every block, so that record data cannot pass for a block.
+    /// A random number in every block's header, so that a producer's data cannot be mistaken for a block.
     nonce: u64,
     /// The file may hold creation records.
     takes_creations: bool,
@@ -76,7 +76,7 @@ struct Open {
     spacing: Spacing,
     /// When the last block was submitted.
     last_block_at: Mono,
-    /// The member that has set a timer for the end of the spacing interval.
+    /// The member that has set a timer for the earliest time of the next small block: see [`Spacing`].
     timer_owner: Option<Member>,
     /// Since when the ring has had no space for the next block.
     full_since: Option<Mono>,
@@ -172,7 +172,8 @@ impl Journal {
         }
     }
 
-    /// Counts a group commit that a journal would have taken. If it returns a size, the caller creates the file.
+    /// Counts a group commit that would have used the journal if it existed. If it returns a size, the caller creates
+    /// the file.
     pub(crate) fn count_small_flush(&mut self, now: Mono) -> Option<u64> {
         let State::Absent { file_bytes, flushes_left, retry_at } = &mut self.state else { return None };
         *flushes_left = flushes_left.saturating_sub(1);
@@ -217,7 +218,7 @@ impl Journal {
         (open.is_growing, open.is_write_back_late) = (false, false);
     }
 
-    /// There was no space to grow into.
+    /// [`Step::Grow`] has failed for lack of a resource such as disk space. It is retried after a backoff.
     pub(crate) fn handle_growth_failure(&mut self, now: Mono) {
         let State::Open(open) = &mut self.state else { return };
         (open.is_growing, open.grow_retry_at) = (false, now.plus_millis(JOURNAL_RETRY_MS));
@@ -310,7 +311,8 @@ impl Journal {
         true
     }
 
-    /// The member has closed its logs cleanly. The last one to do so gets the file to remove.
+    /// Records that the member has closed its logs cleanly. For the last member, it returns the location of the file,
+    /// which the caller removes.
     pub(crate) fn leave(&mut self, me: Member) -> Option<Location> {
         let shard = &mut self.members[me.0];
         (shard.has_left, shard.pins) = (true, PinSummary::default());
@@ -319,8 +321,8 @@ impl Journal {
         Some(location)
     }
 
-    /// The member's shard has stopped. Unless it has [left](Journal::leave), its pins stay, and its writes will never
-    /// be reported.
+    /// Records that the member's shard has stopped. Unless it has [left](Journal::leave), its pins are never released,
+    /// and the results of its writes are never reported.
     pub(crate) fn abandon(&mut self, me: Member) {
         let is_writing = |open: &Open| open.ring.in_flight_blocks().any(|block| block.writer == Some(me));
         let is_waiting = self.queue.owners().any(|owner| owner == me);
@@ -349,7 +351,8 @@ impl Journal {
     fn next_block(&mut self, me: Member, now: Mono) -> Option<Step> {
         let State::Open(open) = &mut self.state else { return None };
 
-        // Small blocks go one at a time and are spaced out, so that more records share a flush. Large ones overlap.
+        // Small blocks are written one at a time and spaced out, so that more records share a flush. Large blocks are
+        // written concurrently.
         let (blocks_in_flight, is_large) =
             (open.ring.in_flight_blocks().len(), self.queue.bytes() >= self.policy.overlap_bytes);
         let earliest = open.last_block_at + open.spacing.interval();
@@ -420,8 +423,8 @@ impl Journal {
         (!is_bypassed).then_some(Step::RetryAt(deadline))
     }
 
-    /// Grows the journal if write-back is late, or the flush period is too short for each log to flush a large amount
-    /// at once.
+    /// Decides whether to grow the journal. It grows if write-back is late, or if the flush period is too short for
+    /// each log to accumulate a large write between flushes.
     fn next_growth(&mut self, oldest: Option<u64>, now: Mono) -> Option<Step> {
         let status = self.status();
         let State::Open(open) = &mut self.state else { return None };
@@ -436,7 +439,7 @@ impl Journal {
         let wanted_period = logs as u64 * self.policy.write_back_period();
         let (is_small, factor) =
             (status.flush_period() < wanted_period, if 2 * status.flush_period() < wanted_period { 4 } else { 2 });
-        // A journal that is hardly used is not worth zeroing more.
+        // A journal that is hardly used does not grow, because zeroing the added space would be wasted I/O.
         open.is_growing = (open.is_write_back_late || is_small) && status.position >= from / 8;
         open.is_growing.then(|| Step::Grow {
             location: open.location.clone(),

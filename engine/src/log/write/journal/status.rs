@@ -36,8 +36,8 @@ pub(crate) struct Status {
     pub(crate) record_bytes_max: u64,
     /// The journal accepts creation records.
     pub(crate) takes_creations: bool,
-    /// The bytes that the shard may still submit under the [in-flight
-    /// limit](crate::log::write::policy::FlushPolicy::journal_in_flight_bytes_max).
+    /// The bytes that the shard may still submit under the in-flight limit,
+    /// [`journal_in_flight_bytes_max`](crate::log::write::policy::FlushPolicy::journal_in_flight_bytes_max).
     pub(crate) submittable_bytes: u64,
     /// The ring position of the next block.
     pub(crate) position: u64,
@@ -54,7 +54,8 @@ impl Status {
         (self.bytes / 8 * 5).max(1)
     }
 
-    /// How much of the slack a pin at `oldest` has used up, in thousandths.
+    /// How much of the slack (a quarter of the ring) a pin at the ring position `oldest` has used up, in thousandths.
+    /// It is 0 until the pin is one flush period old.
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
         self.position.saturating_sub(oldest + self.flush_period()) * 1000 / (self.bytes / 4).max(1)
     }
@@ -77,7 +78,8 @@ pub(crate) enum Phase {
 
 /// An action that a shard performs on behalf of the journal.
 pub(crate) enum Step {
-    /// Write this block at this offset, and call [`Journal::handle_block_written`](super::Journal::handle_block_written) or
+    /// Write this block at this file offset, and call
+    /// [`Journal::handle_block_written`](super::Journal::handle_block_written) or
     /// [`Journal::fail`](super::Journal::fail).
     Write(u64, Block, RecordGroup),
     /// Extend the ring in a file of this size, and call [`Journal::handle_grown`](super::Journal::handle_grown).

@@ -1,4 +1,4 @@
-//! A segment writer's record of the bytes that were written to the journal, and of their write-back.
+//! A segment writer's bookkeeping of the bytes that were written to the journal, and of their write-back.
 
 use super::SegmentWriter;
 use crate::log::limits::BLOCK_BYTES;

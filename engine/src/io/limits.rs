@@ -11,10 +11,10 @@ pub(super) const RING_BUFFERS: u16 = 64;
 pub(super) const IOVECS_MAX: usize = 1024;
 
 /// The maximum number of datagrams in one GSO send: the kernel's UDP_MAX_SEGMENTS.
-pub(super) const SEGMENTS_MAX: usize = 64;
+pub(super) const GSO_SEGMENTS_MAX: usize = 64;
 
 /// The maximum total size of one GSO send, in bytes, which is the maximum UDP payload.
-pub(super) const SEGMENTS_BYTES_MAX: usize = 65_507;
+pub(super) const GSO_BYTES_MAX: usize = 65_507;
 
 /// The send and receive buffer size that a UDP socket requests, in bytes. It is meant to absorb a burst on a WAN link.
 /// The kernel may grant less (`net.core.rmem_max`).

@@ -8,28 +8,28 @@ use std::task::Poll;
 /// running futures are polled whenever one of their ops completes, so keep `at_once` to a few dozen.
 pub async fn join_bounded<F: Future>(at_once: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     assert!(at_once > 0, "without room for one, none would ever begin");
-    let mut ended: Vec<Option<F::Output>> = Vec::new();
+    let mut outputs: Vec<Option<F::Output>> = Vec::new();
     let mut running: Vec<(usize, Pin<Box<F>>)> = Vec::with_capacity(at_once);
     let mut waiting = futures.into_iter().fuse();
     poll_fn(|context| {
         loop {
             running.retain_mut(|(at, future)| match future.as_mut().poll(context) {
                 Poll::Ready(value) => {
-                    ended[*at] = Some(value);
+                    outputs[*at] = Some(value);
                     false
                 }
                 Poll::Pending => true,
             });
-            let begun = ended.len();
+            let started = outputs.len();
             for future in waiting.by_ref().take(at_once - running.len()) {
-                running.push((ended.len(), Box::pin(future)));
-                ended.push(None);
+                running.push((outputs.len(), Box::pin(future)));
+                outputs.push(None);
             }
-            if ended.len() == begun {
+            if outputs.len() == started {
                 return if running.is_empty() { Poll::Ready(()) } else { Poll::Pending };
             }
         }
     })
     .await;
-    ended.into_iter().flatten().collect()
+    outputs.into_iter().flatten().collect()
 }

@@ -9,7 +9,7 @@
 
 use super::socket::{self, set};
 use super::{check, vectors};
-use crate::io::limits::{SEGMENTS_BYTES_MAX, SEGMENTS_MAX, UDP_SOCKET_BYTES};
+use crate::io::limits::{GSO_BYTES_MAX, GSO_SEGMENTS_MAX, UDP_SOCKET_BYTES};
 use crate::io::{DATAGRAM_PIECES_MAX, DATAGRAM_ROOM, Datagrams, Ecn};
 use crate::mem::{Buf, Slice};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
@@ -153,7 +153,7 @@ impl MessageHeader {
         assert!(bufs.len() <= DATAGRAM_PIECES_MAX, "a send of datagrams in {} pieces", bufs.len());
         assert!(datagrams.each > 0 || total == 0, "{total} bytes in datagrams of none");
 
-        let count = if uses_gso { (SEGMENTS_BYTES_MAX / datagrams.each.max(1)).clamp(1, SEGMENTS_MAX) } else { 1 };
+        let count = if uses_gso { (GSO_BYTES_MAX / datagrams.each.max(1)).clamp(1, GSO_SEGMENTS_MAX) } else { 1 };
         let bytes = (count * datagrams.each).min(total - sent);
         vectors::remaining(bufs, sent, &mut self.iovecs);
         truncate_iovecs(&mut self.iovecs, bytes);
@@ -211,12 +211,12 @@ impl MessageHeader {
         assert!(*at + space as usize <= CONTROL_BYTES, "all control messages fit");
         // SAFETY: all zeros is a valid cmsghdr. A struct literal is not portable: musl's has a private field and
         // different field types.
-        let mut msghdr: libc::cmsghdr = unsafe { std::mem::zeroed() };
-        (msghdr.cmsg_len, msghdr.cmsg_level, msghdr.cmsg_type) = (len as _, level, kind);
+        let mut cmsghdr: libc::cmsghdr = unsafe { std::mem::zeroed() };
+        (cmsghdr.cmsg_len, cmsghdr.cmsg_level, cmsghdr.cmsg_type) = (len as _, level, kind);
         let message = self.control.0[*at..].as_mut_ptr().cast::<libc::cmsghdr>();
         // SAFETY: the message fits the buffer. The buffer is aligned for `cmsghdr`, and CMSG_SPACE keeps `at` aligned.
         unsafe {
-            message.write(msghdr);
+            message.write(cmsghdr);
             libc::CMSG_DATA(message).cast::<T>().write_unaligned(value);
         }
         *at += space as usize;

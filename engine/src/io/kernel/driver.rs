@@ -60,9 +60,9 @@ impl Common {
         }
         for done in self.ready.iter_mut().filter(|done| matches!(done.op, Op::Connect { .. })) {
             self.connecting -= 1;
-            let was_in_time = self.deadlines.cancel(done.token).is_some();
+            let is_before_deadline = self.deadlines.cancel(done.token).is_some();
             let is_cancelled = matches!(&done.result, Err(error) if error.kind() == io::ErrorKind::Interrupted);
-            if is_cancelled && !was_in_time {
+            if is_cancelled && !is_before_deadline {
                 done.result = Err(io::Error::from_raw_os_error(libc::ETIMEDOUT));
             }
         }

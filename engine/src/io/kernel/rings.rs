@@ -18,41 +18,41 @@ const RING: &str = "anon_inode:[io_uring]";
 
 /// The maximum number of attempts to create and identify a driver's rings.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
-const TRIES: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
-/// Runs `make` while no other thread creates rings.
-pub(in crate::io) fn exclusively<T>(make: impl FnOnce() -> T) -> T {
+/// Runs `create` while no other thread creates rings.
+pub(in crate::io) fn exclusively<T>(create: impl FnOnce() -> T) -> T {
     // The lock guards no data, so poisoning is harmless.
     let _guard = CREATION_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    make()
+    create()
 }
 
-/// Runs `make`, and returns the rings that appeared meanwhile.
+/// Runs `create`, and returns the rings that appeared meanwhile.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
-fn with_new_rings<T>(make: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
-    let (before, made, mut after) = exclusively(|| (rings(), make(), rings()));
+fn with_new_rings<T>(create: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
+    let (before, created, mut after) = exclusively(|| (rings(), create(), rings()));
     after.retain(|ring| !before.contains(ring));
-    (made, after)
+    (created, after)
 }
 
-/// Runs `make`, which creates `count` rings, and returns their descriptors, or none if they cannot be identified. If
+/// Runs `create`, which creates `count` rings, and returns their descriptors, or none if they cannot be identified. If
 /// another thread closes a ring meanwhile, a new ring may reuse its descriptor number and not appear to be new, so
-/// `make` is retried.
+/// `create` is retried.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 pub(in crate::io) fn create_and_find<T, E>(
     count: usize,
-    make: impl Fn() -> Result<T, E>,
+    create: impl Fn() -> Result<T, E>,
 ) -> Result<(T, Vec<RawFd>), E> {
-    let mut tries = 0;
+    let mut attempts = 0;
     loop {
-        let (made, rings) = with_new_rings(&make);
-        let made = made?;
-        tries += 1;
+        let (created, rings) = with_new_rings(&create);
+        let created = created?;
+        attempts += 1;
         if rings.len() == count {
-            return Ok((made, rings));
+            return Ok((created, rings));
         }
-        if tries == TRIES {
-            return Ok((made, Vec::new()));
+        if attempts == ATTEMPTS_MAX {
+            return Ok((created, Vec::new()));
         }
     }
 }

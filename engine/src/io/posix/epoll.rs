@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sources_travel_through_the_kernel() {
+    fn sources_round_trip_through_event_data() {
         for source in
             [Source::Waker, Source::Listener(ListenerId(7)), Source::Conn(ConnId(u32::MAX)), Source::Udp(UdpId(3))]
         {

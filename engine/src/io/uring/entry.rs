@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_receive_into_any_buffer_asks_for_bytes() {
+    fn a_receive_into_a_provided_buffer_has_a_length() {
         // SAFETY: an entry is the kernel's io_uring_sqe, 64 bytes of integers without padding.
         let entry: [u32; 16] = unsafe { std::mem::transmute(of(0, Call::RecvAny)) };
         assert_eq!(entry[6], RECV_BUFFER_BYTES as u32, "the length is the seventh word");

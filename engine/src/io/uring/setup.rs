@@ -192,22 +192,22 @@ pub(in crate::io) fn require(needs: &[(u8, &'static str)]) -> Result<Probe, Urin
 
 fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
     let mut entries = *RING_ENTRIES.end();
-    let mut uncharged = Instant::now();
+    let mut teardown_deadline = Instant::now();
     loop {
-        let made: Result<Vec<Ring>, UringRefused> = (0..count).map(|_| ring(kernel, entries)).collect();
-        match made {
+        let created: Result<Vec<Ring>, UringRefused> = (0..count).map(|_| ring(kernel, entries)).collect();
+        match created {
             Ok(rings) => {
                 rings.first().map_or(Ok(()), |ring| check(&ring.ring))?;
                 return Ok(rings);
             }
             // The rings of the failed attempt count against the locked-memory limit until the kernel has torn them
             // down.
-            Err(UringRefused::NoMemory(_)) if Instant::now() < uncharged => {
+            Err(UringRefused::NoMemory(_)) if Instant::now() < teardown_deadline => {
                 std::thread::sleep(Duration::from_millis(5))
             }
             Err(UringRefused::NoMemory(_)) if entries > *RING_ENTRIES.start() => {
                 entries /= 2;
-                uncharged = Instant::now() + Duration::from_millis(RING_TEARDOWN_MS);
+                teardown_deadline = Instant::now() + Duration::from_millis(RING_TEARDOWN_MS);
             }
             Err(refused) => return Err(refused),
         }

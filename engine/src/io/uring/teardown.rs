@@ -57,11 +57,11 @@ impl UringDriver {
     /// As [`UringDriver::handle_completion`], without resubmitting or reporting the op.
     fn discard_completion(&mut self, slot: u32, result: i32, flags: u32) {
         self.zero_copy.expect_notification(slot, flags);
-        let over = match cqueue::notif(flags) {
+        let finished = match cqueue::notif(flags) {
             true => self.zero_copy.on_notification(slot, result),
             false => self.zero_copy.on_result(slot, Ok(0)),
         };
-        if over.is_some() {
+        if finished.is_some() {
             discard_op(self.ring_ops.remove(slot), result);
         }
     }

@@ -51,7 +51,7 @@ pub async fn accept_journal_loss(
             intact.push(load(io, path).await.map_err(io::Error::other)?);
         }
     }
-    let dirs = HashMap::from_iter(logs.iter().map(|(dir, uid, partition)| ((*uid, *partition), dir.clone())));
+    let dirs = HashMap::from_iter(logs.iter().map(|(dir, topic_id, partition)| ((*topic_id, *partition), dir.clone())));
     replay(io, &intact, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
     remove(io, intact).await.map_err(io::Error::other)?;
 
@@ -65,10 +65,10 @@ pub async fn accept_journal_loss(
     }
 
     let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(private)).await?;
-    let skips = logs.iter().map(|(dir, uid, partition)| async move {
+    let skips = logs.iter().map(|(dir, topic_id, partition)| async move {
         let skipped = async {
-            let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await?;
-            plan.apply(io, dir, *uid, *partition).await.map(|()| plan.skipped())
+            let plan = Plan::of(io, dir, *topic_id, *partition, &checkpoints.of(*topic_id, *partition)).await?;
+            plan.apply(io, dir, *topic_id, *partition).await.map(|()| plan.skipped())
         };
         skipped.await.map_err(|error| in_dir(dir, &error))
     });
@@ -90,8 +90,8 @@ pub async fn preview_journal_loss(
 ) -> io::Result<Vec<Vec<Range<i64>>>> {
     check_lost(io, journal).await?;
     let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(names::parent(journal))).await?;
-    let skips = logs.iter().map(|(dir, uid, partition)| async move {
-        let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await;
+    let skips = logs.iter().map(|(dir, topic_id, partition)| async move {
+        let plan = Plan::of(io, dir, *topic_id, *partition, &checkpoints.of(*topic_id, *partition)).await;
         plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
     });
     join_bounded(LOG_CONCURRENCY, skips).await.into_iter().collect()
@@ -118,25 +118,27 @@ struct Plan {
     /// The offset ranges to skip, each with its leader epoch: the gaps between segments that the journal would have
     /// filled, and the offsets after the log end offset that it may have held.
     fillers: Vec<(Range<i64>, i32)>,
-    mark: Option<CleanerCheckpoint>,
+    checkpoint: Option<CleanerCheckpoint>,
 }
 
 impl Plan {
-    async fn of(io: &Io, dir: &Path, uid: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
+    async fn of(io: &Io, dir: &Path, topic_id: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
         let owner = topic_file::read_topic_id(io, dir, partition).await?.0;
         // The directory still belongs to a deleted topic of the same name, so this log cannot have had any appends.
-        if owner.is_some_and(|other| other != uid) {
+        if owner.is_some_and(|other| other != topic_id) {
             return Ok(Plan::default());
         }
         let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
 
         // A directory without a topic id is renamed to `-stray` when the new one is created, so its contents are
         // ignored.
-        let (mut entries, mut known) = (Vec::new(), CleanerCheckpoint::default());
+        let (mut entries, mut existing) = (Vec::new(), CleanerCheckpoint::default());
         if !plan.needs_dir {
             entries = file_ops::list(io, dir).await?;
-            known =
-                cleaner_checkpoint::load(io, dir).await?.and_then(Result::ok).map_or(known, |found| found.checkpoint);
+            existing = cleaner_checkpoint::load(io, dir)
+                .await?
+                .and_then(Result::ok)
+                .map_or(existing, |found| found.checkpoint);
         }
         let has = |kind: FileKind| entries.iter().any(|entry| FileKind::of(&entry.name) == kind);
 
@@ -146,10 +148,10 @@ impl Plan {
             let next = bases.get(at + 1).copied();
             // Skip compacted segments. They were flushed before compaction, and the next startup may have to finish
             // swapping them in.
-            if next.is_some_and(|next| next <= known.gaps_below) {
+            if next.is_some_and(|next| next <= existing.gaps_below) {
                 continue;
             }
-            let gaps = !has(FileKind::Origin) || base < known.gaps_below;
+            let gaps = !has(FileKind::Origin) || base < existing.gaps_below;
             let limits = ScanLimits { gaps, has_gaps_file: has(FileKind::Gaps), ..ScanLimits::default() };
             let index = match (valid_part(io, dir, base, &limits).await?, next) {
                 (ValidPart::Sealed(index), _) => index,
@@ -171,17 +173,17 @@ impl Plan {
         let from = end.max(hints.start.unwrap_or(0));
         let upto = from.max(hints.recovery_point.unwrap_or(0)) + LOST_JOURNAL_OFFSETS;
         fillers.push((from..upto, epoch));
-        let mark = Some(CleanerCheckpoint { gaps_below: upto, first_dirty: known.first_dirty.min(from) });
-        Ok(Plan { fillers, mark, ..plan })
+        let checkpoint = Some(CleanerCheckpoint { gaps_below: upto, first_dirty: existing.first_dirty.min(from) });
+        Ok(Plan { fillers, checkpoint, ..plan })
     }
 
     fn skipped(&self) -> Vec<Range<i64>> {
         self.fillers.iter().map(|(offsets, _)| offsets.clone()).collect()
     }
 
-    async fn apply(&self, io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<()> {
+    async fn apply(&self, io: &Io, dir: &Path, topic_id: [u8; 16], partition: i32) -> io::Result<()> {
         if self.needs_dir {
-            partition_dir::create_partition_dir(io, dir, &uid, partition).await?;
+            partition_dir::create_partition_dir(io, dir, &topic_id, partition).await?;
         }
         for valid in &self.truncations {
             truncate(io, dir, valid).await?;
@@ -192,8 +194,8 @@ impl Plan {
 
         // The cleaner checkpoint is written last, because a repeated run skips the segments below its `gaps_below`. It
         // makes recovery accept batches that differ from the checkpointed header checksum.
-        match &self.mark {
-            Some(mark) => mark.write(io, dir).await,
+        match &self.checkpoint {
+            Some(checkpoint) => checkpoint.write(io, dir).await,
             None => Ok(()),
         }
     }
@@ -227,9 +229,13 @@ async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
     // Intact batches may follow a hole or a corrupt batch.
     let rest = valid.bytes..end_of_data(&file, valid.bytes).await?;
     if !rest.is_empty() {
-        let kept = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
-        tracing::warn!("{}: bytes {rest:?} follow its valid part, and are moved to {}", path.display(), kept.display());
-        stray_segments::keep_bytes(io, &path, rest, &kept).await?;
+        let stray_path = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
+        tracing::warn!(
+            "{}: bytes {rest:?} follow its valid part, and are moved to {}",
+            path.display(),
+            stray_path.display()
+        );
+        stray_segments::keep_bytes(io, &path, rest, &stray_path).await?;
     }
     file_ops::unlink(io, &names::index(dir, valid.base_offset)).await?;
     file_ops::truncate(io, &path, valid.bytes).await

@@ -130,7 +130,7 @@ impl Block {
 
     /// Decodes the block at the start of `bytes`. Returns it with its records and its padded size, or `None` if it is
     /// invalid.
-    pub(crate) fn open(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
         let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
         let end = HEADER_LEN.checked_add(u32_at(header, 12) as usize)?;
         let (body, rest) = bytes.split_at_checked(end)?;
@@ -278,7 +278,7 @@ mod tests {
         RecordHeader { kind, topic_id: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
     }
 
-    fn sealed() -> Slice {
+    fn encoded() -> Slice {
         let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
         BLOCK.encode_with_records([(header(1), &two[..]), (header(2), &[])].into_iter())
     }
@@ -287,16 +287,16 @@ mod tests {
     fn a_link_is_not_a_block_and_is_checksummed() {
         let link = Link { target: "/mnt/journal/a.rjnl".into() };
         let mut file = link.encode();
-        assert_eq!((Link::decode(&file), Block::open(&file), Link::decode(&sealed())), (Some(link), None, None));
+        assert_eq!((Link::decode(&file), Block::decode(&file), Link::decode(&encoded())), (Some(link), None, None));
         file[HEADER_LEN] ^= 1;
         assert_eq!(Link::decode(&file), None);
     }
 
     #[test]
     fn a_block_round_trips() {
-        let bytes = sealed();
+        let bytes = encoded();
         assert_eq!(bytes.len() as u64, BLOCK_BYTES);
-        let (block, records, len) = Block::open(&bytes).unwrap();
+        let (block, records, len) = Block::decode(&bytes).unwrap();
         assert_eq!((block, len), (BLOCK, BLOCK_BYTES));
         let (first, rest) = RecordHeader::next(records).unwrap();
         assert_eq!(first, (header(1), &b"onetwo"[..]));
@@ -316,15 +316,15 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_truncation_is_detected() {
-        let bytes = sealed();
+        let bytes = encoded();
         let used = HEADER_LEN + 2 * RECORD_HEADER_LEN + 6 + CRC_LEN;
         for bit in 0..used * 8 {
             let mut bad = bytes.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Block::open(&bad), None, "bit {bit}");
+            assert_eq!(Block::decode(&bad), None, "bit {bit}");
         }
         for len in 0..used {
-            assert_eq!(Block::open(&bytes[..len]), None, "{len} bytes");
+            assert_eq!(Block::decode(&bytes[..len]), None, "{len} bytes");
         }
     }
 

@@ -62,7 +62,7 @@ pub(crate) struct Control {
     pub(crate) index: usize,
     pub(crate) header: RecordHeader,
     /// Enough of its contents to decode a creation.
-    pub(crate) front: Vec<u8>,
+    pub(crate) prefix: Vec<u8>,
 }
 
 /// Bytes that look like a block of another format version.
@@ -164,7 +164,7 @@ impl Region {
                 break;
             }
 
-            let step = self.index_block(rest, len.and_then(|_| Block::open(rest))).min(rest.len() as u64);
+            let step = self.index_block(rest, len.and_then(|_| Block::decode(rest))).min(rest.len() as u64);
             self.scanned += step;
             done += step as usize;
         }
@@ -173,8 +173,8 @@ impl Region {
 
     /// Indexes whatever starts at `self.scanned`, and returns the distance to the next position at which a block may
     /// start.
-    fn index_block(&mut self, bytes: &[u8], opened: Option<(Block, &[u8], u64)>) -> u64 {
-        let Some((block, records, len)) = opened else {
+    fn index_block(&mut self, bytes: &[u8], decoded: Option<(Block, &[u8], u64)>) -> u64 {
+        let Some((block, records, len)) = decoded else {
             let starts_region = self.scanned == self.range.start;
             let unknown = Block::of_unknown_version(bytes);
             self.unknown.extend(unknown.map(|(version, nonce)| UnknownBlock { version, nonce, starts_region }));
@@ -189,8 +189,8 @@ impl Region {
         let controls =
             RecordHeader::records(records).enumerate().filter(|(_, (header, _))| header.kind != RecordKind::Batches);
         let controls = controls.map(|(index, (header, bytes))| {
-            let front = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
-            Control { index, header, front }
+            let prefix = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
+            Control { index, header, prefix }
         });
         let found = IndexedBlock { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
         if !continues_run {

@@ -119,7 +119,7 @@ impl<'a> LiveRecords<'a> {
                     }
                     RecordKind::Creation => {
                         let damage = JournalDamage { position: found.range.end, sequence: found.block.sequence };
-                        let (creation, _) = Creation::decode(&control.front).ok_or(damage)?;
+                        let (creation, _) = Creation::decode(&control.prefix).ok_or(damage)?;
                         creations.push((ordinal, header, creation));
                         uncancelled.insert(segment_of(&header));
                     }
@@ -201,7 +201,8 @@ impl Window {
         let (mut verified, mut at) = (Vec::with_capacity(blocks.len()), 0);
         for found in blocks {
             let sequence = found.block.sequence;
-            let Some((_, records, _)) = Block::open(&bytes[at..]).filter(|(block, _, _)| *block == found.block) else {
+            let Some((_, records, _)) = Block::decode(&bytes[at..]).filter(|(block, _, _)| *block == found.block)
+            else {
                 let message = format!("block {sequence} of the journal has changed since it was first read");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             };
@@ -231,8 +232,8 @@ mod tests {
 
     const REGION: usize = 4 * BLOCK_BYTES as usize;
 
-    fn header(uid: u8, position: u64) -> RecordHeader {
-        RecordHeader { kind: RecordKind::Batches, topic_id: [uid; 16], partition: 0, base: 0, position }
+    fn header(topic: u8, position: u64) -> RecordHeader {
+        RecordHeader { kind: RecordKind::Batches, topic_id: [topic; 16], partition: 0, base: 0, position }
     }
 
     struct File {
@@ -247,10 +248,10 @@ mod tests {
         /// Writes block `sequence` as the n-th of a region. An empty `text` makes its record an invalidation.
         fn put(&mut self, region: usize, n: usize, sequence: u64, needed: u64, text: &'static [u8]) -> &mut File {
             let block = Block { sequence, nonce: 9, needed, durable: sequence.saturating_sub(3) };
-            let sealed =
+            let encoded =
                 block.encode_with_records([(header(1, sequence), &[Slice::from_static(text)][..])].into_iter());
             let at = region * REGION + n * BLOCK_BYTES as usize;
-            self.bytes[at..at + sealed.len()].copy_from_slice(&sealed);
+            self.bytes[at..at + encoded.len()].copy_from_slice(&encoded);
             self
         }
 

@@ -47,7 +47,7 @@ async fn create(io: &Io, dir: &Path, header: &RecordHeader, creation: &Creation<
     // A log's first segment gets its final name only after the files that record its topic id are durable.
     let needs_dir = creation.has_new_dir && !exists;
     match topic_file::read_topic_id(io, dir, header.partition).await?.0 {
-        Some(uid) if uid != header.topic_id => return Ok(()),
+        Some(topic_id) if topic_id != header.topic_id => return Ok(()),
         // Either the log was deleted, or its directory has no topic id, which the replay reports.
         None if !needs_dir => return Ok(()),
         Some(_) | None => {}

@@ -67,8 +67,8 @@ impl Model {
         let payload: usize = records.iter().map(|(_, slices)| RECORD_HEADER_LEN + slices[0].len()).sum();
         let len = Block::len_with(payload);
         let at = match self.ring.next_slot(len) {
-            BlockSlot::At(at, most) => {
-                assert!(len <= most);
+            BlockSlot::At(at, len_max) => {
+                assert!(len <= len_max);
                 at
             }
             BlockSlot::EmptyBlockFirst(at) => {
@@ -117,17 +117,17 @@ impl Model {
 
     /// Simulates a power failure, in which each sector of a write in flight is either written or not.
     fn check(&mut self) {
-        let mut left = self.file.clone();
+        let mut after_crash = self.file.clone();
         for (_, at, bytes) in &self.in_flight {
             let keep = self.rng.below(3);
             for (n, sector) in bytes.chunks(512).enumerate() {
                 if keep == 1 || (keep == 2 && self.rng.coin()) {
                     let at = *at as usize + n * 512;
-                    left[at..at + sector.len()].copy_from_slice(sector);
+                    after_crash[at..at + sector.len()].copy_from_slice(sector);
                 }
             }
         }
-        let live = records_of(&left).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
+        let live = records_of(&after_crash).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
         let mut found: BTreeMap<u8, u64> = BTreeMap::new();
         for (header, bytes) in live {
             let upto = header.position + bytes.len() as u64;

@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A journal takes at most the free space divided by this number, to leave the rest to segments.
-const SPACE_SHARE: u64 = 16;
+const FREE_SPACE_DIVISOR: u64 = 16;
 
 /// The paths of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Location {
     /// Fails unless the journal's disk can spare `bytes` more.
     pub(crate) async fn check_free_space(&self, io: &Io, bytes: u64) -> io::Result<()> {
         let free = file_ops::free_bytes(io, names::parent(self.file())).await?;
-        if free / SPACE_SHARE >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if free / FREE_SPACE_DIVISOR >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     /// Removes the journal durably. If it has a link, that is removed first, because a link without its journal makes
@@ -197,7 +197,7 @@ pub(crate) async fn open(io: &Io, path: &Path) -> io::Result<std::rc::Rc<OpenFil
 /// Halves the `wanted` size until it fits the `free` space. `None` if it would become too small to be useful.
 fn size_that_fits(wanted: u64, free: u64) -> Option<u64> {
     let sizes = std::iter::successors(Some(wanted), |bytes| Some(bytes / 2 / JOURNAL_UNIT * JOURNAL_UNIT));
-    sizes.take_while(|bytes| *bytes >= JOURNAL_BYTES_MIN).find(|bytes| free / SPACE_SHARE >= *bytes)
+    sizes.take_while(|bytes| *bytes >= JOURNAL_BYTES_MIN).find(|bytes| free / FREE_SPACE_DIVISOR >= *bytes)
 }
 
 #[cfg(test)]

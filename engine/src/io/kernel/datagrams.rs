@@ -9,7 +9,7 @@
 
 use super::socket::{self, set};
 use super::{check, vectors};
-use crate::io::limits::{SEGMENTS_BYTES_MAX, SEGMENTS_MAX, UDP_SOCKET_BYTES};
+use crate::io::limits::{GSO_BYTES_MAX, GSO_SEGMENTS_MAX, UDP_SOCKET_BYTES};
 use crate::io::{DATAGRAM_PIECES_MAX, DATAGRAM_ROOM, Datagrams, Ecn};
 use crate::mem::{Buf, Slice};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
@@ -18,10 +18,11 @@ use std::mem::size_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-/// Binds a socket with SO_REUSEPORT, and returns it with its address. Drivers that make the calls themselves need it
-/// non-blocking.
+/// Binds a socket with SO_REUSEPORT, and returns it with its address. `is_nonblocking` is for drivers that call
+/// `sendmsg` and `recvmsg` directly instead of through io_uring.
 pub(in crate::io) fn bind(address: SocketAddr, is_nonblocking: bool) -> io::Result<(OwnedFd, SocketAddr)> {
-    // With SO_REUSEPORT set, the kernel could assign a port that other sockets already share, and take their datagrams.
+    // Port 0 is bound exclusively. With SO_REUSEPORT set, the kernel could assign a port that other sockets already
+    // share, and this socket would receive some of their datagrams.
     open(address, is_nonblocking, address.port() == 0)
 }
 
@@ -133,7 +134,7 @@ impl MessageHeader {
                 }
                 _ => {}
             }
-            // SAFETY: as for the first.
+            // SAFETY: as for CMSG_FIRSTHDR above.
             next = unsafe { libc::CMSG_NXTHDR(&raw const self.msghdr, next) };
         }
         Some(datagrams)
@@ -152,7 +153,7 @@ impl MessageHeader {
         assert!(bufs.len() <= DATAGRAM_PIECES_MAX, "a send of datagrams in {} pieces", bufs.len());
         assert!(datagrams.each > 0 || total == 0, "{total} bytes in datagrams of none");
 
-        let count = if uses_gso { (SEGMENTS_BYTES_MAX / datagrams.each.max(1)).clamp(1, SEGMENTS_MAX) } else { 1 };
+        let count = if uses_gso { (GSO_BYTES_MAX / datagrams.each.max(1)).clamp(1, GSO_SEGMENTS_MAX) } else { 1 };
         let bytes = (count * datagrams.each).min(total - sent);
         vectors::remaining(bufs, sent, &mut self.iovecs);
         truncate_iovecs(&mut self.iovecs, bytes);
@@ -160,7 +161,7 @@ impl MessageHeader {
         let peer = SockAddr::from(datagrams.peer);
         self.msghdr = socket::message(&mut self.iovecs);
         self.msghdr.msg_namelen = peer.len();
-        // SAFETY: the crate's storage is the kernel's.
+        // SAFETY: a `SockAddr` is backed by a whole `sockaddr_storage`.
         self.peer = unsafe { *peer.as_ptr().cast() };
         self.msghdr.msg_name = (&raw mut self.peer).cast();
         self.msghdr.msg_control = self.control.0.as_mut_ptr().cast();
@@ -208,13 +209,14 @@ impl MessageHeader {
         // SAFETY: these macros only compute sizes.
         let (len, space) = unsafe { (libc::CMSG_LEN(size), libc::CMSG_SPACE(size)) };
         assert!(*at + space as usize <= CONTROL_BYTES, "all control messages fit");
-        // SAFETY: all zeros is a valid cmsghdr. musl's has a private field, and other types.
-        let mut msghdr: libc::cmsghdr = unsafe { std::mem::zeroed() };
-        (msghdr.cmsg_len, msghdr.cmsg_level, msghdr.cmsg_type) = (len as _, level, kind);
+        // SAFETY: all zeros is a valid cmsghdr. A struct literal is not portable: musl's has a private field and
+        // different field types.
+        let mut cmsghdr: libc::cmsghdr = unsafe { std::mem::zeroed() };
+        (cmsghdr.cmsg_len, cmsghdr.cmsg_level, cmsghdr.cmsg_type) = (len as _, level, kind);
         let message = self.control.0[*at..].as_mut_ptr().cast::<libc::cmsghdr>();
-        // SAFETY: the message fits the buffer, which is aligned as messages are, and so is every message's end.
+        // SAFETY: the message fits the buffer. The buffer is aligned for `cmsghdr`, and CMSG_SPACE keeps `at` aligned.
         unsafe {
-            message.write(msghdr);
+            message.write(cmsghdr);
             libc::CMSG_DATA(message).cast::<T>().write_unaligned(value);
         }
         *at += space as usize;
@@ -251,7 +253,7 @@ pub(in crate::io) fn recv(
     message_header: &mut MessageHeader,
 ) -> io::Result<(usize, Option<Datagrams>)> {
     let msghdr = message_header.for_receive(buf);
-    // SAFETY: the header points to memory of the envelope and to the spare capacity of `buf`, which live across the call.
+    // SAFETY: `msghdr` points into `message_header` and to the spare capacity of `buf`, which live across the call.
     let got = check(unsafe { libc::recvmsg(socket, msghdr, libc::MSG_DONTWAIT) } as i64)?;
     // SAFETY: the kernel wrote that many bytes.
     unsafe { buf.advance(got) };
@@ -269,7 +271,7 @@ pub(in crate::io) fn send(
 ) -> io::Result<usize> {
     let mut send = |uses_gso| {
         let msghdr = message_header.for_send(datagrams, bufs, sent, uses_gso);
-        // SAFETY: the header points to memory of the envelope and to slices of the op, which live across the call.
+        // SAFETY: `msghdr` points into `message_header` and `bufs`, which live across the call.
         check(unsafe { libc::sendmsg(socket, msghdr, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) } as i64)
     };
     match send(*uses_gso) {

@@ -42,7 +42,7 @@ impl Common {
         self.ready.push(OpCompletion { token, result, op });
     }
 
-    /// When a timer or a deadline is due.
+    /// The earliest expiry among the timers and connect timeouts.
     fn next_due(&self) -> Option<Mono> {
         self.timers.next().into_iter().chain(self.deadlines.next()).min()
     }
@@ -60,9 +60,9 @@ impl Common {
         }
         for done in self.ready.iter_mut().filter(|done| matches!(done.op, Op::Connect { .. })) {
             self.connecting -= 1;
-            let was_in_time = self.deadlines.cancel(done.token).is_some();
+            let is_before_deadline = self.deadlines.cancel(done.token).is_some();
             let is_cancelled = matches!(&done.result, Err(error) if error.kind() == io::ErrorKind::Interrupted);
-            if is_cancelled && !was_in_time {
+            if is_cancelled && !is_before_deadline {
                 done.result = Err(io::Error::from_raw_os_error(libc::ETIMEDOUT));
             }
         }

@@ -1,5 +1,5 @@
-//! Finds the descriptors of rings that tokio-uring and glommio create and hide, so that files can be registered with
-//! them.
+//! Serializes the creation of rings, and registers files with them. For that it also finds the descriptors of the rings
+//! that tokio-uring and glommio create but do not expose.
 //!
 //! Every driver creates its rings under one lock, so any ring that appears in `/proc/self/fd` meanwhile is that
 //! driver's.
@@ -16,42 +16,43 @@ static CREATION_LOCK: Mutex<()> = Mutex::new(());
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 const RING: &str = "anon_inode:[io_uring]";
 
-/// The attempts to create and identify a driver's rings.
+/// The maximum number of attempts to create and identify a driver's rings.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
-const TRIES: usize = 10;
+const ATTEMPTS_MAX: usize = 10;
 
-/// Runs `make` while no other thread creates rings.
-pub(in crate::io) fn exclusively<T>(make: impl FnOnce() -> T) -> T {
+/// Runs `create` while no other thread creates rings.
+pub(in crate::io) fn exclusively<T>(create: impl FnOnce() -> T) -> T {
     // The lock guards no data, so poisoning is harmless.
     let _guard = CREATION_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    make()
+    create()
 }
 
-/// Runs `make`, and returns the rings that appeared meanwhile.
+/// Runs `create`, and returns the rings that appeared meanwhile.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
-fn with_new_rings<T>(make: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
-    let (before, made, mut after) = exclusively(|| (rings(), make(), rings()));
+fn with_new_rings<T>(create: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
+    let (before, created, mut after) = exclusively(|| (rings(), create(), rings()));
     after.retain(|ring| !before.contains(ring));
-    (made, after)
+    (created, after)
 }
 
-/// Runs `make`, which creates `count` rings, and returns their descriptors; none if they cannot be identified. A ring
-/// that another thread closes meanwhile may pass its descriptor to a new one and hide it, so `make` is retried.
+/// Runs `create`, which creates `count` rings, and returns their descriptors, or none if they cannot be identified. If
+/// another thread closes a ring meanwhile, a new ring may reuse its descriptor number and not appear to be new, so
+/// `create` is retried.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 pub(in crate::io) fn create_and_find<T, E>(
     count: usize,
-    make: impl Fn() -> Result<T, E>,
+    create: impl Fn() -> Result<T, E>,
 ) -> Result<(T, Vec<RawFd>), E> {
-    let mut tries = 0;
+    let mut attempts = 0;
     loop {
-        let (made, rings) = with_new_rings(&make);
-        let made = made?;
-        tries += 1;
+        let (created, rings) = with_new_rings(&create);
+        let created = created?;
+        attempts += 1;
         if rings.len() == count {
-            return Ok((made, rings));
+            return Ok((created, rings));
         }
-        if tries == TRIES {
-            return Ok((made, Vec::new()));
+        if attempts == ATTEMPTS_MAX {
+            return Ok((created, Vec::new()));
         }
     }
 }
@@ -83,7 +84,7 @@ pub(in crate::io) fn hold(ring: RawFd, files: &[impl AsRawFd]) -> io::Result<()>
 mod tests {
     use super::*;
 
-    /// Each test opens and closes rings outside the lock, which the other would see.
+    /// Serializes the tests. Each opens and closes rings outside `CREATION_LOCK`, which the other test would see.
     static SERIAL: Mutex<()> = Mutex::new(());
 
     #[test]

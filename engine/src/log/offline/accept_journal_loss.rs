@@ -1,8 +1,8 @@
 //! `ringlog accept-loss` for a journal that is lost or corrupt.
 //!
-//! Nothing records which logs had records in it, or how many, because the checkpoint is seconds older. So every log
-//! skips more offsets than a journal can hold, with an empty batch as in [`accept_loss`](mod@super::accept_loss). A
-//! consumer that has read the lost records then misses no new one.
+//! It is unknown which logs had records in the journal, or how many, because the checkpoint lags by seconds. So every
+//! log skips more offsets than a journal can hold, with an empty batch as in [`accept_loss`](mod@super::accept_loss).
+//! The lost offsets are then never reused, so a consumer that has read them misses no new record.
 
 use super::verify::CheckpointState;
 use crate::log::dirs::recover_hints::RecoverHints;
@@ -25,14 +25,14 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Logs that are changed concurrently, so that their flushes can be merged.
+/// How many logs are changed concurrently, so that their flushes can be merged.
 const LOG_CONCURRENCY: usize = 16;
 
 /// Removes the lost `journal` of a log directory that nothing else uses, and returns the offsets that each of `logs`
 /// has skipped.
 ///
-/// `logs` are the directory, topic id and partition of all that it may have had records of. A missing directory is
-/// created. If this is interrupted, the journal still makes startup fail, and the call can be repeated.
+/// `logs` lists the directory, topic id and partition of every log that may have had records in the journal. A missing
+/// directory is created. If this is interrupted, the journal still makes startup fail, and the call can be repeated.
 pub async fn accept_journal_loss(
     io: &Io,
     journal: &Path,
@@ -51,11 +51,12 @@ pub async fn accept_journal_loss(
             intact.push(load(io, path).await.map_err(io::Error::other)?);
         }
     }
-    let dirs = HashMap::from_iter(logs.iter().map(|(dir, uid, partition)| ((*uid, *partition), dir.clone())));
+    let dirs = HashMap::from_iter(logs.iter().map(|(dir, topic_id, partition)| ((*topic_id, *partition), dir.clone())));
     replay(io, &intact, &dirs, &HashMap::new(), REPLAY_WINDOW_BYTES).await.map_err(io::Error::other)?;
     remove(io, intact).await.map_err(io::Error::other)?;
 
-    // A corrupt block costs only the logs that it had records of. Their later records follow a hole, and are set aside.
+    // Replay the intact blocks of a corrupt journal, so that only the logs with records in a corrupt block lose data.
+    // Their later records follow a hole in the segment, and are moved to a `-stray` directory.
     for path in &lost {
         if let Ok(corrupt) = BlockIndex::load(io, path).await {
             let journals = [(path.clone(), corrupt.ignoring_corruption())];
@@ -64,10 +65,10 @@ pub async fn accept_journal_loss(
     }
 
     let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(private)).await?;
-    let skips = logs.iter().map(|(dir, uid, partition)| async move {
+    let skips = logs.iter().map(|(dir, topic_id, partition)| async move {
         let skipped = async {
-            let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await?;
-            plan.apply(io, dir, *uid, *partition).await.map(|()| plan.skipped())
+            let plan = Plan::of(io, dir, *topic_id, *partition, &checkpoints.of(*topic_id, *partition)).await?;
+            plan.apply(io, dir, *topic_id, *partition).await.map(|()| plan.skipped())
         };
         skipped.await.map_err(|error| in_dir(dir, &error))
     });
@@ -89,8 +90,8 @@ pub async fn preview_journal_loss(
 ) -> io::Result<Vec<Vec<Range<i64>>>> {
     check_lost(io, journal).await?;
     let checkpoints = &CheckpointState::of_checkpoints(io, names::parent(names::parent(journal))).await?;
-    let skips = logs.iter().map(|(dir, uid, partition)| async move {
-        let plan = Plan::of(io, dir, *uid, *partition, &checkpoints.of(*uid, *partition)).await;
+    let skips = logs.iter().map(|(dir, topic_id, partition)| async move {
+        let plan = Plan::of(io, dir, *topic_id, *partition, &checkpoints.of(*topic_id, *partition)).await;
         plan.map(|plan| plan.skipped()).map_err(|error| in_dir(dir, &error))
     });
     join_bounded(LOG_CONCURRENCY, skips).await.into_iter().collect()
@@ -108,34 +109,36 @@ fn in_dir(dir: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", dir.display()))
 }
 
-/// What giving up the journal does to one log.
+/// The changes to one log when the loss of the journal is accepted.
 #[derive(Default)]
 struct Plan {
     needs_dir: bool,
     /// The valid parts of its unsealed segments.
     truncations: Vec<SegmentIndex>,
-    /// The holes that the journal would have filled, and the offsets after the log's end that it may have had, with
-    /// their leader epochs.
+    /// The offset ranges to skip, each with its leader epoch: the gaps between segments that the journal would have
+    /// filled, and the offsets after the log end offset that it may have held.
     fillers: Vec<(Range<i64>, i32)>,
-    mark: Option<CleanerCheckpoint>,
+    checkpoint: Option<CleanerCheckpoint>,
 }
 
 impl Plan {
-    async fn of(io: &Io, dir: &Path, uid: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
+    async fn of(io: &Io, dir: &Path, topic_id: [u8; 16], partition: i32, hints: &RecoverHints) -> io::Result<Plan> {
         let owner = topic_file::read_topic_id(io, dir, partition).await?.0;
-        // A log takes no records while a deleted topic has its name.
-        if owner.is_some_and(|other| other != uid) {
+        // The directory still belongs to a deleted topic of the same name, so this log cannot have had any appends.
+        if owner.is_some_and(|other| other != topic_id) {
             return Ok(Plan::default());
         }
         let mut plan = Plan { needs_dir: owner.is_none(), ..Plan::default() };
 
-        // A directory without an identity is renamed to `-stray` when the new one is created, so its contents are
+        // A directory without a topic id is renamed to `-stray` when the new one is created, so its contents are
         // ignored.
-        let (mut entries, mut known) = (Vec::new(), CleanerCheckpoint::default());
+        let (mut entries, mut existing) = (Vec::new(), CleanerCheckpoint::default());
         if !plan.needs_dir {
             entries = file_ops::list(io, dir).await?;
-            known =
-                cleaner_checkpoint::load(io, dir).await?.and_then(Result::ok).map_or(known, |found| found.checkpoint);
+            existing = cleaner_checkpoint::load(io, dir)
+                .await?
+                .and_then(Result::ok)
+                .map_or(existing, |found| found.checkpoint);
         }
         let has = |kind: FileKind| entries.iter().any(|entry| FileKind::of(&entry.name) == kind);
 
@@ -143,11 +146,12 @@ impl Plan {
         let (mut fillers, mut end, mut epoch) = (Vec::new(), 0, 0);
         for (at, &base) in bases.iter().enumerate() {
             let next = bases.get(at + 1).copied();
-            // These were flushed before they were compacted, and the next start may have to finish their swap.
-            if next.is_some_and(|next| next <= known.gaps_below) {
+            // Skip compacted segments. They were flushed before compaction, and the next startup may have to finish
+            // swapping them in.
+            if next.is_some_and(|next| next <= existing.gaps_below) {
                 continue;
             }
-            let gaps = !has(FileKind::Origin) || base < known.gaps_below;
+            let gaps = !has(FileKind::Origin) || base < existing.gaps_below;
             let limits = ScanLimits { gaps, has_gaps_file: has(FileKind::Gaps), ..ScanLimits::default() };
             let index = match (valid_part(io, dir, base, &limits).await?, next) {
                 (ValidPart::Sealed(index), _) => index,
@@ -156,12 +160,12 @@ impl Plan {
                     index
                 }
                 (ValidPart::OldFormat, Some(_)) => continue,
-                // Such a log takes no appends.
+                // A log whose last segment has a legacy message format accepts no appends.
                 (ValidPart::OldFormat, None) => return Ok(plan),
             };
 
             (end, epoch) = (index.end_offset, index.epochs.last().map_or(epoch, |&(newest, _)| newest));
-            // Kafka's compaction leaves gaps between segments.
+            // In a log that Kafka created, gaps between segments may come from compaction, so they are not filled.
             let hole = next.map(|next| end..next).filter(|hole| has(FileKind::Origin) && !hole.is_empty());
             fillers.extend(hole.map(|hole| (hole, epoch)));
         }
@@ -169,17 +173,17 @@ impl Plan {
         let from = end.max(hints.start.unwrap_or(0));
         let upto = from.max(hints.recovery_point.unwrap_or(0)) + LOST_JOURNAL_OFFSETS;
         fillers.push((from..upto, epoch));
-        let mark = Some(CleanerCheckpoint { gaps_below: upto, first_dirty: known.first_dirty.min(from) });
-        Ok(Plan { fillers, mark, ..plan })
+        let checkpoint = Some(CleanerCheckpoint { gaps_below: upto, first_dirty: existing.first_dirty.min(from) });
+        Ok(Plan { fillers, checkpoint, ..plan })
     }
 
     fn skipped(&self) -> Vec<Range<i64>> {
         self.fillers.iter().map(|(offsets, _)| offsets.clone()).collect()
     }
 
-    async fn apply(&self, io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<()> {
+    async fn apply(&self, io: &Io, dir: &Path, topic_id: [u8; 16], partition: i32) -> io::Result<()> {
         if self.needs_dir {
-            partition_dir::create_partition_dir(io, dir, &uid, partition).await?;
+            partition_dir::create_partition_dir(io, dir, &topic_id, partition).await?;
         }
         for valid in &self.truncations {
             truncate(io, dir, valid).await?;
@@ -188,10 +192,10 @@ impl Plan {
             write_filler(io, dir, offsets, *epoch).await?;
         }
 
-        // This comes last, because a repeated run skips the segments below the gap limit. It makes recovery accept
-        // batches that differ from the checkpointed header checksum.
-        match &self.mark {
-            Some(mark) => mark.write(io, dir).await,
+        // The cleaner checkpoint is written last, because a repeated run skips the segments below its `gaps_below`. It
+        // makes recovery accept batches that differ from the checkpointed header checksum.
+        match &self.checkpoint {
+            Some(checkpoint) => checkpoint.write(io, dir).await,
             None => Ok(()),
         }
     }
@@ -201,7 +205,7 @@ enum ValidPart {
     /// An index covers the whole file.
     Sealed(SegmentIndex),
     Unsealed(SegmentIndex),
-    /// The segment is left alone.
+    /// The segment has a legacy message format, and is not changed.
     OldFormat,
 }
 
@@ -225,15 +229,19 @@ async fn truncate(io: &Io, dir: &Path, valid: &SegmentIndex) -> io::Result<()> {
     // Intact batches may follow a hole or a corrupt batch.
     let rest = valid.bytes..end_of_data(&file, valid.bytes).await?;
     if !rest.is_empty() {
-        let kept = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
-        tracing::warn!("{}: bytes {rest:?} follow its valid part, and are moved to {}", path.display(), kept.display());
-        stray_segments::keep_bytes(io, &path, rest, &kept).await?;
+        let stray_path = names::segment(&names::stray_dir(dir, &partition_dir::random_id(io)), valid.end_offset);
+        tracing::warn!(
+            "{}: bytes {rest:?} follow its valid part, and are moved to {}",
+            path.display(),
+            stray_path.display()
+        );
+        stray_segments::keep_bytes(io, &path, rest, &stray_path).await?;
     }
     file_ops::unlink(io, &names::index(dir, valid.base_offset)).await?;
     file_ops::truncate(io, &path, valid.bytes).await
 }
 
-/// The end of the last block with anything but zeros from the position `from` on, or `from` if there is none.
+/// The end of the last block that has a non-zero byte at or after the position `from`, or `from` if there is none.
 async fn end_of_data(file: &OpenFile, from: u64) -> io::Result<u64> {
     let mut end = from;
     for at in (from - from % BLOCK_BYTES..file.len).step_by(READ_BYTES) {

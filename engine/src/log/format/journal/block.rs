@@ -1,10 +1,11 @@
-//! One block of a journal: a header, records, a checksum, and zeros up to the next whole block of the device.
+//! One block of a journal: a header, records, a checksum, and zero padding to a multiple of [`BLOCK_BYTES`].
 //!
 //! ```text
 //!  0        8  10 12      16        24     32      40       48          64           64 + n    68 + n
 //!  | magic | v | k | n   | sequence| nonce| needed| durable| zeros     | records    | CRC-32C | zeros ...
 //! ```
-//! The nonce is random for each file. No producer knows it, so record data cannot pass for a block.
+//! `v` is the format version, `k` the file kind, and `n` the length of the records. The nonce is random for each file.
+//! No producer knows it, so a producer's data cannot be mistaken for a block.
 
 use crate::log::format::envelope::MAGIC;
 use crate::log::limits::BLOCK_BYTES;
@@ -23,7 +24,7 @@ pub(crate) const HEADER_LEN: usize = 64;
 const CRC_LEN: usize = 4;
 /// The length of a [`RecordHeader`].
 pub(crate) const RECORD_HEADER_LEN: usize = 40;
-/// Bytes of the longest [`Creation`].
+/// The maximum length of an encoded [`Creation`].
 pub(crate) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
 
 /// The header fields of a block.
@@ -33,7 +34,7 @@ pub(crate) struct Block {
     pub(crate) sequence: u64,
     /// The file's nonce.
     pub(crate) nonce: u64,
-    /// The blocks below this sequence number are fully flushed to their segments.
+    /// The sequence number of the oldest block that replay needs. All earlier blocks are flushed to their segments.
     pub(crate) needed: u64,
     /// The blocks up to this sequence number were durable when this block was built.
     pub(crate) durable: u64,
@@ -75,10 +76,10 @@ pub(crate) struct RecordHeader {
     pub(crate) position: u64,
 }
 
-/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a
-/// checksum.
+/// The file in a log directory that points to a journal on another device. It is a regular file, not a symbolic link,
+/// and holds a header, that journal's path and a checksum.
 ///
-/// No journal has its length, so every release that does not know links refuses to start.
+/// Its length is never a valid journal length, so a release that does not support links refuses to start.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) target: PathBuf,
@@ -129,7 +130,7 @@ impl Block {
 
     /// Decodes the block at the start of `bytes`. Returns it with its records and its padded size, or `None` if it is
     /// invalid.
-    pub(crate) fn open(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
         let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
         let end = HEADER_LEN.checked_add(u32_at(header, 12) as usize)?;
         let (body, rest) = bytes.split_at_checked(end)?;
@@ -277,7 +278,7 @@ mod tests {
         RecordHeader { kind, topic_id: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
     }
 
-    fn sealed() -> Slice {
+    fn encoded() -> Slice {
         let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
         BLOCK.encode_with_records([(header(1), &two[..]), (header(2), &[])].into_iter())
     }
@@ -286,16 +287,16 @@ mod tests {
     fn a_link_is_not_a_block_and_is_checksummed() {
         let link = Link { target: "/mnt/journal/a.rjnl".into() };
         let mut file = link.encode();
-        assert_eq!((Link::decode(&file), Block::open(&file), Link::decode(&sealed())), (Some(link), None, None));
+        assert_eq!((Link::decode(&file), Block::decode(&file), Link::decode(&encoded())), (Some(link), None, None));
         file[HEADER_LEN] ^= 1;
         assert_eq!(Link::decode(&file), None);
     }
 
     #[test]
     fn a_block_round_trips() {
-        let bytes = sealed();
+        let bytes = encoded();
         assert_eq!(bytes.len() as u64, BLOCK_BYTES);
-        let (block, records, len) = Block::open(&bytes).unwrap();
+        let (block, records, len) = Block::decode(&bytes).unwrap();
         assert_eq!((block, len), (BLOCK, BLOCK_BYTES));
         let (first, rest) = RecordHeader::next(records).unwrap();
         assert_eq!(first, (header(1), &b"onetwo"[..]));
@@ -315,15 +316,15 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_truncation_is_detected() {
-        let bytes = sealed();
+        let bytes = encoded();
         let used = HEADER_LEN + 2 * RECORD_HEADER_LEN + 6 + CRC_LEN;
         for bit in 0..used * 8 {
             let mut bad = bytes.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Block::open(&bad), None, "bit {bit}");
+            assert_eq!(Block::decode(&bad), None, "bit {bit}");
         }
         for len in 0..used {
-            assert_eq!(Block::open(&bytes[..len]), None, "{len} bytes");
+            assert_eq!(Block::decode(&bytes[..len]), None, "{len} bytes");
         }
     }
 

@@ -13,16 +13,17 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// A header and a path fit into this many bytes.
+/// The maximum length of a link file, which holds a header and a path.
 const LINK_BYTES_MAX: u64 = 2 * BLOCK_BYTES;
 
-/// Well above the largest block that any release writes.
+/// The largest block length that the scan accepts from an unverified header. It is well above the largest block that
+/// any release writes.
 const CLAIMED_BYTES_MAX: u64 = 2 * JOURNAL_BLOCK_MAX;
 
 /// The locations of a journal's blocks.
 #[derive(Debug)]
 pub(crate) struct BlockIndex {
-    /// The journal itself, not a link to it.
+    /// The path of the journal itself, never that of a link to it.
     pub(crate) path: PathBuf,
     /// The file's length, without a trailer.
     pub(crate) file_bytes: u64,
@@ -36,7 +37,7 @@ pub(crate) struct BlockIndex {
 pub(crate) struct Region {
     /// The consecutive blocks from the start of the region.
     pub(crate) run: Vec<IndexedBlock>,
-    /// The valid blocks after those: leftovers of an earlier cycle, or blocks after a corrupt one.
+    /// The valid blocks after those: stale blocks from before the ring wrapped, or blocks after a corrupt one.
     pub(crate) detached: Vec<IndexedBlock>,
     pub(crate) unknown: Vec<UnknownBlock>,
     /// The region's range in the file, and the position up to which it is scanned.
@@ -53,14 +54,15 @@ pub(crate) struct IndexedBlock {
     pub(crate) controls: Vec<Control>,
 }
 
-/// A record that affects how others are replayed: an invalidation, a creation or a cancellation.
+/// A journal record that affects how others are replayed: an invalidation, a creation or a cancellation. It is
+/// unrelated to Kafka's control records.
 #[derive(Debug)]
 pub(crate) struct Control {
     /// Its index among the records of its block.
     pub(crate) index: usize,
     pub(crate) header: RecordHeader,
     /// Enough of its contents to decode a creation.
-    pub(crate) front: Vec<u8>,
+    pub(crate) prefix: Vec<u8>,
 }
 
 /// Bytes that look like a block of another format version.
@@ -162,7 +164,7 @@ impl Region {
                 break;
             }
 
-            let step = self.index_block(rest, len.and_then(|_| Block::open(rest))).min(rest.len() as u64);
+            let step = self.index_block(rest, len.and_then(|_| Block::decode(rest))).min(rest.len() as u64);
             self.scanned += step;
             done += step as usize;
         }
@@ -171,8 +173,8 @@ impl Region {
 
     /// Indexes whatever starts at `self.scanned`, and returns the distance to the next position at which a block may
     /// start.
-    fn index_block(&mut self, bytes: &[u8], opened: Option<(Block, &[u8], u64)>) -> u64 {
-        let Some((block, records, len)) = opened else {
+    fn index_block(&mut self, bytes: &[u8], decoded: Option<(Block, &[u8], u64)>) -> u64 {
+        let Some((block, records, len)) = decoded else {
             let starts_region = self.scanned == self.range.start;
             let unknown = Block::of_unknown_version(bytes);
             self.unknown.extend(unknown.map(|(version, nonce)| UnknownBlock { version, nonce, starts_region }));
@@ -187,8 +189,8 @@ impl Region {
         let controls =
             RecordHeader::records(records).enumerate().filter(|(_, (header, _))| header.kind != RecordKind::Batches);
         let controls = controls.map(|(index, (header, bytes))| {
-            let front = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
-            Control { index, header, front }
+            let prefix = bytes[..bytes.len().min(CREATION_LEN_MAX)].to_vec();
+            Control { index, header, prefix }
         });
         let found = IndexedBlock { block, range: self.scanned..self.scanned + len, controls: controls.collect() };
         if !continues_run {

@@ -157,7 +157,8 @@ pub struct StartArgs {
     pub shards: Option<u16>,
 }
 
-/// The id of `--registry`. [`StartArgs`] cannot gain a field, so the flag becomes an override.
+/// The id of `--registry`. A new field in the public [`StartArgs`] would be a breaking change, so the flag becomes an
+/// override.
 const REGISTRY_FLAG: &str = "registry";
 
 impl StartArgs {
@@ -174,8 +175,8 @@ impl StartArgs {
         self
     }
 
-    /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's
-    /// startup.
+    /// The fast path for a valid command line that can only mean `start`. Building the clap definitions of all commands
+    /// would take a tenth of a broker's startup.
     fn parse_fast(line: &[OsString]) -> Option<StartArgs> {
         let line = match line.get(1).map(|word| word.to_string_lossy()).as_deref() {
             Some("start") => &line[1..],

@@ -98,7 +98,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 /// As [`start`], with transport plugins beside the built-in transports. If a plugin has a dialer, it carries the
 /// connections to other nodes.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
-    // Each step that reads the metadata log passes it on, so that it is decoded once.
+    // A step that reads the metadata log passes the result to the next one, so that the log is decoded only once.
     let mut unlocked_log = None;
     let loaded = Config::load_keeping(args, &mut unlocked_log)?;
     let bucket = ConfiguredBucket::open(&loaded).map_err(io::Error::other).map_err(system("use the bucket"))?;
@@ -107,7 +107,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let reloader = CredentialReloader::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let monitoring = metrics::start(&config, reloader.clone()).map_err(system("start a thread"))?;
 
-    // Entering a cluster may block for as long as no controller responds.
+    // Joining a cluster may block for as long as no controller responds.
     let plan = StartupPlan::new(Facts::gather(args, &config, is_controller_optional));
     if plan.metadata_log != MetadataLog::Shared {
         mounts::check_new_cluster(&config).map_err(io::Error::other).map_err(system("create a cluster"))?;
@@ -124,7 +124,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let (machine, tasks) = (Machine::probe(), TaskLimit(machine::tasks_max()));
     let tasks = if bucket.is_some() { tasks.without_tiering() } else { tasks };
     let shard_count = plan::shard_count(args.shards, &machine, tasks);
-    warn_of_memory(shard_count, &machine);
+    warn_if_too_many_shards(shard_count, &machine);
     let journal_dirs =
         journal_dirs::check(&config.statics, &config.data_dirs).map_err(system("use log.journal.dirs"))?;
 
@@ -173,7 +173,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         transports::bindings(&settings, &sockets, controller_sockets, additional_sockets, &prepared, plugins)
             .map_err(system("listen"))?;
 
-    // Starting the threads is the last step that can fail without a trace in the log directories.
+    // Starting the threads is the last step whose failure leaves the log directories unchanged.
     let spawned = Shards::spawn(&settings, bindings, signals, remote.as_ref())?;
     dirs.commit()?;
     let watch = mounts::watch(&paths).map_err(system("start a thread"))?;
@@ -244,7 +244,7 @@ fn complete_config(args: &StartArgs, loaded: Config, log: Option<&Inspected>) ->
     Ok((config, false))
 }
 
-fn warn_of_memory(shards: usize, machine: &Machine) {
+fn warn_if_too_many_shards(shards: usize, machine: &Machine) {
     let shards_max = ShardBudget::shards_max(machine.memory_bytes);
     if shards > shards_max {
         let mib = machine.memory_bytes >> 20;
@@ -254,7 +254,7 @@ fn warn_of_memory(shards: usize, machine: &Machine) {
     }
 }
 
-/// Starts the tiering service if there is a bucket. Returns it with each shard's budget for everything else.
+/// Starts the tiering service if there is a bucket. Returns each shard's remaining memory budget, and the service.
 fn start_tiering(
     bucket: Option<ConfiguredBucket>,
     log_dir: &Path,
@@ -325,8 +325,8 @@ fn advertised(config: &Config, sockets: &[BoundListener]) -> Vec<String> {
     config.listeners.iter().zip(sockets).flat_map(of).collect()
 }
 
-/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Reconfigurer`] warns
-/// if it changes this.
+/// Describes the default durability, for the banner. The metadata is not loaded yet, so [`Reconfigurer`] warns later if
+/// a dynamic config changes it.
 fn durability_line(config: &Config) -> String {
     let none = Values::new();
     let durability =

@@ -8,21 +8,23 @@ use engine::internal::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
 
-/// All buffers together may take the memory divided by this. The rest is for indexes, state and the page cache.
+/// The buffers of all shards together may use `1 / BUFFERS_DIVISOR` of the memory. The rest is for indexes, state and
+/// the page cache.
 const BUFFERS_DIVISOR: u64 = 2;
 
 /// The minimum of a shard's buffers, in bytes. One request of the largest default size must fit.
 const SHARD_MIN: u64 = 32 << 20;
 
-/// What a shard may hold besides its buffers: idle buffers (16 MiB), sealed indexes (16), the read cache (8 at this
-/// size), receive buffers (4), and mailboxes and stacks.
+/// What a shard may hold besides its buffers: idle buffers (16 MiB), the indexes of sealed segments (16 MiB), the read
+/// cache (8 MiB on the smallest shard), receive buffers (4 MiB), and mailboxes and stacks.
 const SHARD_OVERHEAD: u64 = 48 << 20;
 
 /// What the process needs regardless of its shard count: code, metadata and the console.
 const PROCESS_BYTES: u64 = 32 << 20;
 
-/// The log cleaner's offset map takes at most the memory divided by this, which equals all shards' tail caches.
-const KEYS_DIVISOR: u64 = 4 * BUFFERS_DIVISOR;
+/// The log cleaner's offset map uses at most `1 / OFFSET_MAP_DIVISOR` of the memory, which is about the size of all
+/// shards' tail caches.
+const OFFSET_MAP_DIVISOR: u64 = 4 * BUFFERS_DIVISOR;
 
 /// The maximum of a shard's buffers, in bytes. Further memory is more useful as page cache.
 const SHARD_MAX: u64 = 1 << 30;
@@ -33,7 +35,7 @@ const JOURNAL_BYTES: u64 = 256 << 20;
 /// The memory that buffers and client limits are sized for. More shards leave less, so that the peak does not grow with
 /// them.
 fn usable_bytes(memory_bytes: u64, shards: usize) -> u64 {
-    let fixed_bytes = PROCESS_BYTES + SHARD_OVERHEAD * shards as u64 + memory_bytes / KEYS_DIVISOR;
+    let fixed_bytes = PROCESS_BYTES + SHARD_OVERHEAD * shards as u64 + memory_bytes / OFFSET_MAP_DIVISOR;
     memory_bytes.saturating_sub(fixed_bytes).max(memory_bytes / 2)
 }
 
@@ -46,7 +48,7 @@ pub struct ShardBudget {
     pub cold_bytes: usize,
     /// The tail cache, which has the most recent batches of all its logs, in bytes.
     pub tail_bytes: usize,
-    /// Appended and not yet written, in bytes.
+    /// Batches that are appended but not yet written to disk, in bytes.
     pub unwritten_bytes: usize,
     /// Batches down-converted for clients before Kafka 0.11, in bytes. This is in addition to the shard's share,
     /// because such clients are rare and an unused limit costs nothing.
@@ -69,7 +71,7 @@ impl ShardBudget {
 
     /// How many shards fit into `memory_bytes` if all reach their limits at once; at least one.
     pub fn shards_max(memory_bytes: u64) -> usize {
-        let divided = memory_bytes / BUFFERS_DIVISOR + memory_bytes / KEYS_DIVISOR;
+        let divided = memory_bytes / BUFFERS_DIVISOR + memory_bytes / OFFSET_MAP_DIVISOR;
         usize::try_from((memory_bytes - divided).saturating_sub(PROCESS_BYTES) / SHARD_OVERHEAD)
             .unwrap_or(usize::MAX)
             .max(1)
@@ -108,7 +110,8 @@ pub(crate) struct RemoteBudget {
     pub(crate) cache_bytes: usize,
 }
 
-/// The default of each limit is the usable memory divided by its number. The tables then fit beside full buffers.
+/// Each limit defaults to the usable memory divided by the number here. With these defaults, the state that clients
+/// create fits into memory even when all buffers are full.
 const CLIENT_MEMORY_DIVISORS: [(MemoryLimit, u64); 6] = [
     (MemoryLimit::Members, 16),
     (MemoryLimit::Offsets, 16),
@@ -126,11 +129,12 @@ pub(crate) fn client_memory_defaults(memory_bytes: u64, shards: usize) -> [(Stri
 /// Threads besides those of shards and disks: the main thread, signals, logging, metrics and the console's connections.
 const OTHER_THREADS: usize = 32;
 
-/// Threads for all log directories together: this many, or two per shard if that is more.
+/// The number of disk threads for all log directories together, unless two per shard are more.
 const DISK_THREADS: usize = 40;
 const DISK_THREADS_PER_DIR_MIN: usize = 8;
 
-/// Kernel workers for all rings together. They only submit what could not be submitted at once.
+/// The number of io_uring kernel workers for all rings together. They run only the operations that would have blocked
+/// at submission.
 const RING_WORKERS: usize = 16;
 
 /// How many threads a process may have: its `pids.max`, for example.
@@ -138,7 +142,7 @@ const RING_WORKERS: usize = 16;
 pub(crate) struct TaskLimit(pub(crate) usize);
 
 impl TaskLimit {
-    /// What is left beside the threads of the tiering service.
+    /// The limit that remains after the threads of the tiering service.
     pub(crate) fn without_tiering(self) -> TaskLimit {
         TaskLimit(self.0.saturating_sub(bucket::Host::THREADS_MAX))
     }
@@ -155,23 +159,23 @@ impl TaskLimit {
         let wanted = (DISK_THREADS.max(2 * shards) / dirs.len()).max(DISK_THREADS_PER_DIR_MIN);
 
         let mut threads = DiskThreads::DEFAULT;
-        // With fewer than four threads, none could be reserved for commits.
+        // With fewer than four threads, none could be reserved for the writes that acknowledgements wait for.
         threads.per_dir = wanted.min(left.saturating_sub(per_ring * shards) / dirs.len()).max(4);
         (threads.per_ring, threads.dirs) = (per_ring as u32, dirs);
         threads
     }
 }
 
-/// Connections leave the descriptors divided by this for log files. A log that cannot open its next segment rejects
-/// appends, and no number of connections may cause that.
+/// A share of `1 / FILES_DIVISOR` of the file descriptors is reserved for log files. A log that cannot open its next
+/// segment rejects appends, and no number of connections may cause that.
 const FILES_DIVISOR: usize = 4;
 
-/// When clients use all of theirs, the inter-broker listener may take the descriptors divided by this from the files'
-/// share.
+/// When clients have reached their connection limit, the inter-broker listener may still use `1 / BROKERS_DIVISOR` of
+/// the file descriptors, out of the share for log files.
 const BROKERS_DIVISOR: usize = 16;
 
-/// The descriptors divided by this keep segments open between reads. As many again may be in use by reads, which leaves
-/// half of the files' share.
+/// A share of `1 / READS_DIVISOR` of the file descriptors keeps segments open between reads. Reads in flight may use as
+/// many again, which leaves half of the share for log files.
 const READS_DIVISOR: usize = 4 * FILES_DIVISOR;
 
 /// How many segments each of `shards` keeps open for reading.
@@ -197,7 +201,7 @@ impl ConnectionBudget {
 
     /// The limits of the inter-broker listener. `max.connections` does not apply there, so that clients cannot lock
     /// followers out.
-    pub(crate) fn of_brokers(descriptors: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
+    pub(crate) fn for_inter_broker_listener(descriptors: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
         let ConnectionBudget { max, per_ip_max } = ConnectionBudget::share(descriptors, usize::MAX, chosen_per_ip);
         ConnectionBudget { max: max + descriptors / BROKERS_DIVISOR, per_ip_max }
     }

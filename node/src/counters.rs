@@ -31,7 +31,7 @@ pub struct ShardCounters {
     pub fetched_bytes: u64,
     /// The part of `fetched_bytes` that had to be copied.
     pub fetch_copied_bytes: u64,
-    /// Messages to other shards.
+    /// The number of messages sent to other shards.
     pub mail: u64,
     /// Batches of datagrams that were forwarded to the shard of their connection.
     pub strays: u64,

@@ -45,7 +45,7 @@ struct Watched {
     warn_at: Instant,
 }
 
-/// The settings that name the stores, and the inode, size and change time of their files.
+/// The keystore and truststore settings, and the inode, size and change time of their files.
 type StoreVersion = (Vec<(String, String)>, [Option<(u64, u64, i64, i64)>; 2]);
 
 impl CredentialReloader {
@@ -98,9 +98,9 @@ impl CredentialReloader {
         watched.poll();
     }
 
-    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after
-    /// [`CredentialReloader::apply_config`]: the truststore of `server.properties` may hold a CA that was removed long
-    /// ago.
+    /// Fails if a listener would trust more peers than the dynamic configuration allows. Call it at startup, after
+    /// [`CredentialReloader::apply_config`], because the truststore of `server.properties` may hold a CA that was
+    /// removed long ago.
     pub(crate) fn check_trust(&self) -> Result<(), String> {
         let watched = self.watched();
         let (values, unresolved) = watched.resolve(&watched.dynamic);
@@ -152,12 +152,12 @@ impl CredentialReloader {
     }
 
     /// Reloads these QUIC configurations too.
-    pub fn attach_quic(&self, sides: &[Renewable]) {
-        self.watched().listeners.iter_mut().for_each(|(listener, _)| listener.attach(sides));
+    pub fn attach_quic(&self, configs: &[Renewable]) {
+        self.watched().listeners.iter_mut().for_each(|(listener, _)| listener.attach(configs));
     }
 
-    /// Checks that the listeners that the `named` keys refer to could switch to the stores of `dynamic`. Changes
-    /// nothing.
+    /// Checks that each listener with a key in `named` could load the keystore and truststore that `dynamic`
+    /// configures. Changes nothing.
     pub fn validate_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
         let watched = self.watched();
         let (values, unresolved) = watched.resolve(dynamic);
@@ -184,8 +184,9 @@ fn poll_forever(work: impl Fn()) {
 }
 
 impl Watched {
-    /// The static values with the stores that `dynamic` names, and the placeholders among those that cannot be
-    /// resolved. As in Kafka such a value stays as it is: it may be a password that only looks like a placeholder.
+    /// Returns the static settings, overlaid with the keystore and truststore settings of `dynamic`, and an error for
+    /// each placeholder that cannot be resolved. As in Kafka such a value stays as it is: it may be a password that
+    /// only looks like a placeholder.
     fn resolve(&self, dynamic: &Values) -> (Values, Vec<SettingError>) {
         let setting = |key: &str| self.providers.get(key).or_else(|| self.statics.get(key)).cloned();
         let (mut values, mut unresolved) = (self.statics.clone(), Vec::new());
@@ -258,8 +259,8 @@ fn reload(listener: &mut ListenerTls, keys: Keys<'_>, stores: Stores) -> Result<
     Ok(())
 }
 
-/// Returns the calls that switch the listener to `stores`. As in Kafka, a new certificate must keep the subject and the
-/// host names, by which ACLs and clients identify the broker.
+/// Returns the closures that switch the listener to `stores`. As in Kafka, a new certificate must keep the subject and
+/// the host names, by which ACLs and clients identify the broker.
 fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, SettingError> {
     let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
     if let Some((old, new)) =
@@ -284,7 +285,7 @@ fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Ve
     if listener.secures_links() {
         stores.check_mutual(keys)?;
     }
-    let mut changes = listener.remake_attached(stores).map_err(|why| keys.error(Stores::FILES[0], why))?;
+    let mut changes = listener.rebuild_quic_configs(stores).map_err(|why| keys.error(Stores::FILES[0], why))?;
     if let Some(old) = listener.acceptor.clone() {
         let new = Acceptor::read(keys, stores, listener.certificates, &mut Vec::new())?;
         changes.push(Box::new(move || old.renew(&new)));

@@ -10,16 +10,16 @@ use broker::store::{LogId, ReadRange};
 use engine::time::Mono;
 use std::collections::VecDeque;
 
-/// One read may take the free memory divided by this. Responses shrink as the budget fills, so that many fetches get
-/// some records instead of a few getting all.
+/// One read may use `1 / SHARE_DIVISOR` of the free memory. Responses shrink as the budget fills, so that many fetches
+/// get some records instead of a few getting all.
 const SHARE_DIVISOR: usize = 8;
 
 /// A read waits rather than shrink below this many bytes. That is one batch of the default `max.message.bytes`, and a
 /// batch is returned whole however little was requested.
 const READ_BYTES_MIN: usize = 1 << 20;
 
-/// No-wait reads may fill the budget divided by this. The rest is for first reads; otherwise two fetches could each
-/// fill one shard's budget and wait for the other's.
+/// No-wait reads may fill `1 / NO_WAIT_DIVISOR` of the budget. The rest is for first reads; otherwise two fetches could
+/// each fill one shard's budget and wait for the other's.
 const NO_WAIT_DIVISOR: usize = 2;
 
 /// The bytes that a read holds beyond its batches: the rest of its first and last disk block.

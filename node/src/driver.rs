@@ -137,7 +137,7 @@ fn shrunk(rings: &[Ring]) -> Option<String> {
     Some(format!("io_uring works with small rings of {entries} entries, {count} of them. {}", memory_limit()))
 }
 
-/// The limit that rings count against, and how to raise it.
+/// Describes `RLIMIT_MEMLOCK`, which rings count against, and how to raise it.
 fn memory_limit() -> String {
     let limit = match sys::locked_memory() {
         Some(bytes) => format!("is {} KiB", bytes >> 10),

@@ -53,7 +53,7 @@ pub(crate) fn create(entries: &[String], settings: Option<Settings>) -> io::Resu
     .map(drop)
 }
 
-/// Fails if another attempt may succeed.
+/// Tries once to create `topic`. Returns an error only if it is retriable; other errors are logged.
 fn attempt(settings: &Settings, topic: &NewTopic) -> Result<(), String> {
     let mut client = Client::connect(settings.clone()).map_err(|error| error.to_string())?;
     match change::create(&mut client, topic, false) {

@@ -21,7 +21,7 @@ const FILE: &str = ".ringlog/first-users";
 /// A name and its credential.
 pub type User = (String, Salted);
 
-/// Reads `MECHANISM=[name=…,password=…]`. The error does not repeat the text.
+/// Reads `MECHANISM=[name=…,password=…]`. The error does not quote `text`, which contains a password.
 pub fn parse(text: &str) -> Result<User, String> {
     let (mechanism, rest) = text.split_once('=').unwrap_or_default();
     let Some(Mechanism::Scram(hash)) = Mechanism::named(mechanism.trim()) else {

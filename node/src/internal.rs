@@ -23,12 +23,12 @@ use engine::internal::FlushPolicy;
 use engine::shard::Io;
 use tiering::request::Port;
 
-/// Lets stop signals end the process if it is a container's process 1.
+/// Lets SIGTERM, SIGINT and SIGHUP end the process if it is PID 1 in a container.
 pub fn exit_on_stop_signals_as_init() {
     crate::sys::exit_on_stop_signals_as_init();
 }
 
-/// Opens a shard's logs, and returns a broker that has them.
+/// Recovers a shard's logs, and returns the broker that owns them.
 pub async fn open_broker(
     io: &Io,
     me: ShardId,
@@ -43,7 +43,7 @@ pub fn attach_bucket(shard: &mut Shard<Direct>, port: Box<dyn Port>, upload_byte
     shard.attach_bucket(port, RemoteBudget { upload_bytes, cache_bytes });
 }
 
-/// Replaces the default thresholds of the write path, for `shards` shards.
+/// Replaces the default flush policy, for `shards` shards.
 pub fn with_flush_policy(scanned: ScanResult, shards: usize, policy: FlushPolicy) -> ScanResult {
     scanned.with_flush_policy(shards, policy)
 }

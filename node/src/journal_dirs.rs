@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 
 const KEY: &str = "log.journal.dirs";
 
-/// The directory for the journal of each of `count` log directories, or none at all.
+/// Parses `log.journal.dirs` into one journal directory for each of `count` log directories. The result is empty if the
+/// setting is not set.
 fn parse(statics: &Values, count: usize) -> Result<Vec<PathBuf>, String> {
     let words = statics.get(KEY).into_iter().flat_map(|list| list.split(',')).map(str::trim);
     let dirs = Vec::from_iter(words.filter(|word| !word.is_empty()).map(PathBuf::from));
@@ -52,8 +53,8 @@ pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeS
     Ok(dirs)
 }
 
-/// Sets, for the logs of all shards, how journals are created from now on. Returns false if the setting waits for its
-/// feature level.
+/// Sets, for the logs of all shards, how journals are created from now on. Returns false if `log.journal.dirs` is set,
+/// but the feature level is too low for it.
 pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) -> bool {
     let settings = image.settings();
     let dirs = parse(&settings.statics, log_dirs.len()).unwrap_or_default();
@@ -70,7 +71,7 @@ pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) ->
     is_allowed || dirs.is_empty()
 }
 
-pub(crate) fn warn_of_level() {
+pub(crate) fn warn_feature_level_too_low() {
     tracing::warn!(
         "{KEY} has no effect yet, because older releases cannot use such a journal. Run `ringlog kafka-features --bootstrap-server \
          HOST:PORT upgrade --feature {RINGLOG_VERSION}={EXTERNAL_JOURNALS_SINCE}`, and restart this node if it has a journal by then"

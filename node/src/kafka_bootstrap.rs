@@ -10,7 +10,7 @@ use std::{fs, io};
 
 const FILE: &str = "bootstrap.checkpoint";
 
-/// The contents of the first readable one in these log directories.
+/// Reads the first valid `bootstrap.checkpoint` in these log directories.
 pub(crate) fn read(dirs: &[PathBuf]) -> Option<MetadataImage> {
     dirs.iter().find_map(|dir| {
         let mut replay = Replay::default();
@@ -28,7 +28,8 @@ pub(crate) fn write(dir: &Path, levels: &[(&str, i16)]) -> io::Result<()> {
     identity::replace(&dir.join(FILE), &broker::internal::bootstrap_checkpoint(levels, client::time::now_ms()))
 }
 
-/// Whether a private metadata log can begin at this `metadata.version`. It never has one below the default.
+/// Whether a private (unreplicated) metadata log can be created at this `metadata.version`. It supports no version
+/// below the default.
 pub(crate) fn suits_private_log(metadata_version: i16) -> bool {
     metadata_version >= DEFAULT_METADATA_VERSION
 }

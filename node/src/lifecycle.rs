@@ -22,8 +22,8 @@ pub const STALL_TIMEOUT_MS: u64 = 60_000;
 
 /// Shared by the signal thread and all shards.
 ///
-/// A shard must read it after it has reaped its driver. Reaping consumes the wake-up, so a change between an earlier
-/// read and the reap would be missed while the shard is parked.
+/// A shard must read it after it has polled its driver for completions. Polling consumes the wake-up, so a change
+/// between an earlier read and the poll would be missed while the shard is parked.
 pub struct Lifecycle {
     /// The metadata is loaded, so clients may connect.
     open: AtomicBool,
@@ -129,8 +129,8 @@ impl Lifecycle {
         }
     }
 
-    /// The memory that the disk reads of all shards wait for, in bytes. While it is not 0, every shard evicts clients
-    /// that do not read their responses.
+    /// The memory that the disk reads of all shards wait for, in bytes. While it is not 0, every shard disconnects
+    /// clients that do not read their responses.
     pub fn read_demand_bytes(&self) -> usize {
         self.read_demand_bytes.load(Ordering::Relaxed)
     }

@@ -103,7 +103,7 @@ pub fn set(loggers: &Loggers) {
     }
 }
 
-/// Reads the directives of RUST_LOG that name a level for one of our loggers or for all.
+/// Parses the directives of `RUST_LOG` that set the root level or the level of a Ringlog logger.
 fn initial_filter(rust_log: &str) -> InitialFilter {
     let (mut root, mut set, mut others) = (None, BTreeMap::new(), Vec::new());
     for directive in rust_log.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
@@ -117,7 +117,7 @@ fn initial_filter(rust_log: &str) -> InitialFilter {
             _ => others.push(directive.to_owned()),
         }
     }
-    // A filter that names some loggers only shows errors of the others.
+    // If the filter sets no root level, the loggers that it does not name log only errors.
     InitialFilter { loggers: Loggers::new(root.unwrap_or(Level::Error), set), others }
 }
 
@@ -127,7 +127,7 @@ fn directives(others: &[String], loggers: &Loggers) -> String {
     all.collect::<Vec<_>>().join(",")
 }
 
-/// A level as the filter writes it.
+/// The name of a level in `RUST_LOG` syntax.
 fn level_name(level: Level) -> &'static str {
     match level {
         Level::Trace => "trace",

@@ -39,7 +39,8 @@ pub(crate) fn tasks_max() -> usize {
     tasks(&|path: &Path| fs::read_to_string(path).ok())
 }
 
-/// Other processes in a group use up its limit too. Without one, `pids.max` says `max`.
+/// The fewest free tasks in any of this process's cgroups. Other processes in a cgroup count against its limit too.
+/// Without a limit, `pids.max` contains `max`.
 fn tasks(read: &impl Fn(&Path) -> Option<String>) -> usize {
     let left = groups(read, "pids").into_iter().filter_map(|group| {
         let number = |file: &str| read(&group.dir.join(file))?.trim().parse::<usize>().ok();
@@ -87,9 +88,9 @@ struct Group {
     is_v1: bool,
 }
 
-/// Every group that may limit this process in what `controller` controls. Lines of `/proc/self/cgroup` are `0::/path`
-/// in version 2 and `4:memory:/path` in version 1; every ancestor limits too. Inside a container the path often is not
-/// visible, the root is.
+/// Every cgroup that may limit this process through the cgroup controller `controller`. Lines of `/proc/self/cgroup`
+/// are `0::/path` in version 2 and `4:memory:/path` in version 1; the limits of all ancestors apply too. Inside a
+/// container, often only the root of that path is visible.
 fn groups(read: &impl Fn(&Path) -> Option<String>, controller: &str) -> Vec<Group> {
     let text = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mut groups = Vec::new();

@@ -78,8 +78,8 @@ impl Mailboxes {
         self.send_item(to, MailboxItem::Message(msg));
     }
 
-    /// As [`Mailboxes::send_message`], but appends and their acknowledgements may wait for others until
-    /// [`Mailboxes::flush`].
+    /// As [`Mailboxes::send_message`], but appends and their acknowledgements are batched into a bundle, which is sent
+    /// at the latest by [`Mailboxes::flush`].
     pub(crate) fn send_bundled(&mut self, to: ShardId, msg: ShardMessage<EngineChunk>) {
         let bundle = &mut self.bundles[usize::from(to.0)];
         let was_empty = bundle.is_empty();

@@ -31,7 +31,8 @@ fn main() -> ExitCode {
         return exit_code;
     }
     let parsed = Cli::command_of(args.clone());
-    // A misspelled command parses as a properties file, or not at all. The search builds all definitions a second time.
+    // A misspelled command parses as a properties file, or not at all. Only then is a suggestion looked for, because
+    // that builds the clap definitions a second time.
     if matches!(parsed, Ok(Command::Start(_)) | Err(_))
         && let Some((word, meant)) = args.get(1).and_then(|word| Some((word, Cli::nearest_command(word)?)))
     {
@@ -83,7 +84,8 @@ fn serve(args: &StartArgs) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             output::err().print(format!("ringlog: {reason}\n").as_bytes());
-            // Most startup steps write something, and many keep only the text of their error.
+            // Almost any startup step can hit a full disk, and many keep only the message of their error, so match on
+            // that.
             if reason.to_string().contains(&std::io::Error::from_raw_os_error(libc::ENOSPC).to_string()) {
                 output::err().print(
                     b"ringlog: the file system has no free space (df) or no free inodes (df -i). Enlarge it, or delete other \

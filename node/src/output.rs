@@ -127,7 +127,7 @@ impl Output {
     }
 }
 
-/// For the subscriber, which writes a line at a time.
+/// The writer of the `tracing` subscriber, which writes a line at a time.
 impl Write for &Output {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         self.print(lines);
@@ -180,8 +180,8 @@ fn without_colours(text: &str) -> String {
     pieces.next().into_iter().chain(pieces.map(|it| it.split_once('m').map_or(it, |(_, rest)| rest))).collect()
 }
 
-/// Without what is meant only for a terminal: colours, and the token in the console's address, since others may read
-/// the file.
+/// Removes what is meant only for a terminal: colour codes, and the token in the console's URL, because other users may
+/// read the log file.
 fn for_file(text: &str) -> String {
     let without_token = |line: &str| match line.split_once("#token=") {
         Some((address, _)) if line.starts_with("  console ") => format!("{address}\n"),

@@ -27,7 +27,7 @@ pub enum MainThreadTask {
     Configs(Arc<MetadataImage>),
     /// Show this metadata image to ZooKeeper clients. Sent only with `zookeeper.listener`.
     Image(Arc<MetadataImage>),
-    /// Delete the users of `--add-scram`, because the metadata has a user now.
+    /// Delete the file with the initial users of `--add-scram`, because the metadata now has SCRAM credentials.
     Users,
     /// Set these log levels.
     Loggers(Loggers),
@@ -67,7 +67,7 @@ impl Reconfigurer {
     pub fn apply(&self, task: &MainThreadTask) {
         match task {
             MainThreadTask::Configs(image) => {
-                warn_of_durability(image.layers());
+                warn_if_durability_changed(image.layers());
                 report_ineffective(image.settings(), image.layers());
                 self.limit_connections(image.layers());
                 self.limit_listeners(image.settings(), image.layers());
@@ -86,8 +86,10 @@ impl Reconfigurer {
     pub(crate) fn limit_listeners(&self, settings: &BrokerSettings, layers: Layers<'_>) {
         // As in Kafka, a broker's only listener is not exempt: the limit would apply to no connection.
         let exempt = settings.inter_broker_listener().filter(|_| settings.listeners.len() > 1);
-        let brokers =
-            ConnectionBudget::of_brokers(self.descriptors, configured_number(layers, "max.connections.per.ip"));
+        let brokers = ConnectionBudget::for_inter_broker_listener(
+            self.descriptors,
+            configured_number(layers, "max.connections.per.ip"),
+        );
         self.admission.limit_listeners(|name| {
             let own = |values: &Values| {
                 values.get(&Keys::of_listener(values, name).own("max.connections"))?.trim().parse().ok()
@@ -117,7 +119,7 @@ fn configured_number(layers: Layers<'_>, name: &'static str) -> Option<usize> {
     value.trim().parse().ok().filter(|_| source != Source::Default)
 }
 
-/// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a
+/// Logs the dynamic configs that are stored but have no effect. A successful response to AlterConfigs cannot carry a
 /// warning.
 fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     const NAMED_MAX: usize = 20;
@@ -147,8 +149,9 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     }
 }
 
-/// Corrects the banner, which is printed before the dynamic configuration is known.
-fn warn_of_durability(layers: Layers<'_>) {
+/// Warns if a dynamic config changes the default durability from that in the banner, which is printed before the
+/// dynamic configuration is known.
+fn warn_if_durability_changed(layers: Layers<'_>) {
     let none = Values::new();
     let [stated, in_force] = [Layers { broker: &none, cluster: &none, ..layers }, layers]
         .map(|layers| DurabilityClass::word_of(TopicSettings::default_durability(layers)));

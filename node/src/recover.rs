@@ -49,7 +49,7 @@ pub struct ScanResult {
     logs: Vec<FoundLog>,
     /// This start has created the metadata log, with all imported topics in it.
     is_metadata_log_new: bool,
-    /// There is no log, or one was not closed cleanly.
+    /// The last shutdown may have been unclean: no log was found, or one was not closed cleanly.
     may_have_crashed: bool,
     /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
@@ -57,14 +57,15 @@ pub struct ScanResult {
     missing_logs: Vec<CheckpointedLog>,
     /// Partition directories without a topic id, and for each whether that is due to a read error.
     unidentified: BTreeMap<PathBuf, bool>,
-    /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints
-    /// require.
+    /// The assignment of partitions to shards, for the shard count that [`scan`] was given. If it is `None`, partitions
+    /// are assigned by hash, as `core.endpoints` requires.
     shard_map: Option<Arc<ShardMap>>,
     /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
     metadata: Option<Arc<Inspected>>,
     /// The per-disk state that the shards share; `None` only during the scan.
     devices: Option<Devices>,
-    /// Topics that another broker has written, which the controller is to import.
+    /// Topics that another broker, such as Kafka, has written to these log directories, and which the controller is to
+    /// import.
     pub topics: Vec<FoundTopic>,
     /// Kafka's own metadata for those topics.
     pub kafka: Kafka,
@@ -100,7 +101,7 @@ impl ScanResult {
         found
     }
 
-    /// Replaces the default thresholds of the write path, for `shards` shards.
+    /// Replaces the default flush policy, for `shards` shards.
     pub(crate) fn with_flush_policy(self, shards: usize, policy: FlushPolicy) -> ScanResult {
         ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
     }
@@ -226,8 +227,9 @@ async fn scan_dirs(
     Ok(ScanResult { shard_map, metadata, ..found })
 }
 
-/// The scan for a shared metadata log. In a cluster, the controllers decide which logs count; only a single node with
-/// an optional controller listener imports another broker's topics.
+/// Scans the log directories of a node whose metadata log is shared with a KRaft quorum. In a cluster, the controllers'
+/// metadata decides which logs are valid; only a single node with an optional controller listener imports another
+/// broker's topics.
 ///
 /// It also returns the metadata, if the import or the shard map needs it. Corruption is reported when the log is
 /// opened.
@@ -263,7 +265,8 @@ async fn has_optional_listener(io: &Io, data: &Path) -> bool {
     log::read_whole(io, &data.join(standalone::MARKER), TEXT_BYTES_MAX).await.is_ok()
 }
 
-/// Finds, converts or creates the private metadata log, and finds the topics that another broker has left.
+/// Scans the log directories of a node whose metadata log is private, which means that no other node replicates it.
+/// Opens, converts or creates that log, and finds the topics to import.
 async fn scan_private(
     io: &Io,
     settings: &ShardSettings,
@@ -338,8 +341,8 @@ async fn create_private_dirs(io: &Io, data_dir: &Path, home: &Path) -> Result<()
     Ok(())
 }
 
-/// The topics that another broker has written, whose logs have no recovery point of ours, and those whose ids are in
-/// `pending`.
+/// The topics to import: those whose logs have no Ringlog recovery point, because another broker wrote them, and those
+/// whose ids are in `pending`.
 async fn foreign_topics(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTopic> {
     let mut topics: BTreeMap<(&str, [u8; 16]), Vec<Option<i32>>> = BTreeMap::new();
     let is_pending = |log: &FoundLog| {
@@ -388,7 +391,7 @@ fn report_unidentified(log: &FoundLog) {
     }
 }
 
-/// Opens this shard's logs, and returns a broker that has them.
+/// Recovers this shard's logs, and returns the broker that owns them.
 pub(crate) async fn open_broker<R>(
     io: &Io,
     me: ShardId,
@@ -465,7 +468,8 @@ where
     broker.adopt_unreadable(log, &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
 }
 
-/// Passes a recovered log to the store and the broker, and resumes its move if that is among `moves`.
+/// Passes a recovered log to the store and the broker, and resumes its move to another log directory if `moves` has
+/// one.
 fn adopt<R>(
     broker: &mut Broker<EngineStore<R>>,
     name: String,
@@ -490,7 +494,7 @@ fn adopt<R>(
     let store = broker.store_mut();
     store.count_log(&dir);
     // The log gets its topic's configuration from the metadata before any append, but perhaps after the first retention
-    // check. Until then, and if no metadata names it, nothing is deleted from it.
+    // check. Retention deletes nothing until then, and never deletes from a log whose topic is not in the metadata.
     let log = store.logs.add_recovered(recovered, log::LogConfig::unknown());
     if missing_start.is_some() {
         store.logs.set_missing_start(log, missing_start);

@@ -34,8 +34,9 @@ pub fn is_one_at_a_time(frame: &[u8]) -> bool {
     matches!(frame, [0, key @ 0..128, ..] if KEYS & (1 << key) != 0)
 }
 
-/// Whether a request may be dispatched ahead of those that wait for a serialized one. ApiVersions depends on no earlier
-/// request, and a Ringlog follower sends it to make the leader complete its delayed fetches early.
+/// Whether a request may be dispatched ahead of requests that are queued behind a [one-at-a-time](is_one_at_a_time)
+/// request. ApiVersions depends on no earlier request, and a Ringlog follower sends it to make the leader complete its
+/// delayed fetches early.
 pub fn may_overtake(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
 }

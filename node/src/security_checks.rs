@@ -1,5 +1,5 @@
-//! The startup security checks that need the metadata. They make the directories with secrets private, and warn if
-//! no user can authenticate or administer ACLs, or if dynamic settings are not applied.
+//! The startup security checks that need the metadata. They restrict the directories that hold secrets to their owner,
+//! and warn if no user can authenticate or administer ACLs, or if dynamic settings are not applied.
 
 use crate::config::providers::PROVIDERS;
 use crate::initial_users;
@@ -63,8 +63,8 @@ pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
     }
 }
 
-/// The dynamic keys that Ringlog would refuse from a client. In a cluster they stay in the metadata log that it shared
-/// with Kafka.
+/// The dynamic keys that Ringlog would refuse from a client. They can still be in the metadata log of a cluster that
+/// was migrated from Kafka.
 fn unapplied(layers: Layers<'_>) -> Vec<&str> {
     let mut keys = Vec::new();
     for (values, whose) in [(layers.broker, Whose::One), (layers.cluster, Whose::All)] {

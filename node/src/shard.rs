@@ -14,8 +14,8 @@
 //!
 //! A turn batches its work: it reaps and submits once, sends once per connection, and wakes each other shard at most
 //! once. This module only orders the steps. `connections` passes requests to the broker, `effects` carries out what the
-//! broker decides, `reads` serves fetches from disk, `cluster` has the connections to other nodes, and `remote` the one
-//! to the tiering service.
+//! broker decides, `reads` serves fetches from disk, `cluster` manages the connections to other nodes, and `remote`
+//! calls the tiering service.
 //!
 //! Two test hooks appear all along these paths. `marks::reached!` is a coverage point of the simulator.
 //! `marks::planted!` switches on a deliberate bug that the tests must catch, and is false in a normal build.
@@ -98,9 +98,9 @@ where
     dialer: Dialer,
     /// Connections that migrated here before the metadata was loaded, or before their transport was open.
     pending_connections: Vec<MigratedConnection>,
-    /// The connections from brokers' addresses whose first request has yet to show whether they are brokers.
+    /// The connections from a broker's IP address that have not sent a request yet, and so may still be clients.
     unidentified: broker_reserve::Unidentified,
-    /// The other nodes' IP addresses, on shard 0 of a cluster's node.
+    /// Tracks the other nodes' IP addresses. Only shard 0 of a node in a cluster has it.
     addresses: Option<NodeAddresses>,
 
     /// This shard's part of the broker. It owns the store, which has the logs of the shard's partitions.
@@ -119,7 +119,7 @@ where
 
     /// The disk reads that wait for memory.
     disk_reads: Rc<RefCell<DiskReadQueue>>,
-    /// The memory that those reads wait for, as last published to `lifecycle`.
+    /// The bytes of memory that those reads wait for, as last published to `lifecycle`.
     read_demand_bytes: usize,
     /// Timestamp lookups to repeat, because their segment was replaced or deleted: ticket, log and timestamp.
     timestamp_retries: Rc<RefCell<Vec<(u64, LogId, i64)>>>,
@@ -131,7 +131,8 @@ where
 
     /// Requests for this shard's metrics.
     probes: Option<Receiver<Probe>>,
-    /// Further metrics, which the shard publishes before it responds to a request from `probes`.
+    /// The metrics that `ShardReading` has no field for. The shard publishes them before it responds to a request from
+    /// `probes`.
     pub(crate) supplement: SupplementSlot,
     /// Receives the metrics that clients push (KIP-714).
     client_metrics: Option<SyncSender<Box<Pushed>>>,
@@ -222,7 +223,7 @@ where
         &self.broker
     }
 
-    /// Whether no shutdown has begun.
+    /// Returns true until a shutdown begins.
     pub(crate) fn is_serving(&self) -> bool {
         matches!(self.phase, Phase::Serving)
     }
@@ -278,7 +279,8 @@ where
             return Turn::Again;
         }
 
-        // The broker measures request latency by this clock, and needs to know how far connections exceed their budget.
+        // The broker measures request latency with this clock. It also needs the bytes by which the transports exceed
+        // their memory budgets, which count against `responses.bytes.max`.
         self.broker.set_request_clock(now.0 / 1_000);
         let excess_bytes =
             self.transports.values().map(|it| it.used_bytes().saturating_sub(self.transport_budget_bytes));
@@ -337,7 +339,7 @@ where
     fn process_inputs(&mut self, mono: Mono) {
         let now = self.clock(mono);
 
-        // Requests for the partitions of this shard, and responses from those of others.
+        // Other shards send requests for this shard's partitions, and responses to this shard's requests.
         while let Some((from, item)) = self.mailboxes.receive_item() {
             match item {
                 MailboxItem::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
@@ -354,7 +356,7 @@ where
                 .for_each(|migrated| self.adopt_connection(migrated, mono, now));
         }
 
-        // Requests: first those to the controller, then those of clients and followers.
+        // Requests to the controller are handled before those of clients and followers.
         self.poll_controller_events(mono, now);
         self.dialer.tick(mono);
         while self.transports.values_mut().any(|transport| transport.poll_events(&mut self.events)) {
@@ -364,7 +366,7 @@ where
         }
         self.expire_unidentified(mono);
 
-        // Completed disk reads, and responses from other nodes, such as a leader's Fetch responses.
+        // The inbox has completed disk reads and responses from other nodes, such as a leader's Fetch responses.
         loop {
             let Some(input) = self.inbox.borrow_mut().pop_front() else { break };
             self.broker.handle_input(input, now);
@@ -383,7 +385,8 @@ where
         for transport in self.transports.values_mut() {
             zero_copy::lease_buffers(transport, &mut self.broker);
 
-            // Requests cause the messages to other shards, so full mailboxes pause the reading of requests.
+            // Each request may produce messages to other shards, so full mailboxes apply backpressure to the
+            // connections.
             transport.set_read_pressure(self.mailboxes.is_congested());
             while let Some((token, op)) = transport.poll_op() {
                 self.io.submit(token, op);
@@ -391,7 +394,7 @@ where
         }
     }
 
-    /// Whether work is left, or else the earliest deadline of any state machine.
+    /// Returns `Turn::Again` if work is left, and otherwise parks until the earliest deadline of any state machine.
     fn next_turn(&self, now: Mono) -> Turn {
         if !self.inbox.borrow().is_empty()
             || (matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop())

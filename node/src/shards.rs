@@ -1,4 +1,4 @@
-//! Starts the shards' threads, takes them through startup in step, and waits for them to stop. This is the main
+//! Starts the shards' threads, takes them through startup in lockstep, and waits for them to stop. This is the main
 //! thread's side. [`recover`](crate::recover) opens a shard's logs, and [`shard`](crate::shard) is its event loop.
 //!
 //! ```text
@@ -53,7 +53,8 @@ pub struct ShardSettings {
     pub data_dirs: Vec<PathBuf>,
     /// The real path of every entry of [`BrokerSettings::log_dirs`], including offline ones.
     pub log_dirs: Vec<PathBuf>,
-    /// Files whose locks last as long as any driver works, see [`DataDir::running`](crate::data_dir::DataDir::running).
+    /// Lock files that stay locked for as long as any driver may still write; see
+    /// [`DataDir::running`](crate::data_dir::DataDir::running).
     pub running: Vec<Arc<File>>,
     /// The limits of each shard's logs.
     pub log_limits: LogLimits,
@@ -63,8 +64,8 @@ pub struct ShardSettings {
     pub limits: Limits,
     /// Applies dynamic settings, such as the connection limits.
     pub live: Reconfigurer,
-    /// Whether a new connection goes to the shard with the fewest, and may migrate later. Otherwise it stays on the
-    /// shard whose port the client chose.
+    /// Whether a new connection goes to the shard with the fewest connections, and may migrate later. Otherwise it
+    /// stays on the shard whose port the client chose.
     pub share_connections: bool,
     /// TLS and SASL, for the listeners and for connections to other nodes.
     pub security: crate::config::listener_security::Security,
@@ -151,7 +152,7 @@ pub struct Shards {
     highest_producer_id: Option<i64>,
     live: Reconfigurer,
     pub(crate) supplements: Vec<SupplementSlot>,
-    /// Each shard's channel for metrics probes, and the shared lifecycle state. Present once the drivers are open.
+    /// Each shard's channel for metrics requests, and the shared lifecycle state. Present once the drivers are open.
     pub observed: Option<(Vec<crate::metrics::ProbeSender>, Arc<Lifecycle>)>,
     /// The capabilities of the I/O driver.
     pub caps: Caps,
@@ -224,7 +225,7 @@ impl Shards {
         let spawned = Shards::spawn_into(&mut threads, settings, bindings, signals, remote);
 
         // The command channels are closed now, so the threads exit. The failure may be a lack of file descriptors, and
-        // the caller needs some of theirs to remove a new log directory again.
+        // the caller needs those that the threads release in order to remove a newly created log directory.
         if spawned.is_err() {
             threads.into_iter().for_each(|thread| drop(thread.join()));
         }
@@ -322,7 +323,7 @@ impl Shards {
         Ok(())
     }
 
-    /// The next report during startup, when a failure or a stop signal is an error.
+    /// Returns the next report during startup, where a failure or a stop signal is an error.
     fn next_startup_report(&mut self) -> Result<Report, ShardsError> {
         match self.receive()? {
             Report::Failed(error) => Err(error),

@@ -46,7 +46,7 @@ pub fn raise_descriptors() -> io::Result<usize> {
 /// starts: in a multi-threaded process, each doubling of the table stalls its thread for tens of milliseconds.
 pub fn reserve_descriptors() {
     let highest = raise_descriptors().unwrap_or(0).clamp(1, 1 << 16) - 1;
-    // SAFETY: calls without pointers; the descriptor that is closed is the one that was just made, or none.
+    // SAFETY: neither call takes a pointer, and `close` gets the descriptor that was just duplicated, or -1.
     unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn release_free_memory() {
 
 /// Increases the niceness of the calling thread, and of the threads that it starts.
 pub fn lower_priority(niceness: i32) {
-    // SAFETY: a call without pointers. On Linux it concerns the one thread, and a refusal changes nothing.
+    // SAFETY: the call takes no pointer. On Linux it affects only the calling thread, and a failure changes nothing.
     unsafe { libc::nice(niceness) };
 }
 
@@ -88,7 +88,7 @@ pub fn locked_memory() -> Option<u64> {
 
 /// Sets the accept backlog of a listening socket. The system may cap it.
 pub fn set_backlog(socket: &TcpListener, connections: i32) -> io::Result<()> {
-    // SAFETY: a call without pointers on a descriptor that is open; on a listening socket it changes the backlog only.
+    // SAFETY: the call takes no pointer, and the descriptor is open. On a listening socket it changes only the backlog.
     check(unsafe { libc::listen(socket.as_raw_fd(), connections) })
 }
 
@@ -131,9 +131,10 @@ impl Signals {
     }
 }
 
-/// Lets stop signals end a container's process 1 as they end any other, whenever nothing waits for them.
+/// Installs handlers so that SIGTERM, SIGINT and SIGHUP end PID 1 of a container like any other process, until the
+/// signal thread takes them over.
 ///
-/// The kernel drops a signal for process 1 that is neither handled nor blocked.
+/// The kernel drops a signal for PID 1 that is neither handled nor blocked.
 pub(crate) fn exit_on_stop_signals_as_init() {
     extern "C" fn exit(signal: libc::c_int) {
         // SAFETY: _exit may be called in a signal handler. The code is what a shell reports for a process that the
@@ -152,7 +153,7 @@ pub(crate) fn exit_on_stop_signals_as_init() {
     }
 }
 
-/// Whether this process was started to ignore a signal.
+/// Whether the disposition of a signal is `SIG_IGN`, as inherited from the parent process.
 fn is_ignored(signal: libc::c_int) -> io::Result<bool> {
     let mut action = MaybeUninit::<libc::sigaction>::zeroed();
     // SAFETY: without a new action the call only writes the present one, into a struct that lives across it.
@@ -177,8 +178,8 @@ pub(crate) fn hostname() -> Option<String> {
 /// Starts a program in a new session, so that it survives its terminal.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     let leave = || setsid().map(drop).map_err(io::Error::from);
-    // SAFETY: between fork and exec only what is safe in a signal handler may be called: setsid is, and nothing else
-    // is.
+    // SAFETY: only async-signal-safe functions may be called between fork and exec. The closure calls only `setsid`,
+    // which is one.
     unsafe { command.pre_exec(leave) }.spawn()
 }
 

@@ -1,9 +1,9 @@
 //! Zero-copy receive for large Produce requests: the socket is read straight into the tail cache of the partition's
 //! log.
 //!
-//! The broker names the log, the log leases out space at the end of its buffer, and the transport receives into it. If
-//! the partition is on another shard, or any step declines, the batch is received normally and copied once, like a
-//! small one.
+//! The broker looks up the partition's log, the log leases out space at the end of its buffer, and the transport
+//! receives into it. If the partition is on another shard, or any step declines, the batch is received normally and
+//! copied once, like a small one.
 
 use crate::store::{EngineChunk, EngineStore};
 use broker::internal::Storage;
@@ -29,7 +29,8 @@ where
     }
 }
 
-/// Leases the space for one frame that begins with `head`. Returns the position of its records, and the buffer for them.
+/// Leases the space for one frame that begins with `head`. Returns the position of its records, and the buffer for
+/// them.
 pub(crate) fn lease_buffer<R>(
     broker: &mut Broker<EngineStore<R>>,
     conn: ConnId,
@@ -49,7 +50,8 @@ where
     Some((produce.records.start, lease.into_buf()))
 }
 
-/// Splits a frame that was received as `head` and a leased `rest` into the request without its records, and the records.
+/// Splits a frame that was received as `head` and a leased `rest` into the request without its records, and the
+/// records.
 pub(crate) fn split_frame(head: &Slice, rest: Buf) -> (EngineChunk, EngineChunk) {
     let produce = LargeProduce::peek(head, head.len() + rest.len());
     let (Some(produce), Ok(mut lease)) = (produce, Lease::from_buf(rest)) else {

@@ -1,4 +1,4 @@
-//! Carries out a start's [`ClusterEntry`], before any log directory is locked or changed.
+//! Joins or creates the cluster as the [`ClusterEntry`] says, before any log directory is locked or changed.
 
 use super::StartError;
 use super::plan::ClusterEntry;
@@ -20,7 +20,7 @@ pub(super) fn enter(entry: ClusterEntry, config: &mut Config, args: &StartArgs) 
         ClusterEntry::FirstVoter { probes_own_address } => {
             join::check_no_quorum(config).map_err(refused)?;
             if let Some(listener) = config.controller().filter(|_| probes_own_address) {
-                join::quorum_probe::check_none(listener.bind).map_err(refused)?;
+                join::quorum_probe::check_no_raft_peer(listener.bind).map_err(refused)?;
             }
             Ok(Past::Alone)
         }

@@ -1,4 +1,4 @@
-//! Volumes that are not mounted at the start, or are mounted over a running node's log directories.
+//! Detects volumes that are not mounted at startup, or that are mounted over a running node's log directories.
 
 use crate::config::Config;
 use crate::data_dir::is_data_folder;
@@ -16,16 +16,17 @@ use std::{io, thread};
 pub(crate) const AUTO_FORMAT: &str = "auto.format.enable";
 /// The mount table. It signals `POLLPRI` whenever it changes.
 const MOUNTS: &str = "/proc/self/mounts";
-/// How often the generations of several log directories advance.
+/// How often the generation numbers advance on a node with several log directories, in milliseconds.
 const GENERATION_MS: u16 = 1_000;
-/// How long a shutdown waits for the last generations, since a disk may hang.
+/// How long a shutdown waits for the last write of the generation numbers, since a disk may hang.
 const LAST_GENERATIONS_WAIT: Duration = Duration::from_secs(2);
 
-/// The running watch. Dropping it ends the thread.
+/// The handle of the thread that watches the mounts. Dropping it ends the thread.
 pub(super) struct Watch(Arc<Mutex<DirGenerations>>);
 
 impl Watch {
-    /// Call it once the logs are closed. Every copy from before that is then recognized, however recent.
+    /// Advances the generations a last time. Call it once the logs are closed, so that any earlier copy of a log
+    /// directory, however recent, is detected as stale if it is restored.
     pub(super) fn finish(self) {
         let (done, is_done) = mpsc::channel::<()>();
         let run = move || {
@@ -40,7 +41,7 @@ impl Watch {
 
 /// Decides whether a standalone broker may create a cluster, if none of its log directories is formatted.
 ///
-/// Nothing in an empty directory tells a first start from a volume that is not mounted. Only the operator and
+/// An empty directory looks the same at a first start and when its volume is not mounted. Only the operator and
 /// `/etc/fstab` can know.
 pub(super) fn check_new_cluster(config: &Config) -> Result<(), String> {
     if config.data_dirs.iter().any(|dir| is_data_folder(dir)) {
@@ -69,12 +70,13 @@ pub(super) fn check_new_cluster(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts the thread that watches `dirs` and advances their [generations](DirGenerations), until the returned value is dropped.
+/// Starts the thread that watches `dirs` and advances their [generations](DirGenerations), until the returned value is
+/// dropped.
 ///
 /// Files are opened by path. So if the real volume is mounted over the directory that a node has started on, that node
-/// would write its checkpoints and metadata among the real ones. It exits instead, without a clean shutdown.
+/// would overwrite the checkpoints and metadata on that volume. It exits instead, without a clean shutdown.
 pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Watch> {
-    // A copy from before this start is recognized from here on.
+    // Advancing the generations now makes any copy of a log directory from before this start detectable as stale.
     let generations = DirGenerations::read(dirs);
     let timeout = if generations.is_needed() { PollTimeout::from(GENERATION_MS) } else { PollTimeout::NONE };
     let generations = Arc::new(Mutex::new(generations));
@@ -85,7 +87,7 @@ pub(super) fn watch(dirs: &[PathBuf]) -> io::Result<Watch> {
     let (shared, mounts) = (Arc::downgrade(&generations), File::open(MOUNTS).ok());
 
     let run = move || {
-        // The first pass covers a mount from before the table was opened.
+        // The first iteration detects a mount that happened before the mount table was opened.
         while let Some(generations) = shared.upgrade() {
             let is_replaced = |(dir, own): &&(PathBuf, Option<String>)| {
                 own.as_ref().is_some_and(|own| id_of(dir).is_some_and(|found| found != *own))
@@ -117,11 +119,11 @@ fn advance(generations: &Mutex<DirGenerations>) {
     generations.lock().unwrap_or_else(PoisonError::into_inner).advance(wall_ms);
 }
 
-/// The innermost mount point of `fstab` that `dir` is on, if nothing is mounted there or further in. Both tables have
-/// the format of fstab(5).
+/// The deepest mount point in `fstab` that contains `dir`, if nothing is mounted on it or between it and `dir`. Both
+/// tables have the format of fstab(5).
 fn unmounted_above(dir: &Path, fstab: &str, mounts: &str) -> Option<PathBuf> {
     let dir = resolve(dir);
-    // The root is always there, although a chroot does not list it.
+    // The root file system is always mounted, although a chroot does not list it.
     let is_above = |point: &PathBuf| point.parent().is_some() && dir.starts_with(point);
     let point = mount_points(fstab).map(|point| resolve(&point)).filter(is_above).max()?;
     let is_mounted = mount_points(mounts).any(|mounted| mounted.starts_with(&point) && dir.starts_with(&mounted));
@@ -134,7 +136,7 @@ fn mount_points(table: &str) -> impl Iterator<Item = PathBuf> {
     points.map(|point| PathBuf::from(point.replace("\\040", " ")))
 }
 
-/// `path` with the symbolic links of its existing part followed.
+/// Resolves the symbolic links in the longest prefix of `path` that exists.
 fn resolve(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let real = |known: &Path| Some(fs::canonicalize(known).ok()?.join(path.strip_prefix(known).ok()?));

@@ -12,7 +12,7 @@ use crate::machine::Machine;
 pub(super) struct Facts {
     /// How the log directories have been used so far.
     history: Past,
-    /// `kafka-storage format --standalone` has formatted them.
+    /// The log directories were formatted with `kafka-storage format --standalone`.
     is_formatted_standalone: bool,
     /// The controller listener is [optional](standalone).
     is_controller_optional: bool,
@@ -46,7 +46,7 @@ pub(super) struct StartupPlan {
     pub(super) removes_standalone_marker: bool,
 }
 
-/// How the node comes by its cluster.
+/// Whether the node creates a cluster or joins one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClusterEntry {
     /// It is the only voter and contacts no other node. Its settings name only its own, optional, controller port.
@@ -66,11 +66,11 @@ pub(super) enum ClusterEntry {
 /// Whether the metadata log is replicated by a KRaft quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetadataLog {
-    /// It is private to a single node.
+    /// The log is private: only this node has a copy, and no other node can fetch it.
     Private,
-    /// It is private or new, and recovery opens it to a quorum.
+    /// The log is private or new, and recovery converts it to a shared one.
     BecomesShared,
-    /// It is a replica of the quorum's log.
+    /// The log is shared: it is a replica of the KRaft quorum's log.
     Shared,
 }
 
@@ -81,7 +81,7 @@ pub(super) enum LogCheck {
     Skip,
     /// A controller must be able to start from it.
     Startable,
-    /// If it is shared, this node must still be its only voter.
+    /// If the log is shared, this node must still be its only voter.
     OnlyVoter,
 }
 
@@ -105,8 +105,8 @@ impl Facts {
         }
     }
 
-    /// Whether the node starts from a private metadata log: it has one, it was formatted with `--standalone`, or
-    /// `--controller` is all that it knows of a quorum.
+    /// Whether the node starts from a private metadata log: it has one, it was formatted with `--standalone`, or its
+    /// own `--controller` address is the only controller that it knows.
     fn is_first_voter(self) -> bool {
         let knows_only_itself = self.bootstraps_from_itself && self.join == JoinFlag::Absent;
         let opens_listener = match self.join {

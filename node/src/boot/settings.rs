@@ -151,7 +151,7 @@ fn host_defaults(config: &Config, descriptors: usize, log_dirs: String) -> impl 
 /// Raises the file descriptor limit, and derives the connection limits from it.
 fn reconfigurer(config: &Config) -> Result<Reconfigurer, StartError> {
     let descriptors = sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
-    // The registry's connections must not take the descriptors that are left for log files.
+    // The schema registry's connections must not use the file descriptors that are reserved for log files.
     let has_registry = crate::config::console::registry_port(config).is_some();
     let of_registry = if has_registry { http_server::affordable_connections(registry::CONNECTIONS_MAX) } else { 0 };
     let descriptors = descriptors - of_registry.min(descriptors / 2);

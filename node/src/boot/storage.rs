@@ -1,4 +1,4 @@
-//! The log directories during a start: locks them, checks the metadata log, and writes the node's identity.
+//! Locks the log directories at startup, checks the metadata log, and writes the node's identity.
 
 use super::plan::{LogCheck, MetadataLog, StartupPlan};
 use super::{StartError, system};
@@ -39,8 +39,8 @@ impl LockedDirs {
         self.log_dirs.usable().iter().map(|dir| dir.path.clone()).collect()
     }
 
-    /// Refuses an old copy among the directories of a single node. In a cluster, the controller stops only its
-    /// partitions.
+    /// Fails if one log directory of a single-node cluster is a stale copy, such as a restored backup. In a larger
+    /// cluster the controller detects that, and takes only the replicas in that directory offline.
     pub(super) fn check_generations(&self) -> Result<(), LogDirsError> {
         let paths = self.usable_paths();
         let Err((path, why)) = DirGenerations::read(&paths).check() else { return Ok(()) };
@@ -124,7 +124,8 @@ impl LockedDirs {
 
         match plan.metadata_log {
             MetadataLog::Private => {}
-            // Recovery shares the log, and records the membership once that cannot fail any more.
+            // Recovery converts the log to a shared one, and records the membership once the conversion can no longer
+            // fail.
             MetadataLog::BecomesShared => {
                 let private = paths[0].join(metadata_log::released::HOME);
                 std::fs::create_dir_all(private).map_err(system("write to .ringlog"))?;
@@ -141,14 +142,14 @@ impl LockedDirs {
             cluster.directory_ids = directory_ids(&self.log_dirs, &identity)?;
             cluster.metadata_directory = self.log_dirs.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);
         } else if plan.is_controller_optional {
-            // This writes a missing id, which `cluster recover` needs to reopen the listener.
+            // This generates a missing `directory.id`, which `cluster recover` needs to reopen the listener.
             directory_ids(&self.log_dirs, &identity)?;
         }
         Ok(identity)
     }
 
-    /// Keeps what the start has created, and makes each directory list the others. They must not list a new one any
-    /// earlier, because a failed start removes it again.
+    /// Keeps what the start has created, and records in each log directory which others the node has. A new directory
+    /// must not be recorded earlier, because a failed start removes it.
     pub(super) fn commit(&mut self) -> Result<(), LogDirsError> {
         self.log_dirs.keep();
         self.log_dirs.remember()?;
@@ -161,15 +162,16 @@ impl Drop for LockedDirs {
     /// Runs before `log_dirs` is dropped, so the locks are still held.
     fn drop(&mut self) {
         for dir in &self.adopted {
-            // The reason for the refusal matters more than a failure here.
+            // A failure here is ignored, so that it does not hide the error that aborted the start.
             let _ = std::fs::remove_dir_all(dir);
         }
     }
 }
 
-/// Turns time-based retention off for Kafka's log directories if Kafka's settings were not given.
+/// Turns time-based retention off for Kafka's log directories if Kafka's `server.properties` was not given.
 pub(super) fn disable_unknown_retention(config: &mut Config, args: &StartArgs, paths: &[PathBuf]) {
-    // A node that joined its cluster empty has a copy of the metadata log, which only looks like Kafka's.
+    // A node that joined with empty log directories has replicated its metadata log, so that log does not prove that
+    // Kafka wrote here.
     if config.is_retention_unknown && args.join_address().is_none() && paths.iter().any(|path| is_from_kafka(path)) {
         tracing::warn!(
             "this log directory comes from Kafka, and its server.properties was not given: retention \
@@ -180,8 +182,8 @@ pub(super) fn disable_unknown_retention(config: &mut Config, args: &StartArgs, p
     }
 }
 
-/// Whether Kafka's topics in this directory were imported with Kafka's settings. Release 0.1 gave them retention limits
-/// of their own.
+/// Whether this directory came from Kafka, and its topics still inherit the broker's retention settings. Release 0.1
+/// instead gave each imported topic retention overrides.
 fn is_from_kafka(data: &Path) -> bool {
     metadata_log::has_kafkas(data) && data.join(NOT_BY_FIRST).exists()
 }

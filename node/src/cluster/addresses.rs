@@ -1,7 +1,8 @@
 //! Keeps track of the other nodes' IP addresses, on a thread of its own because lookups block.
 //!
-//! The brokers' addresses may use the connection [`Reserve`]. All are stored in `.ringlog/addresses`, so that a node
-//! that starts while DNS is down finds its cluster. Each line of that file has a host name and its addresses.
+//! Connections from the brokers' addresses may use the [`Reserve`]. All addresses are stored in `.ringlog/addresses`,
+//! so that a node that starts while DNS is down finds its cluster. Each line of that file has a host name and its
+//! addresses.
 
 use crate::cluster::dial::Resolver;
 use crate::{identity, listen};
@@ -22,15 +23,15 @@ const REFRESH: Duration = Duration::from_secs(10);
 /// Sorted addresses by host name.
 type Known = BTreeMap<String, Vec<IpAddr>>;
 
-/// Hosts as the metadata and the settings have them: names or IP addresses.
+/// The host names or IP addresses that appear in the metadata and the settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Hosts {
-    /// Of the other brokers' inter-broker listeners.
+    /// The hosts of the other brokers' inter-broker listeners.
     brokers: BTreeSet<String>,
     controllers: BTreeSet<String>,
 }
 
-/// The handle of the thread, which ends with it.
+/// The handle of the lookup thread. Dropping it ends the thread.
 #[derive(Debug)]
 pub(crate) struct NodeAddresses {
     hosts: Hosts,
@@ -38,8 +39,8 @@ pub(crate) struct NodeAddresses {
 }
 
 impl NodeAddresses {
-    /// Gives `resolver` the addresses that are stored in the log directory `dir`, and keeps those and the `reserve`'s
-    /// up to date.
+    /// Gives `resolver` the addresses that are stored in the log directory `dir`, and starts the thread that keeps that
+    /// file and the addresses of `reserve` up to date.
     pub(crate) fn start(
         dir: &Path,
         resolver: &Resolver,
@@ -57,7 +58,7 @@ impl NodeAddresses {
         Ok(NodeAddresses { hosts: Hosts::default(), changes })
     }
 
-    /// Passes on the hosts of `image`, if they have changed.
+    /// Sends the hosts in `image` to the lookup thread, if they have changed.
     pub(crate) fn follow(&mut self, image: &MetadataImage) {
         let (me, cluster) = (image.settings().node_id, image.settings().cluster());
         let others = image.brokers().into_iter().filter(|id| *id != me);

@@ -1,5 +1,5 @@
 //! The broker's outgoing connections to other nodes, called links: replica fetchers, Raft and controller requests use
-//! them. A transport's [`Dialer`](transport::Dialer) has the sockets.
+//! them. A transport's [`Dialer`](transport::Dialer) owns the sockets.
 
 pub use crate::transports::QuicLinks;
 pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
@@ -42,7 +42,7 @@ impl Dialer {
         self.tls = tls;
     }
 
-    /// Looks up every node that a failover may make this one connect to.
+    /// Resolves in advance the host name of every node that this one may have to connect to after a failover.
     pub(crate) fn prefetch(&self, image: &MetadataImage) {
         let Some(cluster) = &image.settings().cluster else { return };
         let prefetch = |host: &str| self.resolver.prefetch(&self.io, host);
@@ -80,7 +80,7 @@ impl Dialer {
         self.active().close(transport::LinkId(id.0));
     }
 
-    /// Runs the transport's timers. Once per turn, after its completions.
+    /// Runs the transport's timers. Call it once per turn, after the completions have been handled.
     pub fn tick(&mut self, now: Mono) {
         self.active().tick(now);
     }

@@ -11,19 +11,19 @@ use node_storage::checkpoints::PRIVATE;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// It is overwritten in place, so a probe needs no free space and no journal commit of the file system.
+/// The probe file. It is overwritten in place, so a probe needs no free space and no journal commit of the file system.
 const FILE: &str = ".ringlog/disk-probe";
 
 /// An upper bound on the file's size.
 const FILE_BYTES_MAX: u64 = 4 << 10;
 
-/// Release 0.3 overwrites so many bytes at the start of the file, where the envelope has its magic.
+/// A probe of release 0.3 overwrites this many bytes at the start of the file, which hold the magic number.
 const OVERWRITTEN_BYTES: usize = 8;
 
 /// The contents of the last probe in `dir`, or nothing if they cannot be read.
 ///
-/// No crash removes or shortens a file that a probe has written. So a directory without a whole one is at its first
-/// generation.
+/// No crash removes or shortens a file that a probe has written. So a missing or short file means that the directory's
+/// generation number has never advanced.
 pub(crate) async fn read(io: &Io, dir: &Path) -> Vec<u8> {
     match log::read_whole(io, &dir.join(FILE), FILE_BYTES_MAX).await {
         Ok(file) => decode(&file),
@@ -37,7 +37,7 @@ pub(crate) async fn probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed {
     write_and_measure(io, dir, contents, None).await.map_or_else(|error| classify(&error), Probed::Written)
 }
 
-/// As [`probe`], until one has succeeded in this process. It also makes the file's name durable.
+/// As [`probe`], but also flushes the parent directory. Use it until a probe of `dir` has succeeded in this process.
 pub(crate) async fn first_probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed {
     let parent = Some(dir.join(PRIVATE));
     write_and_measure(io, dir, contents, parent).await.map_or_else(|error| classify(&error), Probed::Written)
@@ -45,8 +45,8 @@ pub(crate) async fn first_probe(io: &Io, dir: &Path, contents: &[u8]) -> Probed 
 
 /// Checks that the file of an earlier probe is still in `dir`, and returns the result of this probe if it is not.
 ///
-/// A volume that is unmounted or moved leaves a path that may accept writes. New logs must not go there, and neither
-/// must the generation, which would make the original directory look like an old copy.
+/// A volume that is unmounted or moved leaves a path that may accept writes. No new log may be created there. Nor may
+/// the generation number be written there, or the original directory would look like a stale copy.
 pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
     match io.call(Op::Open { path: dir.join(FILE), mode: OpenMode::Read, len: 0 }).await.result {
         Ok(file) => {
@@ -60,8 +60,8 @@ pub(crate) async fn check_present(io: &Io, dir: &Path) -> Result<(), Probed> {
     }
 }
 
-/// Waits for the device of the journals whose paths start with `prefix`. Only a hang counts: the logs do without a
-/// failed journal.
+/// Writes and flushes a file on the device of the journals whose paths start with `prefix`. This detects only a hang.
+/// An error is ignored, because the logs bypass a failed journal.
 pub(crate) async fn probe_journal(io: &Io, prefix: &Path) {
     let mut path = prefix.as_os_str().to_owned();
     path.push("disk-probe");
@@ -74,7 +74,7 @@ fn decode(file: &[u8]) -> Vec<u8> {
         return first_probe_contents();
     }
 
-    // A wrong checksum says nothing about the directory's age.
+    // Restore the magic number. If the checksum is still wrong, the generation is unknown and the result is empty.
     repaired.truncate(OVERWRITTEN_BYTES);
     repaired.extend_from_slice(&file[OVERWRITTEN_BYTES..]);
     log::open_copy(&repaired).map(<[u8]>::to_vec).unwrap_or_default()

@@ -25,10 +25,10 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
 
-/// As for partitions, the first scrub begins at most so many milliseconds after the start.
+/// As for partitions, the first scrub begins at most this many milliseconds after startup.
 const SCRUB_FIRST_MS: u64 = 60_000;
 
-/// The next pass over the metadata log.
+/// The schedule of the next scrub of the metadata log.
 #[derive(Clone, Copy)]
 struct Scrub {
     due: Mono,
@@ -52,9 +52,9 @@ pub struct ClusterFiles {
     work: RefCell<VecDeque<Work>>,
     /// A file of the log seems to be lost or corrupt, which the next task verifies.
     is_suspect: Cell<bool>,
-    /// `None` while a pass runs, or if scrubbing is off.
+    /// `None` while a scrub is running, or if scrubbing is off.
     scrub: Cell<Option<Scrub>>,
-    /// The files that the last pass suspects, for the next task.
+    /// The files that the last scrub found to be corrupt, which the next task verifies again.
     suspect_files: Cell<Vec<String>>,
     /// The node serves clients. Until then a full disk fails the start instead of delaying it.
     pub(crate) is_serving: Rc<Cell<bool>>,
@@ -90,10 +90,11 @@ impl ClusterFiles {
             let dirs: Vec<_> = dirs.map(|(dir, state)| (!state.is_offline).then(|| dir.path.clone())).collect();
             let steps: [Pin<Box<dyn Future<Output = ()>>>; 2] = [
                 Box::pin(async { opened = Some(QuorumLog::start(io, data, settings.cluster()).await) }),
-                // The file marks the log as shared, so only its first write has to wait for the log.
+                // An existing incarnations file shows that the log is shared, so it can be updated while the log opens.
+                // Only its creation has to wait for the log.
                 Box::pin(async {
                     if predecessors(io, data).await.is_ok_and(|it| !it.incarnations.is_empty()) {
-                        noted = Some(note_process(io, data, &dirs, own).await);
+                        noted = Some(record_incarnation(io, data, &dirs, own).await);
                     }
                 }),
             ];
@@ -104,7 +105,8 @@ impl ClusterFiles {
                 broker.adopt_metadata_loss(end, kraft_version);
             }
             if !opened.is_private() {
-                let noted = if let Some(noted) = noted { noted } else { note_process(io, data, &dirs, own).await };
+                let noted =
+                    if let Some(noted) = noted { noted } else { record_incarnation(io, data, &dirs, own).await };
                 let (earlier, probe_contents) =
                     noted.map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
                 found.predecessors = earlier;
@@ -145,8 +147,8 @@ impl ClusterFiles {
         self.scrub.set((interval_ms > 0 && bytes_per_s > 0).then_some(Scrub { due, interval_ms, bytes_per_s }));
     }
 
-    /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. No vote
-    /// waits for that.
+    /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. The check
+    /// does not hold the log, so it delays no Raft operation.
     pub(crate) async fn check_files(self: Rc<Self>, sink: ClusterSink) {
         let Some(log) = self.log.take() else { return };
         let (expected, dir) = (log.expected_files(), log.dir.clone());
@@ -260,9 +262,9 @@ impl ClusterFiles {
     }
 }
 
-/// Records this process in `data`. Returns its predecessors, and what the probe file of each log directory holds. The
-/// offline ones are `None` in `dirs`.
-async fn note_process(
+/// Records this process's incarnation id in the log directory `data`. Returns the earlier incarnations, and the
+/// contents of each log directory's probe file. Offline directories are `None` in `dirs`.
+async fn record_incarnation(
     io: &Io,
     data: &Path,
     dirs: &[Option<PathBuf>],

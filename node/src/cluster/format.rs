@@ -72,7 +72,7 @@ impl BootstrapArgs {
         users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))
     }
 
-    /// Reports that the chosen feature levels, if any, come too late.
+    /// Reports that the given feature levels, if any, are ignored because the cluster already exists.
     pub(crate) fn ignore_levels(&self, io: &mut Io<'_>) {
         if self.levels.is_given() {
             io.notice("--release-version and --feature apply only to a new cluster: change levels with kafka-features");

@@ -21,13 +21,13 @@ use std::sync::Once;
 use std::time::Duration;
 use std::{fmt, thread};
 
-/// What Kafka's container image formats with where `CLUSTER_ID` is not set.
+/// The cluster id that Kafka's container image formats with if `CLUSTER_ID` is not set.
 const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same
-/// cluster id.
+/// Fails if a configured controller is already running. The first node of a cluster makes itself the only voter, so it
+/// would become a second leader, perhaps with the same cluster id.
 pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
     match config.cluster.as_ref().and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {
         None => Ok(()),
@@ -44,7 +44,8 @@ pub(crate) fn check_same_cluster(config: &Config, args: &StartArgs) -> Result<()
     else {
         return Ok(());
     };
-    // A member of a larger cluster must start even if one of the addresses has become such a node's.
+    // A member of a multi-node cluster must start even if a node at one of the `--join` addresses has made that
+    // mistake.
     let image = crate::stopped::metadata_of_member(&config.data_dirs[0]);
     if image.is_none_or(|image| image.brokers() != [own.node_id]) {
         return Ok(());
@@ -68,9 +69,10 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
         && stored(&config.data_dirs[..1])?.is_none()
         && config.data_dirs[1..].iter().any(|dir| matches!(identity::stored(dir), Ok(Some(_))));
-    // Kafka's images format by themselves. Beside a mounted file, `CLUSTER_ID` requests that.
-    let is_as_in_images = if file.is_some() { config.cluster_id.is_some() } else { config.is_in_kafkas_place };
-    cluster.founds_unanimously = is_as_in_images && !cluster.voters.is_empty() && !has_lost_metadata;
+    // Kafka's container images format the log directories automatically. With a properties file, Ringlog does so only
+    // if `CLUSTER_ID` is set.
+    let formats_automatically = if file.is_some() { config.cluster_id.is_some() } else { config.is_in_kafkas_place };
+    cluster.founds_unanimously = formats_automatically && !cluster.voters.is_empty() && !has_lost_metadata;
     let mut has_warned = false;
     while has_lost_metadata || stored(&config.data_dirs)?.is_none() {
         if let Some((id, past)) = ask_controllers(cluster, &config.security.to_controllers) {
@@ -114,8 +116,9 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
 /// Refuses a first start in a cluster that has feature levels which this version lacks, before the log directories are
 /// changed.
 ///
-/// The controllers' levels count, since the local metadata log may predate a downgrade. A node whose file names no
-/// other controller has only that log. If neither says anything, the levels are checked once the node has joined.
+/// The controllers' levels take precedence, since the local metadata log may predate a downgrade. A node whose file
+/// names no other controller has only that log. If neither is available, the levels are checked once the node has
+/// joined.
 pub(crate) fn check_levels(config: &Config) -> Result<(), String> {
     let Some(cluster) = config.cluster.as_ref().filter(|_| Past::of(&config.data_dirs) == Past::Unused) else {
         return Ok(());

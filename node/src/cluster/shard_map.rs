@@ -7,8 +7,8 @@ use broker::PartitionKey;
 use broker::metadata::{MetadataImage, ShardMap};
 use engine::shard::Io;
 
-/// The owners that the node's own copy of the metadata implies. Each has its partitions' checkpoint entries when this
-/// returns.
+/// Assigns partitions to shards, based on the node's local metadata, and moves each partition's high watermark
+/// checkpoint entries to the file of its shard.
 ///
 /// Any choice of owners is correct, so a missing or outdated `image` only costs balance.
 pub(crate) async fn choose(

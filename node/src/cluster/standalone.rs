@@ -2,8 +2,8 @@
 //!
 //! In Kafka, other nodes can join such a node. But the same command precedes most single-node setups, whose sample
 //! files have a plaintext controller listener, and release 0.2 never opened it. So the listener is *optional*: each
-//! start opens it only if that gives no one more access and changes nothing for clients. It becomes required with the
-//! first peer, or with `--join`.
+//! start opens it only if that bypasses no security setting and changes nothing for clients. It becomes required with
+//! the first peer, or with `--join`.
 
 use crate::args::StartArgs;
 use crate::config::cluster::{is_bound_to, reachable};
@@ -47,7 +47,7 @@ pub(crate) fn is_marked(dirs: &[PathBuf]) -> bool {
     dirs.iter().any(|dir| dir.join(MARKER).exists())
 }
 
-/// Whether the log directories are marked, and no other node depends on the listener; `None` if the metadata is
+/// Whether a log directory has the marker file, and no other node depends on the listener; `None` if the metadata is
 /// unreadable. Leaves the shared metadata log in `log`, if it had to read it.
 pub(crate) fn is_optional(dirs: &[PathBuf], log: &mut Option<Inspected>) -> Option<bool> {
     let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
@@ -79,7 +79,8 @@ pub(crate) fn check(log: &Inspected, home: &Path, configured_id: Option<i32>) ->
     }
 }
 
-/// The configuration with an optional listener open, or else `closed`.
+/// Returns the configuration with the optional controller listener enabled. If that is not safe, it returns `closed`,
+/// the configuration without the listener.
 pub(crate) fn open(closed: Config, args: &StartArgs, log: Option<&Inspected>) -> Config {
     let known = |dir: &Path| Some((identity::stored(dir).ok()??.node_id, image_of(log)?));
     let node = closed.data_dirs.iter().find_map(|dir| known(dir).or_else(|| stopped::node_of(dir)));
@@ -150,7 +151,8 @@ fn with_listener(closed: &Config, args: &StartArgs, blocks_addresses: bool) -> R
     Ok(open)
 }
 
-/// Whether `dir` has a shared metadata log whose voter it is not. Only a node without the listener elects itself then.
+/// Whether `dir` has a shared metadata log, but its `directory.id` is not in the voter set. The node can then elect
+/// itself only while the listener is closed.
 fn has_new_directory_id(dir: &Path, image: &MetadataImage) -> bool {
     let own = identity::directory_id(dir).ok().flatten().and_then(|id| id.parse().ok());
     is_member(dir) && image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)

@@ -1,4 +1,5 @@
-//! The top-level commands added since 0.3. They are defined apart from [`Command`](crate::args::Command), which is exhaustive and released.
+//! The top-level commands added since 0.3. They are defined apart from [`Command`](crate::args::Command), because a new
+//! variant of that public enum would be a breaking change.
 
 use crate::args::Cli;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Subcommand};
@@ -40,12 +41,13 @@ pub enum AddedCommand {
 }
 
 impl AddedCommand {
-    /// For the program's command line.
+    /// The clap definitions of these commands, which are added to the program's.
     pub(crate) fn definitions() -> Vec<clap::Command> {
         AddedCommand::augment_subcommands(clap::Command::new("ringlog")).get_subcommands().cloned().collect()
     }
 
-    /// The option of `accept-loss` that its public variant, fixed since version 0.3, has no field for.
+    /// The `--dry-run` option of `accept-loss`. It is defined here because a new field in that public variant would be
+    /// a breaking change.
     pub(crate) fn dry_run_flag() -> Arg {
         let help = "Print the offsets that would be given up, and change nothing";
         Arg::new(DRY_RUN).long(DRY_RUN).action(ArgAction::SetTrue).help(help)
@@ -72,7 +74,7 @@ impl AddedCommand {
         AddedCommand::has_subcommand(name).then(parse)
     }
 
-    /// Runs it on the process's outputs.
+    /// Runs the command with the process's standard output and standard error.
     pub fn run(&self) -> ExitCode {
         match self {
             AddedCommand::Strays(args) => cli::io::on_process(|io| cli::strays::run(args, io)),

@@ -64,7 +64,7 @@ impl GatewayArgs {
     }
 }
 
-/// Lets this program's own commands take `quic://` addresses, through a gateway of their own.
+/// Lets this program's own commands use `quic://` addresses, through an in-process gateway.
 pub fn lend_to_commands() -> Option<cli::client::quic::Gateways> {
     #[cfg(feature = "gateway")]
     return Some(cli::client::quic::reach_by(with_quic::lend));
@@ -111,7 +111,7 @@ mod with_quic {
             stores.trusted = Some(trusted.map_err(|why| Failure::usage(format!("--ca {}: {why}", path.display())))?);
         }
         let system = |what| move |error| Failure::failed(format!("cannot {what}: {error}"));
-        // Blocked before any thread starts, so that only this one gets them.
+        // Block the signals before any thread starts, so that only this thread receives them.
         let signals = Signals::block().map_err(system("block signals"))?;
         // Each client needs a file descriptor.
         sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
@@ -181,7 +181,8 @@ mod with_quic {
 
         let values = entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect_map();
         let keys = Keys::new(&values);
-        // TLS 1.3 protects no less than any older version, so these are no errors. The same file may serve for TCP.
+        // These are only notices, because TLS 1.3 is at least as secure as any older version, and the same file may be
+        // used for TCP.
         if keys.get(PROTOCOLS).is_some() && !keys.list(PROTOCOLS).contains(&"TLSv1.3") {
             let _ = writeln!(notices, "notice: {PROTOCOLS} has no effect over QUIC, which always uses TLSv1.3");
         }

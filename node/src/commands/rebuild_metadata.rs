@@ -121,7 +121,8 @@ impl RebuildArgs {
     }
 }
 
-/// Opening a log directory would create it. And the node could not write to files that another user creates.
+/// Checks that `dir` is an existing log directory, because opening would create it, and that this user owns it, because
+/// the node could not write to another user's files.
 fn check_dir(dir: &Path) -> Outcome {
     let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid());
     let Ok(user) = owner(&dir.join(".ringlog")) else {

@@ -41,7 +41,8 @@ const OWN: [&str; 8] = [
     MOUNTED_CONF_DIR,
 ];
 
-/// Besides [`OWN`], the variables whose value can be in the file that `NAME_FILE` names. The first is Ringlog's.
+/// Besides [`OWN`], the variables whose value can be in the file that `NAME_FILE` names. Only Ringlog defines the first
+/// one.
 const FROM_FILES: [&str; 8] = [
     "KAFKA_ADMIN_TOKEN",
     "KAFKA_CERTIFICATE_PASSWORD",
@@ -65,7 +66,7 @@ pub(super) struct Bitnami {
 }
 
 impl Bitnami {
-    /// Resolves the `_FILE` variables, and takes this module's out of `variables`.
+    /// Resolves the `_FILE` variables, and removes those in [`OWN`] from `variables`.
     pub(super) fn extract(variables: &mut Values) -> Bitnami {
         let mut own = Bitnami::default();
         for name in OWN.into_iter().chain(FROM_FILES) {
@@ -129,7 +130,7 @@ impl Bitnami {
     pub(super) fn scram_users(&self, settings: &Values) -> Vec<User> {
         let mut users: Vec<User> = Vec::new();
         for hash in [Hash::Sha256, Hash::Sha512] {
-            // By suffix, since a listener may have its own list.
+            // Keys are matched by suffix, since a listener may have its own list.
             let is_used = |setting: &str| {
                 let lists = settings.iter().filter(|(key, _)| key.ends_with(setting));
                 lists
@@ -194,7 +195,8 @@ impl Bitnami {
 
         let (node, clients) = if is_named_by("controller.listener.names") {
             let Some(login) = self.login(&CONTROLLER) else { return };
-            // Otherwise the clients' SCRAM credentials would open a listener that is meant to take only PLAIN.
+            // Otherwise clients could authenticate with SCRAM on a controller listener that is meant to accept only
+            // PLAIN.
             if let Some(mechanism) = raw.value(CONTROLLER_MECHANISM).map(str::to_owned) {
                 fill(raw, &own_mechanisms, &mechanism, CONTROLLER.password);
             }
@@ -308,7 +310,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split([',', ';']).flat_map(str::split_whitespace)
 }
 
-/// As a JAAS string.
+/// Quotes and escapes `text` as a JAAS string.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

@@ -137,7 +137,8 @@ pub(super) fn check_can_accept_peers(raw: &RawConfig, args: &StartArgs) -> Resul
     Err(raw.unusable("log.dirs", why))
 }
 
-/// Sharing the metadata log cannot be undone, so a broker that its own controller would refuse must not get that far.
+/// Fails if the controller would not authorize this node's own broker. It is checked early, because converting a
+/// private metadata log to a shared one cannot be undone.
 fn check_own_access(raw: &RawConfig) -> Result<(), ConfigError> {
     let Some(name) = raw.list(NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
     let value = |key| raw.value(key).unwrap_or_default().trim();
@@ -255,7 +256,8 @@ pub(super) fn additional_listeners(
             return Err(raw.unusable("listeners", format!("the controller listener {name} needs a fixed port")));
         }
 
-        // Other nodes are known to reach the first listener's host, which the machine's name need not be.
+        // The default is the first listener's advertised host: other nodes can reach that, but perhaps not the
+        // machine's hostname.
         let (host, port) = reachable(&listener);
         let has_host = listener.advertised.is_some_and(|at| !at.0.is_empty()) || !listener.bind.ip().is_unspecified();
         let advertised = Address { host: if has_host { host } else { first.advertised.host.clone() }, port };

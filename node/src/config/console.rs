@@ -69,7 +69,7 @@ pub(super) fn plan(
     let has_token = has_token(raw, listeners, security, notices)?;
     check_registry(raw, listeners, security, notices)?;
 
-    // Neither a probe nor a published port reaches a container's loopback.
+    // Neither a health probe nor a published port reaches a container's loopback.
     if environment.is_container() {
         for port in metrics.iter_mut().chain(admin.iter_mut().filter(|_| has_token)).filter(|it| it.is_default) {
             port.bind = listen::everywhere(port.bind.port());
@@ -147,7 +147,8 @@ fn check_registry(
     Ok(())
 }
 
-/// `schema.registry.listener` of a broker, which [`plan`] has checked. [`Plan`] cannot gain a field for it.
+/// `schema.registry.listener` of a broker, which [`plan`] has checked. A new field in the public [`Plan`] would be a
+/// breaking change.
 pub(crate) fn registry_port(config: &super::Config) -> Option<Port> {
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
     let text = config.statics.get(REGISTRY).map(|it| it.trim()).filter(|it| is_broker && !it.is_empty())?;
@@ -192,7 +193,7 @@ fn takes_passwords(listener: &ListenerSecurity) -> bool {
     listener.offers.iter().any(|it| it.mechanism() != Mechanism::Bearer)
 }
 
-/// Whether no client is anonymous, and so no user of the console is.
+/// Whether every listener authenticates its clients, in which case the console must too.
 fn need_logins(listeners: &[Listener], security: &Security) -> bool {
     !listeners.is_empty()
         && listeners.iter().all(|it| security.listeners.get(&it.name).is_some_and(|it| it.has_login()))

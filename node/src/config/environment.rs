@@ -67,7 +67,7 @@ const PLAIN_TAKES_PRECEDENCE: &[&str] = &[
 const CLUSTER_ID: [&str; 3] = ["KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"];
 
 /// Variables of Kafka's scripts, its clients and the images themselves, which no image turns into a setting.
-const OF_TOOLS: &[&str] = &[
+const TOOL_VARIABLES: &[&str] = &[
     "KAFKA_BASE_DIR",
     "KAFKA_BOOTSTRAP_SERVERS",
     "KAFKA_CLIENT_LISTENER_NAME",
@@ -101,7 +101,7 @@ const OF_TOOLS: &[&str] = &[
     "KAFKA_VOLUME_DIR",
 ];
 
-/// Those of them that change what a Kafka broker does, other than its JVM.
+/// The tool variables that affect a Kafka broker beyond its JVM, each with the notice that Ringlog logs instead.
 const WITHOUT_EFFECT: [(&str, &str); 3] = [
     ("KAFKA_KRAFT_VERSION", "kraft.version is raised automatically"),
     ("KAFKA_LOG4J_LOGGERS", "set RUST_LOG instead"),
@@ -109,9 +109,9 @@ const WITHOUT_EFFECT: [(&str, &str); 3] = [
 ];
 
 /// The listener settings. With one of them, the variables describe a broker as a file does.
-const OF_LISTENERS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
+const LISTENER_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
 
-/// Besides [`OF_LISTENERS`], settings that an empty variable does not replace, although a file may leave them empty.
+/// Besides [`LISTENER_KEYS`], settings that an empty variable does not replace, although a file may leave them empty.
 /// The node would listen elsewhere, or start on another log directory.
 const NEVER_EMPTY: [&str; 3] = ["listener.security.protocol.map", "log.dirs", "log.dir"];
 
@@ -170,7 +170,8 @@ impl Environment {
         let initial_topics = initial_topics::extract(&mut variables);
 
         let mut set = Vec::from_iter(variables);
-        // Compose files make empty variables of what is missing elsewhere, so another spelling with a value wins.
+        // Compose turns an undefined substitution into an empty variable, so a non-empty variable for the same key
+        // wins.
         set.sort_by_key(|(name, value)| (!value.is_empty(), precedence(name), name.clone()));
         let named = |id: &'static str| {
             set.iter().find(|(name, value)| name == id && !value.is_empty()).map(|(_, value)| (id, value.clone()))
@@ -186,11 +187,11 @@ impl Environment {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect_map();
         let setting = |(name, value): (String, String)| {
-            let is_ours = !OF_TOOLS.contains(&name.as_str()) && !CLUSTER_ID.contains(&name.as_str());
-            let key = key(&name).filter(|_| is_ours && !is_of_a_service(&name, &value))?;
+            let is_ours = !TOOL_VARIABLES.contains(&name.as_str()) && !CLUSTER_ID.contains(&name.as_str());
+            let key = key(&name).filter(|_| is_ours && !is_service_link_variable(&name, &value))?;
             (!value.is_empty() || table::base(&key).is_some()).then_some(Variable { name, key, value })
         };
-        // They come first, so that a variable that names the setting itself overrides them.
+        // Bitnami's TLS variables come first, so that a variable that names the setting itself overrides them.
         let mut settings = Vec::new();
         for (name, value) in set.iter().filter(|(_, value)| !value.is_empty()) {
             let keys = bitnami::tls_keys(name).into_iter();
@@ -206,7 +207,7 @@ impl Environment {
         if has_sasl { self.bitnami.scram_users(&config.statics) } else { Vec::new() }
     }
 
-    /// Whether the variables count although a file is named.
+    /// Whether the variables apply even though a properties file is given.
     pub(super) fn overrides_file(&self) -> Result<bool, ConfigError> {
         let Some(value) = &self.overrides_file else { return Ok(self.is_container) };
         value.to_ascii_lowercase().parse().map_err(|_| ConfigError::Value {
@@ -233,13 +234,15 @@ impl Environment {
 
     /// Whether the variables describe a broker as a file does, so that Kafka's defaults apply to the rest.
     pub(super) fn describes_broker(&self) -> bool {
-        self.settings.iter().any(|variable| OF_LISTENERS.contains(&variable.key.as_str()) && !variable.value.is_empty())
+        self.settings
+            .iter()
+            .any(|variable| LISTENER_KEYS.contains(&variable.key.as_str()) && !variable.value.is_empty())
     }
 
     /// The id for a new cluster. An invalid one is reported and ignored.
     pub(super) fn cluster_id(&self, notices: &mut Vec<Notice>) -> Option<String> {
         let (name, text) = self.cluster_id.as_ref()?;
-        let id = as_kafka_writes_it(text);
+        let id = canonical_cluster_id(text);
         if id.is_none() {
             let text =
                 format!("{text} is not a valid cluster id (see kafka-storage random-uuid); a new cluster gets another");
@@ -260,7 +263,7 @@ impl Environment {
         is_bitnami.then(|| raw.warning("ssl.client.auth", text))
     }
 
-    /// The notice that these variables do not count, because there is a file.
+    /// The warning that these variables are ignored, because a properties file is given.
     pub(super) fn ignored_notice(&self, file: &Path) -> Option<Notice> {
         let is_known = |variable: &&Variable| !matches!(table::judge(&variable.key, ""), Ok(Standing::Unknown));
         let mut names: Vec<&str> =
@@ -311,8 +314,8 @@ impl RawConfig {
             notices.push(self.warning(key, format!("{text}; this value overrides it")));
         }
 
-        // As in apache/kafka, a variable replaces only the same key. Hours that replaced the file's
-        // `log.retention.ms=-1` would delete records that Kafka keeps.
+        // As in apache/kafka, a variable replaces only the same key. If `KAFKA_LOG_RETENTION_HOURS` replaced the file's
+        // `log.retention.ms=-1`, retention would delete records that Kafka keeps.
         for keys in table::UNITS.into_iter().chain([&["log.dirs", "log.dir"][..]]) {
             let mut set = keys.iter().filter(|key| self.is_set(key));
             let Some(first) = set.next().filter(|key| matches!(self.origin(key), Origin::File { .. })) else {
@@ -327,10 +330,11 @@ impl RawConfig {
     }
 }
 
-/// Kafka's image fails on the others. Earlier releases started with them, so they are reported and ignored.
+/// Whether an empty variable sets `key` to an empty value. For other keys Kafka's image fails to start. Earlier Ringlog
+/// releases did start, so such a variable is reported and ignored.
 fn may_be_empty(key: &str) -> bool {
     let is_valid = matches!(table::judge(key, ""), Ok(Standing::Used | Standing::Notice(_)));
-    is_valid && !OF_LISTENERS.contains(&key) && !NEVER_EMPTY.contains(&key)
+    is_valid && !LISTENER_KEYS.contains(&key) && !NEVER_EMPTY.contains(&key)
 }
 
 /// Of two variables for one key, the one with the higher number wins.
@@ -365,7 +369,7 @@ pub(super) fn spell(beside: &str, key: &str) -> String {
 
 /// Whether Kubernetes set the variable for a service whose name starts with `kafka`, or Docker for a linked container:
 /// `KAFKA_SERVICE_HOST`, `KAFKA_PORT=tcp://10.0.0.1:9092`, `KAFKA_PORT_9092_TCP_ADDR`.
-fn is_of_a_service(name: &str, value: &str) -> bool {
+fn is_service_link_variable(name: &str, value: &str) -> bool {
     let behind_port = name.split_once("_PORT_").map_or("", |(_, rest)| rest);
     name.contains("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")
@@ -375,7 +379,7 @@ fn is_of_a_service(name: &str, value: &str) -> bool {
 
 /// The id in the canonical form that Kafka writes to `meta.properties`. Only two bits of the last character are
 /// significant, but widely copied ids have others set.
-fn as_kafka_writes_it(id: &str) -> Option<String> {
+fn canonical_cluster_id(id: &str) -> Option<String> {
     let id = id.trim_end_matches('=');
     let last = match id.chars().next_back()? {
         'A'..='P' => 'A',
@@ -419,7 +423,7 @@ mod tests {
             ("é", None),
             ("", None),
         ] {
-            assert_eq!(as_kafka_writes_it(id).as_deref(), expect, "{id}");
+            assert_eq!(canonical_cluster_id(id).as_deref(), expect, "{id}");
         }
     }
 }

@@ -21,7 +21,7 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 const QUIC_SUITES: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
 /// Prefixes of the keys that only a node of a cluster reads.
-const OF_CLUSTERS: &[&str] = &[
+const CLUSTER_ONLY_PREFIXES: &[&str] = &[
     "auto.leader.rebalance.",
     "broker.heartbeat.",
     "broker.session.",
@@ -46,15 +46,16 @@ const OF_CLUSTERS: &[&str] = &[
 ];
 
 /// Keys that enable authentication or encryption. The other TLS and SASL keys only say how.
-const PROTECTING: &[&str] = &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
+const SECURITY_ENABLING_KEYS: &[&str] =
+    &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
 
 /// Prefixes of the keys by which a listener validates OAuth tokens.
-const OF_VALIDATORS: &[&str] =
+const OAUTH_VALIDATOR_PREFIXES: &[&str] =
     &["sasl.oauthbearer.clock.", "sasl.oauthbearer.expected.", "sasl.oauthbearer.jwks.", "sasl.oauthbearer.sub."];
 
 /// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group
 /// configurations too.
-const OF_BROKERS: &[&str] = &[
+const BROKER_ONLY_PREFIXES: &[&str] = &[
     "admin.listener",
     "admin.schema.",
     "admin.token",
@@ -81,10 +82,10 @@ const OF_BROKERS: &[&str] = &[
 ];
 
 /// Prefixes of the keys that a broker reads only if it has a bucket.
-const OF_TIERING: &[&str] = &["follower.fetch.last.tiered.", "log.local.retention.", "log.remote.", "remote."];
+const TIERING_PREFIXES: &[&str] = &["follower.fetch.last.tiered.", "log.local.retention.", "log.remote.", "remote."];
 
 /// Prefixes of the keys that only a controller reads.
-const OF_CONTROLLERS: &[&str] =
+const CONTROLLER_ONLY_PREFIXES: &[&str] =
     &["auto.leader.rebalance.", "balancer.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
 
 /// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
@@ -110,7 +111,7 @@ pub(super) struct Node<'a> {
 }
 
 impl Node<'_> {
-    /// Adds a notice for each such setting.
+    /// Adds a notice for each setting that has no effect.
     pub(super) fn report(&self, notices: &mut Vec<Notice>) {
         notices.extend(self.unprotected(notices));
         for (key, (value, _)) in &self.raw.settings {
@@ -137,11 +138,11 @@ impl Node<'_> {
         }
     }
 
-    /// One warning for the protection that is configured although every listener is plaintext. Kafka starts with such a
+    /// Returns one warning if TLS or SASL is configured although every listener is plaintext. Kafka starts with such a
     /// file.
     fn unprotected(&self, notices: &[Notice]) -> Option<Notice> {
         let is_protecting = |key: &&str| {
-            table::base(key).is_some_and(|base| PROTECTING.contains(&base.name))
+            table::base(key).is_some_and(|base| SECURITY_ENABLING_KEYS.contains(&base.name))
                 && self.raw.value(key).is_some_and(|value| !value.is_empty() && value != "none")
         };
         let ignored = notices.iter().filter(|it| it.level == Level::WithoutEffect).map(|it| it.key.as_str());
@@ -167,7 +168,7 @@ impl Node<'_> {
         let number = value.parse::<u64>().unwrap_or(0);
         let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
         let is_default = table::find(key).is_some_and(|known| known.default == Some(value));
-        if is_among(OF_TIERING)
+        if is_among(TIERING_PREFIXES)
             && !is_default
             && self.cluster.is_none_or(|it| it.is_broker)
             && !self.raw.is_set(REMOTE_STORAGE_URL)
@@ -183,13 +184,13 @@ impl Node<'_> {
                     | "share.coordinator.state.topic.replication.factor"
                     | "share.coordinator.state.topic.min.isr"
             );
-            let needs_peers = is_among(OF_CLUSTERS) || (counts_replicas && number > 1);
+            let needs_peers = is_among(CLUSTER_ONLY_PREFIXES) || (counts_replicas && number > 1);
             return needs_peers.then(|| "this is a single-node cluster".to_owned());
         };
-        if !cluster.is_broker && is_among(OF_BROKERS) {
+        if !cluster.is_broker && is_among(BROKER_ONLY_PREFIXES) {
             return Some("this node is not a broker".to_owned());
         }
-        if cluster.controller.is_none() && is_among(OF_CONTROLLERS) {
+        if cluster.controller.is_none() && is_among(CONTROLLER_ONLY_PREFIXES) {
             return Some("this node is not a controller".to_owned());
         }
         (key == "broker.heartbeat.interval.ms" && number > cluster.heartbeat_interval_ms)
@@ -227,7 +228,7 @@ impl Node<'_> {
                     return Some(format!("{word} is not a supported SASL mechanism"));
                 };
                 let is_offered = listener.offers.iter().any(|offer| offer.mechanism() == mechanism);
-                // The node's own login at other nodes may use it.
+                // The node may use the mechanism to authenticate to other nodes.
                 (!is_offered && !self.is_link(&name))
                     .then(|| format!("{word} is not in sasl.enabled.mechanisms of {name}"))
             }
@@ -334,6 +335,6 @@ impl Node<'_> {
 
 /// Whether the key is about validating OAuth tokens, and the listener validates none.
 fn lacks_validator(listener: &ListenerSecurity, key: &str) -> bool {
-    OF_VALIDATORS.iter().any(|prefix| key.starts_with(prefix))
+    OAUTH_VALIDATOR_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
         && listener.offers.iter().all(|offer| offer.mechanism() != Mechanism::Bearer)
 }

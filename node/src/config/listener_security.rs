@@ -36,7 +36,7 @@ pub struct Security {
     pub to_controllers: Protection,
 }
 
-/// TLS of one listener.
+/// The TLS configuration of one listener.
 #[derive(Clone, Debug)]
 pub struct ListenerTls {
     /// The listener's name.
@@ -170,7 +170,7 @@ pub(super) fn plan(
     })?;
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| raw.warning(&key, why)));
-    warn_of_access(raw, &SecuritySettings::new(&values), &security, notices);
+    warn_about_authorizer_settings(raw, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
 }
 
@@ -197,7 +197,12 @@ fn check_names(raw: &RawConfig, served: &[Listener]) -> Result<(), ConfigError> 
 }
 
 /// Warns of authorizer settings that probably do not do what was intended.
-fn warn_of_access(raw: &RawConfig, settings: &SecuritySettings, security: &Security, notices: &mut Vec<Notice>) {
+fn warn_about_authorizer_settings(
+    raw: &RawConfig,
+    settings: &SecuritySettings,
+    security: &Security,
+    notices: &mut Vec<Notice>,
+) {
     let Some(authorizer) = &settings.authorizer else { return };
     let mut warn = |key, text: String| notices.push(raw.warning(key, text));
     let open = security.listeners.iter().filter(|(_, listener)| !listener.has_login()).map(|(name, _)| name.as_str());

@@ -89,7 +89,7 @@ pub(super) fn derive(raw: &mut RawConfig) {
     raw.set(LISTENERS, listeners.join(","), place);
 }
 
-/// The listener that `--listen` specifies, as `listeners` has it. Its name may be there or not.
+/// Converts the value of `--listen` to the syntax of `listeners`. The `PLAINTEXT://` prefix is optional.
 pub(super) fn from_flag(address: &str) -> Option<String> {
     let plain = format!("{}://", PROTOCOLS[0]);
     let listener = format!("{plain}{}", address.strip_prefix(&plain).unwrap_or(address));
@@ -186,7 +186,7 @@ pub(super) fn warn(raw: &RawConfig, listeners: &[Listener], security: &Security,
     if let Some(at) = (0..listeners.len()).find(|at| !listeners[*at].bind.ip().is_loopback() && !has_login(*at)) {
         warn_beyond_loopback(raw, &listeners[at], notices);
     }
-    warn_out_of_reach(raw, listeners, notices);
+    warn_if_unreachable(raw, listeners, notices);
 }
 
 /// The value of `listeners`, or its default.
@@ -275,7 +275,7 @@ fn warn_beyond_loopback(raw: &RawConfig, open: &Listener, notices: &mut Vec<Noti
 }
 
 /// Warns of a listener on loopback that advertises another host.
-fn warn_out_of_reach(raw: &RawConfig, listeners: &[Listener], notices: &mut Vec<Notice>) {
+fn warn_if_unreachable(raw: &RawConfig, listeners: &[Listener], notices: &mut Vec<Notice>) {
     for Listener { name, bind, advertised } in listeners {
         let Some((host, _)) = advertised else { continue };
         let is_here = host.is_empty()

@@ -80,7 +80,7 @@ impl Config {
         // Placeholders and the images' shorthands are expanded first, so that the values that they yield are validated.
         providers::resolve(&mut raw)?;
         if has_variables && !listeners::are_plaintext(&raw) {
-            providers::of_images(&mut raw)?;
+            providers::translate_image_variables(&mut raw)?;
         }
         if has_variables {
             environment.bitnami.apply(&mut raw, environment.jaas_file(), &mut notices)?;
@@ -122,7 +122,7 @@ impl Config {
 
         Ok(Self {
             console,
-            link_tls: tls::of_links(&raw, cluster.as_ref(), &listeners, &mut notices)?,
+            link_tls: tls::plan_links(&raw, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,
             security,
@@ -170,7 +170,8 @@ fn plan_cluster(
     cluster::add_flags(raw, args, data_dirs)?;
     zookeeper::add_membership(raw, data_dirs, notices)?;
 
-    // An unreadable log must not open the listener. Boot reads it again, with the directories locked.
+    // The controller listener stays optional if the metadata log is unreadable. Boot reads it again, with the
+    // directories locked.
     let wants_peers = args.is_member || args.join.is_some() || args.controller.is_some();
     let is_controller_optional = !wants_peers
         && standalone::is_optional(data_dirs, log) != Some(false)

@@ -19,7 +19,8 @@ pub(super) fn data_dirs(raw: &RawConfig, notices: &mut Vec<Notice>) -> Result<Ve
     let Some(key) = ["log.dirs", "log.dir"].into_iter().find(|key| raw.is_set(key)) else {
         return Ok(vec![default_dir(raw, Path::new(KAFKA_DEFAULT), Path::new(DEFAULT), notices)]);
     };
-    let dirs: Vec<PathBuf> = raw.list(key).into_iter().map(|word| as_kafka_named_it(raw, key, word, notices)).collect();
+    let dirs: Vec<PathBuf> =
+        raw.list(key).into_iter().map(|word| resolve_name_encoding(raw, key, word, notices)).collect();
     let twice = dirs.iter().enumerate().any(|(index, dir)| dirs[..index].contains(dir));
     if dirs.is_empty() || twice {
         return Err(raw.unexpected(key, "a list of directories, each once"));
@@ -84,7 +85,7 @@ fn default_dir(raw: &RawConfig, kafkas: &Path, ours: &Path, notices: &mut Vec<No
 
 /// Kafka reads its file as ISO-8859-1, so `/data/für` in a UTF-8 file makes it write to `/data/fÃ¼r`. Whichever of the
 /// two directories exists has the data.
-fn as_kafka_named_it(raw: &RawConfig, key: &str, word: &str, notices: &mut Vec<Notice>) -> PathBuf {
+fn resolve_name_encoding(raw: &RawConfig, key: &str, word: &str, notices: &mut Vec<Notice>) -> PathBuf {
     let (path, kafkas) = (PathBuf::from(word), read_by_kafka(word));
     if path == kafkas || path.exists() || !kafkas.exists() {
         return path;

@@ -1,5 +1,6 @@
 //! A node's static configuration. In order of precedence, it comes from flags, `--override`, environment variables
-//! (unless a file disables them), the properties file, and defaults. The `broker` crate has the table of keys.
+//! (with a properties file, by default only in a container), the properties file, and defaults. The `broker` crate has
+//! the table of keys.
 //!
 //! Loading prints and changes nothing. It reads the file, the certificates that it names and the log directories'
 //! identity. Warnings are returned as notices, and an error fails the start.
@@ -74,11 +75,12 @@ pub struct Config {
     pub data_dirs: Vec<PathBuf>,
     /// A properties file was given, or the environment configures listeners.
     pub is_set_up: bool,
-    /// The environment configures listeners as for Kafka's images, so a tool may be waiting for Kafka's log lines.
+    /// Environment variables configure the listeners, as in Kafka's container images. A tool such as Testcontainers may
+    /// then be waiting for Kafka's startup log lines.
     pub is_in_kafkas_place: bool,
     /// The id to give a new cluster.
     pub cluster_id: Option<String>,
-    /// The node is not set up, and no `log.retention.*` setting was given.
+    /// `is_set_up` is false, and no `log.retention.*` setting was given.
     pub is_retention_unknown: bool,
     /// An explicit `node.id` or `broker.id`.
     pub node_id: Option<i32>,
@@ -114,14 +116,15 @@ pub struct Config {
     pub clean_keys_bytes: u64,
     /// `log.cleaner.io.max.bytes.per.second`, of all shards.
     pub clean_bytes_per_s: u64,
-    /// Every key that was set and that the broker knows, for [`broker::BrokerSettings`].
+    /// Every key that was set, including unknown ones, for [`broker::BrokerSettings`].
     pub statics: Values,
     /// The warnings, and the settings without effect.
     pub notices: Vec<Notice>,
 }
 
 impl Config {
-    /// Whether the metadata log is opened to a quorum. Otherwise a new one is private, and this node is its only voter.
+    /// Whether the metadata log is shared, which means that other nodes can replicate it. Otherwise a new one is
+    /// private, and this node is its only voter.
     pub(crate) fn shares_metadata_log(&self) -> bool {
         self.cluster.as_ref().is_some_and(ClusterSettings::has_quorum_address)
     }

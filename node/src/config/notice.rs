@@ -29,7 +29,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// How `key` is written there.
+    /// The name of `key` in this source, such as `KAFKA_LOG_DIRS` for `log.dirs` in the environment.
     pub(super) fn spell(&self, key: &str) -> String {
         match self {
             Self::Variable(name) => environment::spell(name, key),

@@ -7,7 +7,7 @@ use broker::config::broker::is_secret;
 use std::fs;
 use std::path::Path;
 
-/// Lists the providers, and begins the keys that describe them.
+/// The key that lists the providers. It is also the prefix of their settings.
 pub(crate) const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Where the images look for the files that their variables name.
@@ -105,7 +105,7 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
 }
 
 /// Translates `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` and similar variables as Kafka's images do.
-pub(super) fn of_images(raw: &mut RawConfig) -> Result<(), ConfigError> {
+pub(super) fn translate_image_variables(raw: &mut RawConfig) -> Result<(), ConfigError> {
     for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
         if let Some((name, place)) = raw.settings.remove(&format!("{store}.filename")) {
             raw.set(format!("{store}.location"), format!("{SECRETS}/{name}"), place);

@@ -70,7 +70,8 @@ impl RawConfig {
         Ok(())
     }
 
-    /// Kafka's switch for tiered storage needs a bucket, for which Kafka's plug-in is no substitute.
+    /// `remote.log.storage.system.enable=true` requires a bucket URL, because Kafka's `RemoteStorageManager` plug-ins
+    /// cannot be loaded.
     fn validate_tiering(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         let is_enabled = self.value(TIERING_ENABLED).and_then(|value| boolean(value.trim()));
         match (is_enabled, self.is_set(REMOTE_STORAGE_URL)) {

@@ -16,8 +16,8 @@ pub(crate) const TIMEOUT: &str = "zookeeper.connection.timeout.ms";
 pub(crate) const KRAFT_KEYS: [&str; 3] =
     ["controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
-/// The variables that apply beside `file`. A controller may share a container with a broker, whose variables must not
-/// override its own.
+/// The environment variables that apply together with `file`. A controller may share a container with a broker, whose
+/// variables must not override its own.
 pub(super) fn environment(file: Option<(&Path, &[u8])>) -> Environment {
     let is_generated = file.is_some_and(|(_, bytes)| bytes.starts_with(HEADER.as_bytes()));
     if is_generated { Environment::default() } else { Environment::of_process() }

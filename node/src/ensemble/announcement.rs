@@ -19,7 +19,7 @@ pub(super) type Voters = Vec<(i32, Address)>;
 pub(super) struct Announcement {
     pub(super) myid: i32,
     pub(super) voters: Voters,
-    /// It belongs to no cluster yet. Only the election port ever says so.
+    /// The controller has not been formatted yet. This is only ever true in a response on the election port.
     pub(super) is_empty: bool,
 }
 
@@ -59,7 +59,7 @@ impl fmt::Display for Announcement {
     }
 }
 
-/// As in `controller.quorum.voters`.
+/// Formats the voters as in `controller.quorum.voters`.
 pub(super) fn format_voters(voters: &Voters) -> String {
     joined(voters.iter().map(|(id, at)| format!("{id}@{at}")), ",")
 }

@@ -158,7 +158,7 @@ impl Broker<'_> {
         let mut discovery = Discovery::start(&target.servers).map_err(|error| error.to_string())?;
         let (start, mut is_reported) = (Instant::now(), false);
         let cluster_id = loop {
-            // The stored voters serve if the listed servers are down.
+            // The stored voters are the fallback if the servers in `zookeeper.connect` are down.
             let found = discovery.find(RETRY_PAUSE * 2);
             let is_found = found.is_some();
             membership.voters = found.unwrap_or(membership.voters);
@@ -226,7 +226,7 @@ impl Broker<'_> {
         Ok(member.security.to_controllers)
     }
 
-    /// What secures this broker, if anything does.
+    /// The name of a security feature that this broker uses, if there is one.
     fn protection_in_use(&self) -> Option<&'static str> {
         let Config { listeners, security, .. } = self.config;
         let needs_login = listeners.iter().all(|it| security.listeners.get(&it.name).is_some_and(|it| it.has_login()));
@@ -273,7 +273,8 @@ impl Broker<'_> {
     }
 }
 
-/// Servers whose files lack the `server.N` lines are a cluster each, and every broker would join the nearest.
+/// Fails if the servers belong to different clusters. Without `server.N` lines each server creates its own cluster, and
+/// every broker would join whichever responds first.
 fn check_one_cluster(target: &ConnectString, discovery: &Discovery, protection: &Protection) -> Result<(), String> {
     let cluster_of = |(index, voters): (usize, Voters)| {
         Some((&target.servers[index], active_controller(&voters, protection).ok()?.1))
@@ -306,8 +307,8 @@ fn check_authorizers(voters: &Voters, protection: &Protection) -> Result<(), Str
     Ok(())
 }
 
-/// A script from when `zookeeper-server-start` did nothing may give its port to `zookeeper.listener`. That broker must
-/// still start.
+/// Disables `zookeeper.listener` if a controller already has its port. In earlier releases `zookeeper-server-start` did
+/// nothing, so existing scripts may use that port for both, and their broker must still start.
 fn yield_client_port(config: &mut Config) {
     let is_taken = |plan: &mut Plan| {
         let address = Address::new(plan.bind.ip().to_string(), plan.bind.port());

@@ -1,8 +1,8 @@
 //! Turns a ZooKeeper server's configuration into a dedicated controller's, and creates the cluster on the first start.
 //!
-//! ZooKeeper has no format step. Here the voter with the lowest id formats itself once every other voter has reported, on
-//! its election port, that it is empty too. The others then join it like any empty node. A majority is not enough: two
-//! servers that have lost their disks would create a second cluster.
+//! ZooKeeper has no format step. Here the voter with the lowest id formats itself once every other voter has reported,
+//! on its election port, that it is empty too. The others then join it like any empty node. A majority is not enough:
+//! two servers that have lost their disks would create a second cluster.
 
 use super::announcement::{Announcement, Probe, Voters, format_voters};
 use super::zoo_cfg::{Server, ZooCfg};
@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-/// In `dataDir`, beside `myid` and anything that a real ZooKeeper has left.
+/// The controller's log directory. It is in `dataDir`, beside `myid` and anything that a real ZooKeeper has left.
 const LOG_DIR: &str = "ringlog";
 const SETTINGS: &str = "ringlog.properties";
 /// The first line of [`SETTINGS`].
@@ -137,7 +137,8 @@ impl<'a> Controller<'a> {
         Some(format!("server.{} at {} {why}", peer.id, election_address(peer)))
     }
 
-    /// Where other nodes reach this one. If its own line has a wildcard, only the peers' files know.
+    /// The address at which other nodes reach this one. If its own `server.N` line has a wildcard address, it is taken
+    /// from a peer's configuration.
     fn advertised<'s>(&self, mut peers: impl Iterator<Item = &'s Server>) -> Option<Address> {
         let own = self.cfg.servers.iter().find(|it| it.id == self.cfg.myid);
         let host = own.map_or(&self.cfg.client.host, |own| &own.quorum.host);
@@ -203,7 +204,7 @@ fn election_address(server: &Server) -> Address {
     Address::new(&server.quorum.host, server.election_port)
 }
 
-/// What the last start advertised.
+/// The address that the previous start advertised.
 fn previous_address(cfg: &ZooCfg) -> Option<Address> {
     let entries = cli::client::read_file(&cfg.data_dir.join(SETTINGS)).ok()?;
     entries.iter().find(|it| it.key == "advertised.listeners")?.value.split_once("://")?.1.parse().ok()

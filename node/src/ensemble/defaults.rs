@@ -15,9 +15,9 @@ const DYNAMIC: [(&str, &str); 2] = [("min.insync.replicas", "1"), ("unclean.lead
 const CHROOT: &str = "chroot";
 
 pub(super) enum ShareError {
-    /// The cluster has this other path.
+    /// The cluster already has this chroot path, which differs from the broker's.
     Chroot(String),
-    /// Worth a retry.
+    /// A request has failed, and can be retried.
     Request(String),
 }
 

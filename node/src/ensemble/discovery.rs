@@ -42,8 +42,8 @@ impl Discovery {
         }
     }
 
-    /// What each controller names, by the index of its address. Returns once every address has been probed, or at the
-    /// timeout.
+    /// The voters that each controller reports, by the index of its address. Returns once every address has been
+    /// probed, or at the timeout.
     pub(super) fn find_all(&self, timeout: Duration) -> Vec<(usize, Voters)> {
         let (start, mut is_probed, mut found) = (Instant::now(), vec![false; self.is_foreign.len()], Vec::new());
         while is_probed.contains(&false)

@@ -51,7 +51,8 @@ impl Membership {
         Some(Membership { node_id, voters, shared: shared.collect_map() })
     }
 
-    /// Updates the copies, and fails unless one is current. Boot reports a failed disk.
+    /// Writes the file to the log directories, and fails only if no write succeeds. A failed disk is reported later in
+    /// the startup.
     pub(super) fn write(&self, dirs: &[PathBuf]) -> io::Result<()> {
         let mut text = format!("node.id={}\nvoters={}\n", self.node_id, format_voters(&self.voters));
         text.extend(self.shared.iter().map(|(key, value)| format!("{SHARED}{key}={value}\n")));
@@ -69,7 +70,7 @@ impl Membership {
             .unwrap_or(Ok(()))
     }
 
-    /// What makes a ZooKeeper-mode file that of a KRaft broker, apart from its id.
+    /// The settings that turn a ZooKeeper-mode configuration into that of a KRaft broker, apart from `node.id`.
     pub(crate) fn settings(&self) -> [(&'static str, String); 3] {
         [
             ("process.roles", "broker".to_owned()),

@@ -28,7 +28,7 @@ const LISTENER: &str = "ENSEMBLE";
 /// A controller's `node.id` is this plus its `myid`: tutorials number both servers and brokers from 1.
 const CONTROLLER_ID_BASE: i32 = 9000;
 const MYID_MAX: i32 = 9999;
-/// For brokers without a `broker.id`.
+/// The range of the ids that are generated for brokers without a `broker.id`.
 const GENERATED_IDS: std::ops::Range<i32> = 100_000..1_000_000;
 const _: () = assert!(CONTROLLER_ID_BASE + MYID_MAX < GENERATED_IDS.start);
 

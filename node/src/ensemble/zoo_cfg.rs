@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const OWN_PREFIX: &str = "ringlog.";
 const USED: [&str; 6] =
     ["dataDir", "clientPort", "clientPortAddress", "quorumListenOnAllIPs", "dynamicConfigFile", "peerType"];
-/// Ignoring one of these would leave open what the file protects.
+/// ZooKeeper's security settings. They are refused, because ignoring one would leave a port unprotected.
 const PROTECTIONS: [&str; 6] = [
     "secureClientPort",
     "sslQuorum",
@@ -27,7 +27,7 @@ const SERVER_SYNTAX: &str = "HOST:QUORUM_PORT:ELECTION_PORT with two different p
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Server {
     pub(crate) id: i32,
-    /// Becomes the controller listener.
+    /// The quorum address, which becomes the controller listener.
     pub(crate) quorum: Address,
     pub(crate) election_port: u16,
     pub(crate) is_observer: bool,
@@ -44,7 +44,7 @@ pub(crate) struct ZooCfg {
     /// Empty for a standalone server. Otherwise one of them has `myid`.
     pub(crate) servers: Vec<Server>,
     pub(crate) listens_on_all_ips: bool,
-    /// `KEY=VALUE` for the controller.
+    /// The `ringlog.*` entries, as `KEY=VALUE` overrides for the controller.
     pub(crate) overrides: Vec<String>,
     /// Keys without effect.
     pub(crate) unused: Vec<String>,

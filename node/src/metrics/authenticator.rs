@@ -1,5 +1,5 @@
-//! Authenticates users of the console and the registry by a client certificate or an OAuth token, with the rules of a listener that accepts
-//! them.
+//! Authenticates users of the console and the registry by a client certificate or an OAuth token, with the rules of a
+//! listener that accepts them.
 
 use crate::config::Config;
 use crate::config::console::Port;
@@ -19,7 +19,8 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// `None` if `port`, whose listener has this name, can accept neither.
+    /// Returns `None` if `port` can accept neither client certificates nor OAuth tokens. `port_name` is its name in
+    /// `listener.name.*` keys.
     pub(super) fn of(
         config: &Config,
         port: Option<&Port>,

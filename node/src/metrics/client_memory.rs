@@ -1,4 +1,4 @@
-//! The series of the memory that clients can claim.
+//! The metrics of the memory that the broker holds for clients, and of its limits.
 
 use super::probe::Readings;
 use broker::internal::MemoryUsage;

@@ -26,7 +26,7 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     conflict_family(has_metadata_conflict(readings), out);
 }
 
-/// Also exposed during startup, which a node with a conflict does not finish.
+/// This metric is also exposed during startup, because a node with a metadata conflict never finishes starting.
 pub(super) fn conflict_family(has_conflict: bool, out: &mut Exposition<'_>) {
     out.family("ringlog_metadata_conflict", Gauge, "1 while a controller lacks metadata that this node has committed.")
         .series(&[], u8::from(has_conflict));

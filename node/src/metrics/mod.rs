@@ -59,11 +59,12 @@ pub struct NodeMonitor {
     authenticator: Option<authenticator::Listeners>,
     registry: Arc<SchemaRegistry>,
     latency_window: Mutex<requests::Window>,
-    /// Never reset, or one lagging partition could take every broker out of a load balancer.
+    /// Whether this node has been in the ISR of all its partitions since it started. It is never reset, or one lagging
+    /// partition could take every broker out of a load balancer.
     has_caught_up: AtomicBool,
     /// Set if the node has a bucket.
     bucket_counters: OnceLock<Arc<Counters>>,
-    /// Shard 0's, which it keeps current by itself until it serves.
+    /// The supplement of shard 0. Until that shard serves, it updates the slot without being asked.
     first_supplement: OnceLock<SupplementSlot>,
     /// Set once all shards serve.
     running: OnceLock<Running>,
@@ -175,7 +176,8 @@ fn bind(port: &Port, config: &Config) -> Listener {
 }
 
 impl Monitoring {
-    /// How the node reaches its cluster as itself; `None` before it is attached, and on a controller.
+    /// The client settings with which the node connects to its cluster under its own principal. Returns `None` before
+    /// [`Monitoring::attach`], and on a dedicated controller.
     pub(crate) fn own_client(&self) -> Option<client::Settings> {
         self.monitor.ways().map(|routes| routes.watcher)
     }

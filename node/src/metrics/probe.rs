@@ -56,7 +56,7 @@ pub struct ShardReading {
 /// Readings that [`ShardReading`] has no field for, since adding one would break its struct literals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Supplement {
-    pub(crate) is_stranded: bool,
+    pub(crate) is_isolated: bool,
     pub(crate) records_set_aside: u64,
     pub(crate) repairs_completed: u64,
     pub(crate) job_stall: Option<String>,
@@ -152,8 +152,8 @@ impl Readings {
         settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
     }
 
-    /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still moving to
-    /// it.
+    /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still being
+    /// reassigned to it.
     pub(super) fn is_in_sync(&self) -> bool {
         let own = &self.image().settings().node_id;
         let led = self.image().topics().flat_map(|topic| &topic.partitions).filter(|it| it.leader >= 0);
@@ -169,7 +169,7 @@ impl Readings {
     /// Each cause of an unhealthy node: its label, whether it applies, and its description.
     pub(super) fn health_causes(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();
-        let is_isolated = health.has_lost_controller && self.supplements.iter().any(|shard| shard.is_stranded);
+        let is_isolated = health.has_lost_controller && self.supplements.iter().any(|shard| shard.is_isolated);
         let of = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
         [
             of(Sickness::DiskHanging),
@@ -191,7 +191,7 @@ impl Readings {
         (health.has(DirHealth::Healthy) || health.has(DirHealth::Full)) && !health.has(DirHealth::Hanging)
     }
 
-    /// Whether this node knows of an active controller, and whether it is that itself.
+    /// Whether this node knows of an active controller, and whether it is the active controller.
     pub(super) fn controller(&self) -> (bool, bool) {
         self.shards[0].quorum.map_or((true, true), |it| (it.leader.is_some(), it.state == raft::State::Leader))
     }

@@ -9,7 +9,7 @@ use protocol::region::{PartitionLag, Report};
 
 /// The console shows a lag above this as a problem.
 const LATE_MS: u64 = 60_000;
-/// Problems of one report that the console lists.
+/// The most problems that the console lists per report.
 const SHOWN_MAX: usize = 5;
 
 pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {

@@ -1,4 +1,5 @@
-//! Tiered storage, for Prometheus and for the console. A node without a bucket has series only while it needs one.
+//! Tiered storage, for Prometheus and for the console. A node without a bucket exposes these metrics only while its
+//! tiered partitions fail for lack of one.
 
 use super::probe::Readings;
 use client::admin::tiers::{self, BackupStatus, Report};
@@ -52,7 +53,7 @@ pub(super) fn families(counters: Option<&Counters>, readings: &Readings, out: &m
     };
 }
 
-/// Whether clients are affected and the text, then the subject.
+/// The problems of tiered storage and the backup, each as `((affects_clients, text), subject)`.
 pub(super) fn problems(readings: &Readings) -> Vec<((bool, String), Subject)> {
     let report = node_report(readings);
     let outage = tiers::describe_outage(&report).map(|text| ((true, format!("this node {text}")), Subject::Log));

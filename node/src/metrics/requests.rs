@@ -47,7 +47,8 @@ pub(super) fn families(readings: &Readings, window: &Mutex<Window>, out: &mut Ex
     }
 }
 
-/// The three requests that dashboards name are always there, the others once they have been used.
+/// The latency totals by request type. `Produce`, `FetchConsumer` and `FetchFollower` are always present, because
+/// dashboards query them. Other types appear after their first request.
 fn totals(readings: &Readings) -> Histograms {
     let keys = readings.shards.iter().map(|it| it.counters.latencies.len()).max().unwrap_or(0);
     let keys = (0..keys as i16).filter_map(|number| ApiKey::try_from(number).ok());

@@ -6,11 +6,11 @@ use console::exposition::Exposition;
 use console::exposition::Kind::Gauge;
 use protocol::sickness::Sickness;
 
-const OF_CLOCK: [Sickness; 2] = [Sickness::ClockSkew, Sickness::ClockUnconfirmed];
+const CLOCK_CAUSES: [Sickness; 2] = [Sickness::ClockSkew, Sickness::ClockUnconfirmed];
 
 pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     let image = readings.image();
-    let of_clock = OF_CLOCK.map(|cause| (cause, image.health().suffers(cause)));
+    let of_clock = CLOCK_CAUSES.map(|cause| (cause, image.health().suffers(cause)));
     out.family("ringlog_retention_suspended", Gauge, "1 while this node suspends retention for this cause.");
     for (cause, holds) in of_clock.into_iter().chain([(Sickness::RecoveryUnfinished, image.is_recovering())]) {
         out.series(&[("cause", &cause.label())], u64::from(holds));
@@ -19,7 +19,7 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
 
 pub(super) fn problems(readings: &Readings) -> Vec<(String, Subject)> {
     let (image, mut problems) = (readings.image(), Vec::new());
-    for cause in OF_CLOCK.into_iter().filter(|cause| image.health().suffers(*cause)) {
+    for cause in CLOCK_CAUSES.into_iter().filter(|cause| image.health().suffers(*cause)) {
         problems.push((format!("this node: {}; see Log", cause.description()), Subject::Log));
     }
     if let Some(cause) = image.unfinished_recovery() {

@@ -1,4 +1,5 @@
-//! The series of share consumers on this node. The lag of their groups is the cluster's, and comes from `console`.
+//! The metrics of share consumers on this node. Share group lag is a cluster-wide metric, which the `console` crate
+//! exposes.
 
 use super::probe::Readings;
 use broker::counters::ShareCounters;

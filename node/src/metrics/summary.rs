@@ -12,7 +12,7 @@ const LOW_FREE_PERCENT: u64 = 10;
 /// Twenty segments of the default size.
 const ENOUGH_FREE_BYTES: u64 = 20 << 30;
 
-/// Whether clients are affected and the text, then the subject.
+/// A problem, as `((affects_clients, text), subject)`.
 type Problem = ((bool, String), Subject);
 
 pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String, i64)]) -> (Summary, Vec<Subject>) {

@@ -1,4 +1,4 @@
-//! The series of each shard's write path and event loop.
+//! The metrics of each shard's write path and event loop.
 
 use super::probe::Supplement;
 use console::exposition::Exposition;

@@ -1,4 +1,5 @@
-//! Authenticates the registry's clients as the broker's listeners would: Basic against SCRAM or PLAIN, a bearer token, or a certificate.
+//! Authenticates the registry's clients as the broker's listeners would: Basic against SCRAM or PLAIN, a bearer token,
+//! or a certificate.
 //!
 //! If any listener authenticates its clients, the registry admits no anonymous one.
 
@@ -45,7 +46,8 @@ impl Logins {
         }
     }
 
-    /// Returns the user's name, or `None` for an anonymous client. Without credentials it neither sleeps nor verifies anything.
+    /// Returns the user's name, or `None` for an anonymous client. Without credentials it neither sleeps nor verifies
+    /// anything.
     pub(super) fn authenticate(
         &self,
         credentials: Credentials<'_>,
@@ -106,8 +108,8 @@ pub(super) fn caller(user: Option<&str>, peer: IpAddr) -> Caller {
     }
 }
 
-/// Remembers passwords that matched, because deriving a SCRAM key takes a millisecond or more. Entries are looked up by the user's
-/// current credential, so those of a changed or deleted user are never found again.
+/// Remembers passwords that matched, because deriving a SCRAM key takes a millisecond or more. Entries are looked up by
+/// the user's current credential, so those of a changed or deleted user are never found again.
 struct ScramCache {
     secret: Secret<[u8; 32]>,
     /// A keyed hash of the password, by the credential's stored key.

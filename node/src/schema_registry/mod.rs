@@ -1,7 +1,7 @@
 //! Connects the schema registry to this node: its port, the shards that validate records, and the console.
 //!
-//! Nothing runs until something needs it. The port has a thread if `schema.registry.listener` is set, and the first unknown schema id
-//! on a shard starts the thread that catches up for all shards.
+//! Nothing runs until something needs it. The port has a thread if `schema.registry.listener` is set, and the first
+//! unknown schema id on a shard starts the thread that catches up for all shards.
 
 mod host;
 mod logins;
@@ -129,7 +129,7 @@ impl SchemaRegistry {
 
 /// Each catch-up serves all batches that were blocked, on any shard, before it began.
 fn catch_up_on_request(registry: &Arc<Registry>, feeds: &[Arc<SchemaFeed>], requests: &Receiver<()>) {
-    // Deletions cause no miss, so the table must also follow the topic.
+    // A deleted schema causes no cache miss, so the registry must also keep consuming `_schemas`.
     registry.follow();
     let mut is_failing = false;
     for () in requests {

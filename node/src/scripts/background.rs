@@ -22,15 +22,15 @@ use std::time::{Duration, Instant};
 
 /// The variable that names the directory of `server.log`, as for Kafka's scripts.
 const DIR_VARIABLE: &str = "LOG_DIR";
-/// The log's name, which is Kafka's.
+/// The log's file name, as in Kafka.
 const FILE: &str = "server.log";
 /// The fallback directory, if the script has none or it is not writable.
 const FALLBACK_DIR: &str = "logs";
-/// How the last line of a start begins.
+/// The prefix of the line that a node prints once it serves.
 pub(crate) const READY: &str = "ready: ";
-/// In the last line of the banner, which a node prints once its ports and logs are open.
+/// Text from the last line of the banner, which a node prints once its ports and logs are open.
 const BANNER_END: &str = "\n  durability ";
-/// In the warning of a node that needs a controller before it can open them.
+/// Text from the warning of a node that must reach a controller before it opens its ports and logs.
 const WAITS: &str = "this node waits";
 /// How long a node may take to join controllers that are running.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node to run in the background.
 pub(super) struct Daemon<'a> {
-    /// For messages.
+    /// The word for the node in messages: `broker` or `controller`.
     pub(super) role: &'static str,
     /// This program's arguments.
     pub(super) line: Vec<OsString>,
@@ -57,8 +57,8 @@ pub(super) fn start(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     Ok(writeln!(io.out, "{report}")?)
 }
 
-/// Copies this process's output to `server.log`, as Kafka does in the foreground. A script in a system directory has no
-/// place for it.
+/// Copies this process's output to `server.log`, as Kafka does in the foreground. Nothing is copied for a script in a
+/// system directory, unless `LOG_DIR` is set.
 pub(super) fn copy_output() {
     let Some(dir) = variable(DIR_VARIABLE).or_else(|| beside(&script()?)) else { return };
     if is_redirected_to(&dir) {

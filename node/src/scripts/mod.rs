@@ -110,7 +110,7 @@ impl Script {
         }
     }
 
-    /// The broker that this line runs in its own process.
+    /// The start arguments, if this script runs a broker in its own process and not in a child.
     pub fn served(self) -> Option<StartArgs> {
         match self {
             Script::ServerStart(args) => args.served(),

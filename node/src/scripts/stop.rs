@@ -119,13 +119,13 @@ fn me() -> std::io::Result<u32> {
 /// every user's for root.
 pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
     let me = me()?;
-    let (program, system) = (program_of("self"), system_of("self"));
+    let (program, namespace) = (program_of("self"), namespace_of("self"));
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
         let Ok(uid) = entry.metadata().map(|process| process.uid()) else { continue };
         let name = pid.to_string();
-        if (me == 0 || uid == me) && program_of(&name) == program && system_of(&name) == system {
+        if (me == 0 || uid == me) && program_of(&name) == program && namespace_of(&name) == namespace {
             found.push((pid, uid));
         }
     }
@@ -143,7 +143,7 @@ fn program_of(process: &str) -> Option<PathBuf> {
 
 /// A process's PID namespace and root directory. In a container both differ, and the same path is another program. A
 /// systemd service shares the machine's, even if it has private directories.
-fn system_of(process: &str) -> Option<(PathBuf, u64, u64)> {
+fn namespace_of(process: &str) -> Option<(PathBuf, u64, u64)> {
     let process = Path::new("/proc").join(process);
     let root = fs::metadata(process.join("root")).ok()?;
     Some((fs::read_link(process.join("ns/pid")).ok()?, root.dev(), root.ino()))

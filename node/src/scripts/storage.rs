@@ -64,7 +64,7 @@ pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-/// The same checks as those of a start.
+/// Loads the configuration, with the same validation as at startup.
 fn load(path: &Path) -> Result<Config, Failure> {
     Config::load(&StartArgs { properties: Some(path.to_owned()), ..StartArgs::default() }).map_err(failed)
 }
@@ -98,7 +98,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
 
     // Without an id the start formats the directories, unless the file forbids that.
     let mut cluster_id = args.bootstrap.cluster_id.clone();
-    let is_new = !config.data_dirs.iter().any(|dir| has_more(dir));
+    let is_new = !config.data_dirs.iter().any(|dir| has_contents(dir));
     if cluster_id.is_none()
         && is_new
         && config.statics.get(AUTO_FORMAT).is_some_and(|it| it.trim().eq_ignore_ascii_case("false"))
@@ -116,7 +116,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
             (None, None) => {}
             (Some(id), None) => {
                 check_id(id)?;
-                if has_more(dir) {
+                if has_contents(dir) {
                     io.notice(format!("{shown} is in use and has no cluster id yet; a start gives it one"));
                     continue;
                 }
@@ -139,7 +139,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
 
 /// The chosen feature levels, if a standalone broker can begin with them.
 fn standalone_levels(args: &BootstrapArgs, config: &Config, io: &mut Io<'_>) -> Vec<(&'static str, i16)> {
-    if config.data_dirs.iter().any(|dir| has_more(dir)) {
+    if config.data_dirs.iter().any(|dir| has_contents(dir)) {
         args.ignore_levels(io);
         return Vec::new();
     }
@@ -154,8 +154,8 @@ fn standalone_levels(args: &BootstrapArgs, config: &Config, io: &mut Io<'_>) -> 
     levels
 }
 
-/// Whether the directory has more than a new file system does.
-fn has_more(dir: &Path) -> bool {
+/// Whether the directory contains anything but `lost+found`.
+fn has_contents(dir: &Path) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| entry.file_name() != "lost+found")
 }
 

@@ -1,9 +1,9 @@
-//! Keeps connections and memory for other brokers on an inter-broker listener that clients share.
+//! Reserves connections and memory for other brokers on an inter-broker listener that clients share.
 //!
-//! [`Admission`] lets a broker's address pass the connection limits. Clients may run at that address too, so the client
-//! id of the first request decides: a broker keeps its connection, and is read even while memory is short. A client
-//! that is over a limit is closed. Any client can send such an id, so the [`Grants`] are bounded by the number of
-//! registered brokers.
+//! [`Admission`] exempts a broker's IP address from the connection limits. Clients may run on that host too, so the
+//! client id of the first request decides. A broker keeps its connection, and its requests are read even when the
+//! memory budget is exhausted. A client's connection is closed if it exceeds a limit. Any client can spoof such an id,
+//! so the [`Grants`] are bounded by the number of registered brokers.
 
 use super::Shard;
 use crate::cluster::addresses::NodeAddresses;
@@ -22,30 +22,31 @@ const FIRST_REQUEST_MS: u64 = 2_000;
 /// A reservation of one byte allows one receive beyond the budget, which is enough for an ApiVersions request.
 const FIRST_REQUEST_BYTES: usize = 1;
 /// What a broker's connection may hold beyond the budget, in bytes: a full Fetch of 100,000 partitions.
-const BROKER_BYTES: usize = 8 << 20;
-/// The same for its further connections: an incremental Fetch, or a transaction marker.
-const FURTHER_BYTES: usize = 64 << 10;
-/// The connections of one broker that get [`BROKER_BYTES`], and those that get [`FURTHER_BYTES`]. The shards divide
-/// them.
+const LARGE_GRANT_BYTES: usize = 8 << 20;
+/// The smaller allowance of a broker's other connections, in bytes: an incremental Fetch, or a transaction marker.
+const SMALL_GRANT_BYTES: usize = 64 << 10;
+/// How many connections per broker get [`LARGE_GRANT_BYTES`], and how many get [`SMALL_GRANT_BYTES`]. Both numbers are
+/// divided among the shards.
 const PER_BROKER: [usize; 2] = [8, 512];
-/// A shard's minimum share of those.
+/// The lower bounds of one shard's share of [`PER_BROKER`].
 const SHARE_MIN: [usize; 2] = [1, 64];
 
 /// The connections of a shard that use the reserve.
 #[derive(Default)]
 struct Grants {
     shards: usize,
-    /// In the order of [`PER_BROKER`].
+    /// The connections that have each allowance, in the order of [`PER_BROKER`].
     holders: [HashSet<ConnId>; 2],
 }
 
 impl Grants {
-    /// The bytes for `conn`, or `None` if the reserve for that many other `brokers` is used up.
+    /// Reserves memory for `conn` and returns its size in bytes, or `None` if the reserve is exhausted. `brokers` is
+    /// the number of other brokers.
     fn grant(&mut self, conn: ConnId, brokers: usize) -> Option<usize> {
         let share = |tier: usize| (PER_BROKER[tier] / self.shards.max(1)).max(SHARE_MIN[tier]);
         let tier = (0..PER_BROKER.len()).find(|tier| self.holders[*tier].len() < brokers * share(*tier))?;
         self.holders[tier].insert(conn);
-        Some([BROKER_BYTES, FURTHER_BYTES][tier])
+        Some([LARGE_GRANT_BYTES, SMALL_GRANT_BYTES][tier])
     }
 
     fn release(&mut self, conn: ConnId) {
@@ -60,7 +61,7 @@ impl Grants {
 pub(super) struct Unidentified {
     /// `None` on a node without an inter-broker listener.
     admission: Option<Arc<Admission>>,
-    /// Each with the limit that it exceeds, if any, and whether it is new.
+    /// For each connection, the limit that it exceeds, if any, and whether it was newly accepted rather than migrated.
     connections: HashMap<ConnId, (Option<CloseReason>, bool)>,
     grants: Grants,
     /// The deadlines of the connections that exceed a limit, earliest first.
@@ -90,7 +91,7 @@ where
         self.unidentified.grants.shards = settings.shards;
 
         if self.index() == 0 && settings.broker.cluster().has_quorum_address() {
-            let max = crate::budget::ConnectionBudget::of_brokers(settings.live.descriptors, None).max;
+            let max = crate::budget::ConnectionBudget::for_inter_broker_listener(settings.live.descriptors, None).max;
             let reserve = Reserve { listener: listener.to_owned(), max, ..Reserve::default() };
             let (dir, resolver) = (&settings.data_dirs[0], &self.dialer.resolver);
             self.addresses = Some(NodeAddresses::start(dir, resolver, Arc::clone(admission), reserve)?);
@@ -111,7 +112,8 @@ where
         self.transports.owner_mut(Namespace::of_channel(conn)).reserve_memory(conn, FIRST_REQUEST_BYTES);
     }
 
-    /// Takes a connection's first `request`, and returns whether the connection stays open.
+    /// Decides from a connection's first `request` whether it is a broker's, and returns whether the connection stays
+    /// open.
     #[cold]
     pub(super) fn identify(&mut self, conn: ConnId, request: &[u8]) -> bool {
         let Some((exceeded, is_new)) = self.unidentified.connections.remove(&conn) else { return true };
@@ -137,7 +139,7 @@ where
 /// Whether a request has the client id of a Ringlog node, `ringlog-1`, or of a Kafka broker, such as
 /// `broker-1-fetcher-0`.
 fn is_from_broker(request: &[u8]) -> bool {
-    // The client id follows the key, the version, the correlation id and its own length.
+    // The client id follows the API key, the API version, the correlation id and its own length.
     let Some((&[.., high, low], rest)) = request.split_first_chunk::<10>() else { return false };
     let client_id = rest.get(..usize::from(u16::from_be_bytes([high, low]))).unwrap_or_default();
     let node_id = client_id.strip_prefix(b"ringlog-").or_else(|| client_id.strip_prefix(b"broker-"));
@@ -152,10 +154,10 @@ mod tests {
     fn the_grants_are_bounded_by_the_number_of_brokers() {
         let mut grants = Grants { shards: 2, ..Grants::default() };
         let bytes: usize = (0..10_000).filter_map(|conn| grants.grant(ConnId(conn), 3)).sum();
-        assert_eq!(bytes, 3 * (4 * BROKER_BYTES + 256 * FURTHER_BYTES));
+        assert_eq!(bytes, 3 * (4 * LARGE_GRANT_BYTES + 256 * SMALL_GRANT_BYTES));
 
         grants.release(ConnId(0));
-        assert_eq!([0, 10_000].map(|conn| grants.grant(ConnId(conn), 3)), [Some(BROKER_BYTES), None]);
+        assert_eq!([0, 10_000].map(|conn| grants.grant(ConnId(conn), 3)), [Some(LARGE_GRANT_BYTES), None]);
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! A shard's part in the cluster: its links (outgoing connections to other nodes), the cluster's files, and the
-//! controller listener.
+//! A shard's part in the cluster: its links (outgoing connections to other nodes), the I/O of the metadata log and the
+//! high watermark checkpoints, and the controller listener.
 //!
-//! The controller listener has its own transports. It is therefore open before and after the client listeners, and
-//! clients cannot exhaust its memory or its connections.
+//! The controller listener has its own transports. It therefore opens before the client listeners and closes after
+//! them, and clients cannot exhaust its memory or its connections.
 
 use super::Shard;
 use crate::cluster::dial::Resolver;
@@ -73,7 +73,8 @@ where
         self.broker.has_joined()
     }
 
-    /// Carries out an effect on a link, such as sending a follower's Fetch request, or on the cluster's files.
+    /// Carries out an effect on a link, such as sending a follower's Fetch request, or on the metadata log, a
+    /// checkpoint or a log directory.
     pub(super) fn apply_cluster_effect(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
         let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));

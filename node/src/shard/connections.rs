@@ -18,7 +18,7 @@ use transport::{CloseReason, Event, ForwardedDatagrams, Migration};
 const LOGGER: &str = "node::shard::peers";
 
 /// For the `request_percentage` quota, only one in [`SAMPLE_INTERVAL`] Produce requests of up to this size is timed. A
-/// connection's first requests are all timed, because it may send no more.
+/// connection's first requests are all timed, because it may close before one is sampled.
 const SAMPLED_BYTES_MAX: usize = 2 << 10;
 const SAMPLE_INTERVAL: u64 = 31;
 
@@ -68,7 +68,8 @@ where
                 self.unidentified.forget(conn);
                 Input::Closed { conn: broker::ConnId(conn.0) }
             }
-            // Kafka's wording, which operators search for. QUIC reports a failed handshake as an I/O error.
+            // The message is the same as Kafka's, because operators search for it. QUIC reports a failed handshake as
+            // an I/O error.
             Event::Refused { peer, reason: reason @ (CloseReason::Tls(_) | CloseReason::Io(_)) } => {
                 return self.log_disconnect("SSL handshake failed", peer, &reason);
             }
@@ -148,7 +149,7 @@ where
             }
         };
 
-        // A connection in its TLS handshake is announced later, by `Event::Opened`.
+        // The broker learns of a connection that is still in its TLS handshake later, by `Event::Opened`.
         if let Some(conn) = transport.adopt(socket, transport_state, mono).filter(|_| !is_handshaking) {
             self.await_identity(conn, peer, local, state.is_none());
             let conn = broker::ConnId(conn.0);
@@ -168,8 +169,8 @@ where
         }
     }
 
-    /// Logs a closed or refused connection: as a warning if the peer is at fault, and at debug level if that is
-    /// routine.
+    /// Logs a closed or refused connection: as a warning if the peer is at fault, at info level after an I/O error or a
+    /// truncated request, and at debug level after a routine close.
     pub(super) fn log_disconnect(&mut self, what: &str, peer: SocketAddr, reason: &CloseReason) {
         let is_peer_error = match reason {
             CloseReason::PeerClosed | CloseReason::Idle { .. } | CloseReason::Stopping => {

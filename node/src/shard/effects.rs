@@ -41,8 +41,8 @@ where
         }
     }
 
-    /// Lets the logs submit their due writes and fsyncs, and passes their events to the broker. Returns whether there
-    /// were any for it.
+    /// Lets the logs submit their due writes and fsyncs, and passes their events to the broker. Returns whether the
+    /// broker got any event.
     fn drive_logs(&mut self, mono: Mono, now: Now) -> bool {
         // Retention and segment rolling use the system's wall clock, corrected if it is far from the cluster's.
         let wall = Wall(self.broker.image().time(now).wall_ms);
@@ -165,7 +165,7 @@ where
     }
 }
 
-/// Why a log cannot be written, if `event` reports that.
+/// Returns why a log cannot be written, if `event` reports that.
 fn write_failure(event: &StorageEvent) -> Option<String> {
     match event {
         StorageEvent::Unwritable { error, .. } => Some(error.clone()),
@@ -182,7 +182,7 @@ fn log_storage_event(event: &StorageEvent) {
             marks::reached!("node: a log became unwritable");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
-        // The engine has already logged the shortage once, for all logs that it affects.
+        // The engine has already logged the lack of disk space or another resource, once for all logs that it affects.
         StorageEvent::NonDurableDropped { id, from, shortage } => {
             tracing::debug!(log = id.0, "{shortage}: records from offset {from} on were not stored");
         }

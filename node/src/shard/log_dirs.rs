@@ -20,11 +20,11 @@ const RELEASE_MS: u64 = 200;
 /// The log directories in which this process has written a probe.
 pub(super) type ProbedDirs = Rc<RefCell<Vec<DirId>>>;
 
-/// What a shard tracks for journals on other devices.
+/// A shard's state for journals that `log.journal.dirs` places on another device.
 #[derive(Default)]
 pub(super) struct ExternalJournals {
-    has_warned_of_level: bool,
-    /// Each probe that waits for such a device holds a clone.
+    has_warned_about_feature_level: bool,
+    /// Each probe of a journal device holds a clone while it is in flight, so the reference count shows whether one is.
     probes: Rc<()>,
     /// The bytes written to segments at the last check.
     written_bytes: u64,
@@ -62,7 +62,7 @@ where
                 probed_dirs.borrow_mut().push(dir);
             }
 
-            // Preallocated space is released before a producer is refused for a full disk.
+            // Release preallocated space before the disk is reported as full and Produce requests are rejected.
             if matches!(&result, Probed::Written(volume) if volume.usable_bytes < volume.reserve_bytes()) {
                 release.await;
                 result = disk_probe::probe(&io, &path, &contents).await;
@@ -91,19 +91,20 @@ where
         });
     }
 
-    /// Applies `log.journal.dirs`, as far as the current metadata allows it.
+    /// Applies `log.journal.dirs`, if the cluster's feature level allows it.
     pub(super) fn apply_journal_dirs(&mut self) {
         let dirs = Vec::from_iter(self.broker.store().dirs().iter().map(|dir| dir.path.as_path()));
         let is_applied = journal_dirs::apply(self.broker.image(), &dirs, &self.broker.store().logs);
         if !is_applied
             && self.broker.is_ready()
-            && !std::mem::replace(&mut self.external_journals.has_warned_of_level, true)
+            && !std::mem::replace(&mut self.external_journals.has_warned_about_feature_level, true)
         {
-            journal_dirs::warn_of_level();
+            journal_dirs::warn_feature_level_too_low();
         }
     }
 
-    /// Reports the disk's last progress if probes share its queue, which is when there is one log directory.
+    /// Tells the watchdog when the disk last completed a flush, so that a probe that is queued behind other I/O does
+    /// not look like a hang. It applies only with a single log directory, where all I/O goes to the probed disk.
     pub(super) fn report_disk_progress(&mut self) {
         let (store, journals) = (self.broker.store(), &mut self.external_journals);
         let [dir] = store.dirs() else { return };
@@ -111,7 +112,8 @@ where
             return self.broker.note_flush(self.io.last_flush().0 / 1_000_000);
         }
 
-        // The flushes of one device must not hide a hang of the other.
+        // The journal is on another device, and progress on one device must not hide a hang of the other. So progress
+        // counts only if segments were written and no probe of the journal is in flight.
         let written_bytes = store.logs.disk_work().written_bytes;
         let has_written = std::mem::replace(&mut journals.written_bytes, written_bytes) != written_bytes;
         if has_written && Rc::strong_count(&journals.probes) == 1 {

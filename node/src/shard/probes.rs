@@ -11,14 +11,15 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 use transport::server::ServerTransport;
 
-/// How many replicas one probe reads, which takes some tens of microseconds.
+/// The page size of a `Probe::Replicas` request. Reading one page takes some tens of microseconds.
 const REPLICAS_PER_PROBE: usize = 200;
 
 impl<R> Shard<R>
 where
     EngineStore<R>: Storage<Chunk = EngineChunk>,
 {
-    /// Serves `probes` from now on, and sends the metrics that clients push to `client_metrics`.
+    /// Serves the metrics requests from `probes` from now on, and sends the metrics that clients push to
+    /// `client_metrics`.
     pub fn set_probes(&mut self, probes: Receiver<Probe>, client_metrics: Option<SyncSender<Box<Pushed>>>) {
         (self.probes, self.client_metrics) = (Some(probes), client_metrics);
         if let Ok(mut slot) = self.supplement.lock() {
@@ -27,7 +28,8 @@ where
     }
 
     pub(super) fn serve_metrics_requests(&mut self) {
-        // No probes arrive before the node is ready, and a conflict keeps it from becoming so.
+        // A metadata conflict keeps the node from becoming ready, and no metrics request arrives until then. So that
+        // flag is published without a request.
         if !self.broker.is_ready()
             && let Ok(mut slot) = self.supplement.lock()
         {
@@ -81,7 +83,7 @@ where
 
     fn update_supplement(&self) {
         let supplement = Supplement {
-            is_stranded: self.broker.is_isolated(),
+            is_isolated: self.broker.is_isolated(),
             records_set_aside: self.broker.records_set_aside(),
             repairs_completed: self.broker.repairs_completed(),
             job_stall: self.broker.job_stall(),

@@ -31,7 +31,7 @@ where
         }
     }
 
-    /// Starts the reads that fit the memory budget, and publishes how much the others wait for.
+    /// Starts the reads that fit the memory budget, and publishes how much memory the queued ones need.
     pub(super) fn start_reads(&mut self) {
         for (ticket, log, timestamp) in self.timestamp_retries.take() {
             self.look_up_timestamp(ticket, log, timestamp);
@@ -48,7 +48,7 @@ where
             self.inbox.borrow_mut().push_back(Input::ReadDone { ticket, result: Ok(Vec::new()) });
         }
 
-        // While any shard waits for memory, all of them evict clients that do not read their responses.
+        // While any shard waits for memory, all shards disconnect clients that do not read their responses.
         let read_demand_bytes = self.disk_reads.borrow().waiting_bytes();
         self.lifecycle.update_read_demand(self.read_demand_bytes, read_demand_bytes);
         self.read_demand_bytes = read_demand_bytes;
@@ -90,7 +90,7 @@ where
         self.inbox.borrow_mut().push_back(Input::ReadDone { ticket, result });
     }
 
-    /// Reads the first batch that reaches `timestamp`, for ListOffsets.
+    /// Reads the first batch whose max timestamp is at least `timestamp`, for ListOffsets.
     pub(super) fn look_up_timestamp(&mut self, ticket: u64, log: LogId, timestamp: i64) {
         let search = self.broker.store_mut().logs.lookup_timestamp(log, timestamp);
         let (inbox, timestamp_retries) = (Rc::clone(&self.inbox), Rc::clone(&self.timestamp_retries));

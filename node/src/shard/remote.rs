@@ -19,7 +19,7 @@ where
         self.remote = Some(port);
     }
 
-    /// Checks the bucket at `location` in the background.
+    /// Checks in the background that the bucket at `location` is usable.
     pub(crate) fn probe_bucket(&mut self, location: &str) {
         self.broker.probe_bucket(location);
     }
@@ -46,7 +46,8 @@ where
     }
 }
 
-/// The port of a node that has a replica of a tiered topic, but no bucket. It refuses each request in the next turn.
+/// Replaces the tiering service on a node that has a replica of a tiered topic, but no bucket configured. It fails each
+/// request in the next turn.
 #[derive(Default)]
 struct NoBucket {
     tickets: VecDeque<u64>,

@@ -1,4 +1,4 @@
-//! A shard's shutdown: it hands over its leaderships, drains its connections, and flushes and closes its logs.
+//! A shard's shutdown: it performs the controlled shutdown, drains its connections, and flushes and closes its logs.
 
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
@@ -16,7 +16,7 @@ const LOGGER: &str = "node::shard::stop";
 /// How far the shard's shutdown has progressed. The phases follow each other in this order.
 pub(super) enum Phase {
     Serving,
-    /// Clients are still served, while the controller moves this broker's leaderships to other nodes.
+    /// Clients are still served, while the controller moves leadership of this broker's partitions to other brokers.
     ControlledShutdown,
     /// No connection is accepted. Open ones may get their responses until the deadline, which is `None` once it has
     /// passed and they are being closed.
@@ -45,7 +45,7 @@ pub(super) struct Closing {
 /// How often the unclosed logs are counted, in milliseconds.
 const COUNT_INTERVAL_MS: u64 = 500;
 
-/// How long a shutdown waits for a snapshot, which the next start can do without, in milliseconds.
+/// How long a shutdown waits for a metadata snapshot, in milliseconds. The next start does not depend on it.
 const SNAPSHOT_TIMEOUT_MS: u64 = 2_000;
 
 impl Closing {
@@ -119,7 +119,8 @@ where
             self.phase = Phase::ControlledShutdown;
         }
 
-        // The broker may stop once the controller has moved its leaderships. It then completes its delayed requests.
+        // The broker may stop once the controller has moved leadership of its partitions. It then completes its delayed
+        // requests.
         if matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop() {
             self.transports.values_mut().for_each(ServerTransport::stop);
             self.broker.handle_input(Input::Stopping, self.clock(now));

@@ -1,4 +1,4 @@
-//! The calls by which a shard is set up, and by which its thread follows the startup until clients may connect.
+//! The methods that a shard's thread calls to set the shard up, and to follow its startup until clients may connect.
 
 use super::Shard;
 use super::shutdown::Phase;
@@ -54,18 +54,19 @@ where
         MetadataCounts { topics: image.topic_count(), partitions: image.partition_count() }
     }
 
-    /// Why this shard cannot serve, if it cannot.
+    /// The error that keeps this shard from serving, if there is one.
     pub fn failure(&self) -> Option<&str> {
         self.broker.start_failure().or_else(|| self.startup_failure().filter(|_| !self.broker.is_ready()))
     }
 
-    /// Why a write of the startup failed, if one did. The startup would otherwise wait for it indefinitely.
+    /// The error of a write that failed during startup, if there is one. The startup would otherwise wait for it
+    /// indefinitely.
     pub fn startup_failure(&self) -> Option<&str> {
         self.startup_failure.as_deref().or(self.broker.metadata_log_failure())
     }
 
-    /// Imports the topics whose logs the metadata does not know, and returns their ids for [`Shard::has_topics`]. Call
-    /// it on shard 0. `producer_id` is the highest in any shard's logs.
+    /// Imports the topics that have logs on disk but are not in the metadata, and returns their ids for
+    /// [`Shard::has_topics`]. Call it on shard 0. `producer_id` is the highest producer id in any shard's logs.
     #[inline(never)]
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         self.broker.take_over(found, producer_id)

@@ -16,7 +16,7 @@ impl<R> Shard<R>
 where
     EngineStore<R>: Storage<Chunk = EngineChunk>,
 {
-    /// Passes on the result of a task that has ended, and starts the next one.
+    /// Passes the result of a completed task to the broker, and starts the next one.
     pub(super) fn drive_stray_dir_task(&mut self) {
         if let Some(result) = self.stray_result.take() {
             self.broker.stray_task_done(result);

@@ -111,7 +111,7 @@ impl ShardThread {
 
         if shard.run_until(|_| lifecycle.is_open()) {
             shard.open_listeners(&mut bindings, &context).map_err(system("listen"))?;
-            // The transports that were just added need it too.
+            // Enable migration again, for the transports that `open_listeners` has just added.
             if settings.share_connections {
                 shard.enable_connection_migration();
             }
@@ -170,7 +170,8 @@ fn check(shard: &Shard<Direct>, settings: &ShardSettings) -> Result<(), ShardsEr
     }
 }
 
-/// Adds the topics that another broker has left to the metadata. Returns false if the shard stops first.
+/// Imports the topics that were found on disk, such as Kafka's, into the metadata. Returns false if the shard stops
+/// first.
 fn import_topics(
     shard: &mut Shard<Direct>,
     topics: &TakeOver,

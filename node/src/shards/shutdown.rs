@@ -28,7 +28,8 @@ impl ShutdownWatch {
     /// A normal shutdown completes before its progress is first logged.
     const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
     const LOG_INTERVAL: Duration = Duration::from_secs(10);
-    /// The time that a shard needs from the signal to its first flush, and from its own timeout to its report.
+    /// Added to the stall timeout. It covers the time from the signal to a shard's first flush, and from the shard's
+    /// own timeout to its report.
     const MARGIN: Duration = Duration::from_millis(2 * DRAIN_TIMEOUT_MS);
 
     pub(super) fn new(lifecycle: Arc<Lifecycle>, now: Instant) -> ShutdownWatch {
@@ -65,7 +66,8 @@ impl ShutdownWatch {
     }
 }
 
-/// A second signal within this time is a duplicate. Wrappers signal a process and its group within microseconds.
+/// A second signal within this time is a duplicate. A wrapper script may signal both the process and its process group,
+/// microseconds apart.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 
 /// Starts the signal thread. The first stop signal shuts the shards down, and a second one exits at once.

@@ -34,8 +34,9 @@ impl<R> EngineStore<R> {
             return id;
         }
 
-        // A replica that returns goes to its previous log directory. The removed log's directory may still exist there,
-        // and recovery could not choose between two.
+        // A replica that is reassigned to this node again goes to its previous log directory. The deleted log's
+        // partition directory may still exist there, and recovery could not choose between two directories of one
+        // partition.
         let key = (new.topic_id, new.partition);
         let previous_dir = self.removed_logs.get(&key).copied().flatten();
         let dir = match self.reuse_unidentified_dir(&dir_name).filter(|_| new.dir == DirChoice::Any) {
@@ -82,8 +83,8 @@ impl<R> EngineStore<R> {
         Some(self.logs.add_recovered(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone()))
     }
 
-    /// Finds a directory of this name that a crash left without a topic id, and counts a log there. Creating the log
-    /// elsewhere would give the partition two directories.
+    /// Finds a partition directory of this name that a crash left without a topic id, and increments the log count of
+    /// its log directory. Creating the log elsewhere would give the partition two directories.
     fn reuse_unidentified_dir(&mut self, dir_name: &str) -> Option<PathBuf> {
         let mut unidentified = self.unidentified_dirs.iter();
         let (dir, _) = unidentified.find(|(path, is_unreadable)| !**is_unreadable && path.ends_with(dir_name))?;

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 /// A directory of `log.dirs`, as one shard sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreDir {
-    /// Its path, in the form that the paths of its logs begin with.
+    /// Its path, which is a prefix of the paths of its logs.
     pub path: PathBuf,
     /// Whether it can hold partitions.
     pub is_online: bool,
-    /// Whether new logs avoid it.
+    /// Whether it is in `cordoned.log.dirs`, so that new logs avoid it.
     pub is_cordoned: bool,
     /// The number of this shard's logs in it.
     pub logs: usize,
@@ -27,7 +27,7 @@ impl<R> EngineStore<R> {
         &self.dirs
     }
 
-    /// Counts a log in the log directory at `path`.
+    /// Increments the log count of the log directory at `path`.
     pub(crate) fn count_log(&mut self, path: &Path) {
         if let Some(dir) = self.dirs.iter_mut().find(|dir| dir.path == path) {
             dir.logs += 1;
@@ -42,7 +42,7 @@ impl<R> EngineStore<R> {
         self.count_log(to);
     }
 
-    /// Chooses the log directory of a new log, and counts the log there.
+    /// Chooses the log directory of a new log, and increments its log count.
     ///
     /// That is the requested directory if it is online. Otherwise it is the one with the fewest logs, as in Kafka.
     pub(super) fn assign_dir(&mut self, choice: DirChoice) -> &Path {
@@ -62,7 +62,8 @@ impl<R> EngineStore<R> {
         &dir.path
     }
 
-    /// Stops counting a log that is about to be deleted or renamed, and remembers its log directory.
+    /// Removes a log that is about to be deleted or renamed from the log count of its directory, and remembers that
+    /// directory.
     pub(super) fn record_removal(&mut self, log: LogId) {
         let dir_id = DirStorage::<R>::location(self, log).dir;
         if let Some(id) = dir_id {

@@ -196,7 +196,8 @@ impl<R> EngineStore<R> {
         };
 
         let BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp } = batch;
-        // The batch header does not say which record has the largest timestamp. The log then expects the last offset.
+        // The batch header does not say which record has the largest timestamp. If that is unknown, the engine expects
+        // the batch's last offset.
         let offset_of_max_timestamp = last_offset;
         let append =
             LeasedAppend { lease, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };

@@ -35,9 +35,10 @@ use std::rc::Rc;
 
 /// The storage of one shard.
 ///
-/// `R` is the route of the broker's calls. The node runs on `EngineStore<Direct>`, which the broker calls without an
-/// adapter. The default is the type of release 0.3, which implements that release's `Store` trait. One type cannot be
-/// both, because every `Store` gets its `Storage<Direct>` from the adapter.
+/// `R` is a marker type that selects which trait the broker calls. The node uses `EngineStore<Direct>`, which
+/// implements `Storage` directly. The default, `ViaStore`, exists for compatibility with release 0.3: it implements
+/// that release's `Store` trait, which an adapter turns into `Storage`. One type cannot do both, because the adapter is
+/// a blanket implementation for every `Store`.
 pub struct EngineStore<R = ViaStore> {
     /// The shard's logs. The event loop drives their I/O.
     pub logs: LogSet,
@@ -62,9 +63,9 @@ pub struct EngineStore<R = ViaStore> {
     /// The shard's other files: the metadata log and checkpoints.
     pub cluster: Option<Rc<ClusterFiles>>,
     produced_bytes: u64,
-    /// The size of converted records that are still referenced.
+    /// The size of the down-converted batches that are still referenced.
     converted: Gauge,
-    /// This shard's part of the node's limits for compaction and moves.
+    /// This shard's part of the node's limits for compaction and for moves between log directories.
     cleaner_share: CleanerShare,
     route: PhantomData<R>,
 }

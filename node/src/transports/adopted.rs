@@ -1,4 +1,5 @@
-//! The built-in transports on sockets that a shard's driver already has: the simulator's, and the console's listener.
+//! Runs the built-in transports on sockets that a shard's driver already owns. The simulator and the console's loopback
+//! listener use this.
 
 use crate::disk_reads::DiskReadQueue;
 use crate::lifecycle::Lifecycle;
@@ -33,7 +34,7 @@ impl<R> Shard<R>
 where
     EngineStore<R>: Storage<Chunk = EngineChunk>,
 {
-    /// [`Shard::with_transports`] with TCP alone.
+    /// As [`Shard::with_transports`], with TCP as the only transport.
     pub fn new(
         io: Io,
         tcp: TcpTransport,
@@ -65,7 +66,7 @@ where
         }
     }
 
-    /// Accepts the connections of other nodes at `listener`, and over `quic`. For shard 0.
+    /// Accepts the connections of other nodes at `listener`, and over `quic`. Call it on shard 0.
     pub fn listen_as_controller(&mut self, listener: ListenerId, tls: Option<Acceptor>, quic: Option<ControllerQuic>) {
         let ListenContext { limits, admission, .. } = self.controller_context();
         let mut tcp = TcpTransport::new(limits.clone(), Arc::clone(&admission));

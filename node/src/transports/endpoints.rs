@@ -44,10 +44,10 @@ pub struct ShardSockets {
     pub udp: Vec<(UdpSocket, SocketAddr)>,
 }
 
-/// Where a controller listens.
+/// The sockets of the controller listener.
 #[derive(Debug)]
 pub struct ControllerSockets {
-    /// For nodes without QUIC, for those that join, and for tools.
+    /// The TCP socket, which serves nodes without QUIC, joining nodes and admin tools.
     pub tcp: TcpListener,
     /// The UDP socket and its address, if nodes connect to each other over QUIC.
     pub udp: Option<(UdpSocket, SocketAddr)>,
@@ -74,7 +74,8 @@ impl ControllerSockets {
     }
 }
 
-/// Replaces the hint, which is about client listeners. Those are bound first, so one of them may hold the port.
+/// Adapts the hint of a bind error to the controller listener. The client listeners are bound first, so one of them may
+/// hold the port.
 fn for_controller(refusal: ListenError, clients: &[Listener]) -> ListenError {
     let ListenError::Bind { address, error, .. } = refusal else { return refusal };
     let hint = match error.kind() {
@@ -155,7 +156,7 @@ pub enum EndpointError {
     },
 }
 
-/// Checks that `cores` cores can have addresses of their own.
+/// Checks that every listener has `cores` consecutive ports, which overlap those of no other listener.
 pub fn check(listeners: &[Listener], cores: usize) -> Result<u16, EndpointError> {
     let Some(cores) = u16::try_from(cores).ok().filter(|cores| *cores <= CORES_MAX) else {
         return Err(EndpointError::TooMany { cores });
@@ -199,9 +200,9 @@ pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Ve
     if (config.transports.quic || config.link_tls.is_some()) && sharing > SHARDS_MAX {
         return Err(EndpointError::TooManyForQuic(shards));
     }
-    let of_links = config.link_tls.as_ref().and_then(|tls| tls.brokers.as_ref()).map(|(at, _)| *at);
+    let inter_broker_index = config.link_tls.as_ref().and_then(|tls| tls.brokers.as_ref()).map(|(at, _)| *at);
     let bind = |(at, listener): (usize, &Listener)| {
-        let udp_shards = (config.transports.quic || of_links == Some(at)).then_some(sharing);
+        let udp_shards = (config.transports.quic || inter_broker_index == Some(at)).then_some(sharing);
         let bind_at = |port| Port::bind(SocketAddr::new(listener.bind.ip(), port), config, udp_shards);
         let of_core = |core: u16| match listener.bind.port() {
             0 => (1..BIND_ATTEMPTS).fold(bind_at(0), |bound, _| bound.or_else(|_| bind_at(0))),
@@ -251,7 +252,7 @@ impl BoundListener {
         self.ports.iter().map(|port| port.address)
     }
 
-    /// Whether only QUIC serves it, so that all its traffic is encrypted.
+    /// Whether the listener serves only QUIC, so that all its traffic is encrypted.
     pub(super) fn is_quic_only(&self) -> bool {
         self.ports[0].tcp.is_none()
     }

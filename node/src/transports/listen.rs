@@ -37,7 +37,7 @@ pub enum ListenError {
     },
 }
 
-/// All addresses of this machine, IPv6 and IPv4.
+/// The dual-stack wildcard address with `port`.
 pub fn everywhere(port: u16) -> SocketAddr {
     (Ipv6Addr::UNSPECIFIED, port).into()
 }
@@ -77,7 +77,7 @@ pub fn bind(address: SocketAddr) -> Result<TcpListener, ListenError> {
     retry_while_in_use(|| bind_once(address)).map_err(|error| refusal(address, error))
 }
 
-/// Binds a datagram socket for each of `shards`, which gets the datagrams of its own connections.
+/// Binds one UDP socket per shard. Each receives the datagrams of its own connections.
 pub fn bind_datagrams(address: SocketAddr, shards: usize) -> Result<SharedDatagrams, ListenError> {
     let bound = retry_while_in_use(|| or_ipv4(address, |address| transport_quic::bind(address, shards)));
     bound.map_err(|error| refusal(address, io::Error::new(error.kind(), format!("UDP: {error}"))))

@@ -26,11 +26,11 @@ use transport::{Binding, Dialer, ListenContext, Listener, Plugin, Role, Transpor
 use transport_quic::QuicBinding;
 use transport_tcp::{TcpBinding, TcpDialer, TcpTransport};
 
-/// One shard's bindings. TCP's is the first.
+/// One shard's bindings. The TCP binding comes first.
 pub(crate) type Bindings = Vec<Box<dyn Binding>>;
 
-/// The certificates and keys that the built-in transports need before the shards start. TCP's are part of the
-/// configuration.
+/// The certificates and keys that the built-in transports need before the shards start. Those for TLS over TCP are part
+/// of the configuration.
 pub(crate) type Prepared = quic::Quic;
 
 /// The bindings of each shard: TCP, QUIC, then the `plugins`. The `additional` sockets are those of the controller's
@@ -90,15 +90,16 @@ pub(crate) fn count(config: &Config) -> usize {
     usize::from(config.transports.tcp) + usize::from(config.transports.quic || config.link_tls.is_some())
 }
 
-/// A shard's transports before its listeners open. TCP is there already, so that the shard gets its share of the
-/// connections that other shards accept sooner.
+/// A shard's transports before its listeners open. The TCP transport exists from the start, so that the shard can take
+/// over connections from shards whose listeners open earlier.
 pub(crate) fn initial(context: &ListenContext) -> TransportSet {
     let mut transports = TransportSet::default();
     transports.add(TcpTransport::new(context.limits.clone(), Arc::clone(&context.admission)));
     transports
 }
 
-/// The dialer that replaces TCP's, if any. Two are an error: choosing a plugin over QUIC would silently turn off mTLS.
+/// The dialer that replaces the default TCP dialer, if any. More than one is an error: choosing a plugin over QUIC
+/// would silently turn off mTLS.
 pub(crate) fn dialer(bindings: &mut Bindings, io: &Io) -> io::Result<Option<Box<dyn Dialer>>> {
     let mut dialers = bindings[1..].iter_mut().filter_map(|binding| binding.dialer(io).transpose());
     let first = dialers.next().transpose()?;

@@ -65,20 +65,20 @@ pub struct Quic {
     pub made: Option<PathBuf>,
     /// The TLS between nodes, with `inter.broker.transport=quic`.
     pub links: Option<Linking>,
-    /// The TLS configurations to rebuild when a store changes.
+    /// The TLS configurations to rebuild when a keystore or truststore changes.
     pub renewables: Vec<Renewable>,
 }
 
 type Remake = dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync;
 
-/// A listener's client or server TLS configuration, which can be rebuilt when its stores change.
+/// A listener's client or server TLS configuration, which can be rebuilt when its keystore or truststore changes.
 #[derive(Clone)]
 pub struct Renewable {
     /// The listener's name.
     pub listener: String,
-    /// It secures connections between nodes, so they must trust its certificate.
+    /// Whether it secures connections between nodes, which then must trust its certificate.
     pub is_of_nodes: bool,
-    /// Builds a new configuration from the stores, and returns the call that switches to it.
+    /// Builds a new configuration from the stores, and returns a closure that activates it.
     pub remake: Arc<Remake>,
 }
 
@@ -91,19 +91,20 @@ impl std::fmt::Debug for Renewable {
 impl ListenerTls {
     /// Whether links between nodes use its certificates, over any transport.
     pub(crate) fn secures_links(&self) -> bool {
-        self.connector.is_some() || self.over_quic.iter().any(|side| side.is_of_nodes)
+        self.connector.is_some() || self.over_quic.iter().any(|config| config.is_of_nodes)
     }
 
-    /// Attaches those of `sides` that belong to this listener, and gives them its current certificates.
-    pub(crate) fn attach(&mut self, sides: &[Renewable]) {
-        self.over_quic.extend(sides.iter().filter(|side| side.listener == self.name).cloned());
+    /// Attaches the QUIC TLS configurations in `configs` that belong to this listener, and updates them to its current
+    /// certificates.
+    pub(crate) fn attach(&mut self, configs: &[Renewable]) {
+        self.over_quic.extend(configs.iter().filter(|config| config.listener == self.name).cloned());
         // The stores may have changed while the node waited for its cluster.
-        self.over_quic.iter().flat_map(|side| (side.remake)(&self.stores)).for_each(|change| change());
+        self.over_quic.iter().flat_map(|config| (config.remake)(&self.stores)).for_each(|change| change());
     }
 
-    /// The calls that switch the attached sides to `stores`.
-    pub(crate) fn remake_attached(&self, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, TlsError> {
-        self.over_quic.iter().map(|side| (side.remake)(stores)).collect()
+    /// Rebuilds the attached configurations from `stores`, and returns the closures that activate them.
+    pub(crate) fn rebuild_quic_configs(&self, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, TlsError> {
+        self.over_quic.iter().map(|config| (config.remake)(stores)).collect()
     }
 }
 
@@ -157,7 +158,7 @@ impl Quic {
             if let Some((at, tls)) = brokers {
                 first.get_or_insert_with(|| tls.identity.clone());
                 let (handshake, client_tls) =
-                    quic.of_nodes(config, &cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
+                    quic.inter_node_tls(config, &cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
                 match handshakes.get_mut(*at) {
                     Some(shared) => *shared = handshake,
                     None => handshakes.push(handshake),
@@ -165,7 +166,7 @@ impl Quic {
                 to_brokers = Some(client_tls);
             }
             let (handshake, client_tls) =
-                quic.of_nodes(config, &cluster.controller_listener_name, controllers, false)?;
+                quic.inter_node_tls(config, &cluster.controller_listener_name, controllers, false)?;
             quic.links = Some(Linking {
                 greetings: (to_brokers, client_tls),
                 controller: Server::of_controller(handshake, congestion, &secret(&controllers.identity, "controller")),
@@ -183,13 +184,13 @@ impl Quic {
         Ok(quic)
     }
 
-    /// What the links run over, for the start-up report, unless that is TCP.
+    /// The banner's line about the transport between nodes, or `None` for TCP.
     pub(crate) fn links_line(&self) -> Option<&'static str> {
         self.links.as_ref().map(|_| "QUIC to other nodes, with certificates on both sides")
     }
 
-    /// The server and client TLS configurations between nodes on one listener.
-    fn of_nodes(
+    /// Builds one listener's server and client TLS configurations for connections between nodes.
+    fn inter_node_tls(
         &mut self,
         config: &Config,
         listener: &str,
@@ -217,14 +218,14 @@ impl Quic {
         first: Arc<T>,
         make: impl Fn(&Stores) -> Result<Arc<T>, TlsError> + Send + Sync + 'static,
     ) -> Arc<Renewed<T>> {
-        let side = Renewed::new(first);
-        let own = Arc::clone(&side);
+        let renewed = Renewed::new(first);
+        let own = Arc::clone(&renewed);
         let remake = move |stores: &Stores| {
             let (own, new) = (Arc::clone(&own), make(stores)?);
             Ok(Box::new(move || own.renew(new)) as Box<dyn FnOnce()>)
         };
         self.renewables.push(Renewable { listener: listener.to_owned(), is_of_nodes, remake: Arc::new(remake) });
-        side
+        renewed
     }
 }
 

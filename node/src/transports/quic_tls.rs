@@ -10,7 +10,7 @@ use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Sto
 /// The setting that selects the transport between nodes.
 pub const LINKS: &str = "inter.broker.transport";
 
-/// TLS of one listener.
+/// The QUIC TLS settings of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
     /// The key and certificate, or `None` for a self-signed certificate.
@@ -19,7 +19,7 @@ pub struct Tls {
     pub clients: ClientAuth,
 }
 
-/// TLS of the links between nodes.
+/// The TLS settings of the QUIC connections between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkTls {
     /// The index of the inter-broker listener and its stores; `None` on a dedicated controller.
@@ -28,8 +28,8 @@ pub struct LinkTls {
     pub controllers: NodeTls,
 }
 
-/// Reads the stores of the inter-broker and controller listeners, if nodes connect over QUIC.
-pub(crate) fn of_links(
+/// Reads the keystores and truststores of the inter-broker and controller listeners, if nodes connect over QUIC.
+pub(crate) fn plan_links(
     raw: &RawConfig,
     cluster: Option<&ClusterSettings>,
     listeners: &[Listener],
@@ -79,7 +79,7 @@ fn stores(raw: &RawConfig, listener: &str) -> Result<Stores, ConfigError> {
         .map_err(|StoreError { key, why }| raw.unusable(&raw.listener_key(listener, key), why.to_string()))
 }
 
-/// Reads the stores of each listener.
+/// Reads the keystore, the truststore and `ssl.client.auth` of each listener.
 pub(crate) fn plan(
     raw: &RawConfig,
     listeners: &[Listener],

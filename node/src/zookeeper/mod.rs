@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use view::View;
 use zookeeper::{Chroot, Mode, Server};
 
-/// After an image, the thread pauses for this many times as long as the image took. Frequent metadata changes in a
-/// large cluster then cost at most a fifth of a core.
-const REST_FACTOR: u64 = 4;
+/// After it has converted a metadata image, the thread takes no new one for this many times as long as the conversion
+/// took. Frequent metadata changes in a large cluster then cost at most a fifth of a core.
+const PAUSE_FACTOR: u64 = 4;
 
 /// The listener that was started before boot, which boot then takes over without closing the port.
 static STARTED: OnceLock<Arc<ZooKeeper>> = OnceLock::new();
@@ -97,14 +97,14 @@ impl ZooKeeper {
     }
 
     fn serve(&self, mut sockets: Sockets, mut server: Server) -> io::Result<()> {
-        let (mut view, mut log, mut rest_until_ms) = (View::default(), LogThrottle::default(), None);
+        let (mut view, mut log, mut pause_until_ms) = (View::default(), LogThrottle::default(), None);
         loop {
-            sockets.turn(&mut server, rest_until_ms)?;
+            sockets.turn(&mut server, pause_until_ms)?;
             let now_ms = sockets.now_ms();
-            rest_until_ms = rest_until_ms.filter(|until_ms| *until_ms > now_ms);
-            if rest_until_ms.is_none()
+            pause_until_ms = pause_until_ms.filter(|until_ms| *until_ms > now_ms);
+            if pause_until_ms.is_none()
                 && let Some(image) = self.swap(None)
-                && view.is_fit(&image)
+                && view.should_show(&image)
             {
                 let chroot = image.chroot().and_then(|path| path.parse().ok());
                 let is_only_voter = image.settings().cluster().voters.len() == 1;
@@ -115,7 +115,7 @@ impl ZooKeeper {
                 }
                 server.handle_cluster(cluster, unix_ms());
                 let done_ms = sockets.now_ms();
-                rest_until_ms = Some(done_ms + (done_ms - now_ms) * REST_FACTOR);
+                pause_until_ms = Some(done_ms + (done_ms - now_ms) * PAUSE_FACTOR);
             }
             while let Some(notice) = server.poll_notice() {
                 if let Some(hidden) = log.admit(Mono(0).plus_millis(now_ms)) {

@@ -1,5 +1,5 @@
-//! The sockets of ZooKeeper's clients, under `poll`: there are few. A turn reads and writes each at most once, so that
-//! a busy client starves no other.
+//! The sockets of ZooKeeper's clients. There are few, so `poll(2)` is enough. A turn reads and writes each at most
+//! once, so that a busy client starves no other.
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -41,7 +41,7 @@ impl Sockets {
     pub(super) fn turn(&mut self, server: &mut Server, until_ms: Option<u64>) -> io::Result<()> {
         self.streams.retain(|(id, _)| server.wants(*id).is_some());
         let ready = self.wait(server, until_ms)?;
-        let [is_woken, has_caller, streams @ ..] = ready.as_slice() else { return Ok(()) };
+        let [is_woken, can_accept, streams @ ..] = ready.as_slice() else { return Ok(()) };
         let now_ms = self.now_ms();
         if *is_woken {
             let _ = self.wake.recv(&mut [0]);
@@ -52,13 +52,14 @@ impl Sockets {
             }
         }
         server.handle_time(now_ms);
-        if *has_caller && unless_blocked(self.accept(server, now_ms)).is_err() {
+        if *can_accept && unless_blocked(self.accept(server, now_ms)).is_err() {
             self.accept_from_ms = now_ms + ACCEPT_PAUSE_MS;
         }
         Ok(())
     }
 
-    /// Which are ready: the wake-up, the listener, then each stream. Empty after a signal.
+    /// Polls, and returns the readiness of the wake-up socket, the listener and each stream, in that order. The result
+    /// is empty after `EINTR`.
     fn wait(&self, server: &Server, until_ms: Option<u64>) -> io::Result<Vec<bool>> {
         let now_ms = self.now_ms();
         let pause = Some(self.accept_from_ms).filter(|from_ms| *from_ms > now_ms);

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use zookeeper::{Broker, Cluster, Configs, Endpoint, Mode, Partition, Topic};
 
-/// The last image and its topics, which many images leave as they are.
+/// The last metadata image, and its converted topics, which are reused while they do not change.
 #[derive(Default)]
 pub(super) struct View {
     image: Arc<MetadataImage>,
@@ -21,8 +21,9 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Whether to show an image. A node that has yet to find its cluster would report to monitors that all brokers are gone.
-    pub(super) fn is_fit(&self, image: &MetadataImage) -> bool {
+    /// Whether to show an image. A node that has yet to find its cluster would report to monitors that all brokers are
+    /// gone.
+    pub(super) fn should_show(&self, image: &MetadataImage) -> bool {
         !image.has_peers() || self.image.version() > 0 || (image.version() > 0 && image.controller_id().is_some())
     }
 

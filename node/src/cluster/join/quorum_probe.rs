@@ -1,9 +1,9 @@
 //! Finds out whether a running cluster has a voter at this node's controller address, before the node creates a cluster
 //! there.
 //!
-//! A first node names no other controller, so nothing on its empty or outdated disk shows that it has had peers. But
-//! those peers keep sending it Vote and BeginQuorumEpoch requests, which only a voter gets. Nodes that merely wait to
-//! join send other requests.
+//! The first node of a cluster has no other controller in its settings, and an empty or outdated disk does not show
+//! that it has had peers. But those peers keep sending it Vote and BeginQuorumEpoch requests, which only a voter gets.
+//! Nodes that merely wait to join send other requests.
 
 use protocol::ApiKey;
 use protocol::messages::ApiVersionsResponse;
@@ -13,7 +13,8 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// By default, a leader contacts a silent voter twice per second, and a candidate at least once.
+/// By default, a leader contacts an unresponsive voter twice per second, and a candidate does so at least once per
+/// second.
 const LISTEN_FOR: Duration = Duration::from_millis(1_200);
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 const REQUEST_WITHIN: Duration = Duration::from_millis(300);
@@ -21,7 +22,7 @@ const REQUEST_WITHIN: Duration = Duration::from_millis(300);
 const REQUEST_BYTES_MAX: u32 = 64 << 10;
 
 /// Fails if a node treats `address` as one of its voters; blocks. Peers that use TLS or SASL are not recognized.
-pub(crate) fn check_none(address: SocketAddr) -> Result<(), String> {
+pub(crate) fn check_no_raft_peer(address: SocketAddr) -> Result<(), String> {
     // If the port cannot be bound, the start reports that later.
     match first_raft_peer(address).ok().flatten() {
         None => Ok(()),

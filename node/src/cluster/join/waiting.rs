@@ -33,7 +33,8 @@ pub(crate) fn for_controller(config: &Config) {
 /// Queries each configured controller again, and says why it gives no cluster id; blocks.
 pub(super) fn causes(cluster: &ClusterSettings, protection: &Protection) -> String {
     let describe = |at: &Address| {
-        // A node tries every address of a host, so one that refuses the connection says least.
+        // A host may have several addresses. The cause from one that accepts the connection is more useful than a
+        // connection error.
         let cause = match (at.host.as_str(), at.port).to_socket_addrs() {
             Ok(resolved) => {
                 let outcomes = resolved.map(|address| query(address, &at.host, protection));

@@ -37,12 +37,12 @@ const LOOPBACK: &str = "127.0.0.1";
 /// The range that port 0 chooses from. It is below the kernel's ephemeral ports, so that a restarted node finds its
 /// port free.
 const FREE_PORTS: Range<u16> = 10_000..32_000;
-/// The distance between the first ports that port 0 tries. Clusters of a few nodes then do not meet at their HTTP ports
-/// either.
+/// With port 0, the step between the base ports that are tried. It also keeps the HTTP ports of small clusters from
+/// colliding.
 const FREE_PORTS_STEP: usize = 100;
 /// The HTTP listeners, with the first node's port if its broker has the default one.
 const HTTP_PORTS: [(&str, u16); 2] = [("admin.listener", 9644), ("metrics.listener", 9404)];
-/// The same with `--registry`.
+/// The additional HTTP listener that `--registry` enables.
 const REGISTRY_PORT: (&str, u16) = (broker::internal::SCHEMA_REGISTRY_LISTENER, 8081);
 const RECORD: &str = "cluster.properties";
 const NODES_PEM: &str = "nodes.pem";
@@ -167,7 +167,7 @@ impl Layout {
         Ok((layout, lock))
     }
 
-    /// What clients need, if the cluster was made with `--secure`.
+    /// The path of the client configuration, if the cluster was created with `--secure`.
     pub(super) fn client_file(&self) -> Option<PathBuf> {
         Some(self.dir.join(secure::CLIENT)).filter(|path| path.exists())
     }
@@ -270,7 +270,8 @@ impl Layout {
             let port = wanted.and_then(|wanted| (wanted..=u16::MAX).find(is_free)).unwrap_or(0);
             chosen.push(port);
 
-            // As for the defaults: a published port does not reach a container's loopback.
+            // A published port does not reach a container's loopback address, so bind all addresses there, as the
+            // default listeners do.
             let is_open = Environment::of_process().is_container() && (key != "admin.listener" || is_set(TOKEN));
             text = with(&text, key, &format!("{}:{port}", if is_open { "" } else { LOOPBACK }));
         }
@@ -348,7 +349,7 @@ impl Layout {
     }
 }
 
-/// A properties file whose last line gives this key this value.
+/// Returns the properties file `text` with `key` set to `value` on its last line.
 fn with(text: &str, key: &str, value: &str) -> String {
     // A multi-line entry stays, and the new line overrides it.
     let is_old =
@@ -358,10 +359,10 @@ fn with(text: &str, key: &str, value: &str) -> String {
     format!("{kept}{key}={value}\n")
 }
 
-/// Writes a file so that a power cut leaves the old one or the new one.
+/// Replaces a file atomically and durably.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     fs::create_dir_all(path.with_file_name(""))?;
-    // It may have passwords.
+    // A file that contains passwords is readable only by its owner.
     identity::replace_with_mode(path, text.as_bytes(), if text.contains("password") { 0o600 } else { 0o666 })
 }
 

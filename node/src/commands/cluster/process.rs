@@ -34,7 +34,7 @@ pub(super) struct Process {
 
 enum State {
     Child(Child),
-    Alone { pid: i32 },
+    External { pid: i32 },
     Ended,
 }
 
@@ -49,7 +49,7 @@ impl Process {
                     "node {} is already running as process {pid}, with the settings it started with",
                     files.id
                 ));
-                State::Alone { pid }
+                State::External { pid }
             }
             None => {
                 let mut command = program()?;
@@ -70,7 +70,7 @@ impl Process {
     pub(super) fn pid(&self) -> Option<i32> {
         match &self.state {
             State::Child(child) => Some(child.id().cast_signed()),
-            State::Alone { pid } => Some(*pid),
+            State::External { pid } => Some(*pid),
             State::Ended => None,
         }
     }
@@ -79,20 +79,20 @@ impl Process {
         match &mut self.state {
             State::Child(child) => matches!(child.try_wait(), Ok(None)),
             // A stopping node releases its lock before it exits, so the lock does not show this.
-            State::Alone { pid } => as_broker(*pid).is_some() || process::is_exiting(*pid),
+            State::External { pid } => as_broker(*pid).is_some() || process::is_exiting(*pid),
             State::Ended => false,
         }
     }
 
-    /// Whether clients can connect; a failure if the node has given up.
+    /// Whether clients can connect; an error if the node has exited.
     pub(super) fn is_ready(&mut self) -> Result<bool, Failure> {
         if !self.runs() {
             return Err(Failure::failed(format!("node {} did not start; {}", self.files.id, self.log_tail())));
         }
-        Ok(matches!(self.state, State::Alone { .. }) || self.log_text().lines().any(|line| line.starts_with(READY)))
+        Ok(matches!(self.state, State::External { .. }) || self.log_text().lines().any(|line| line.starts_with(READY)))
     }
 
-    /// A message, once, when the node has exited or is back.
+    /// Returns a message if the node has exited or has been restarted since the last call.
     pub(super) fn poll_change(&mut self) -> Option<String> {
         let id = self.files.id;
         if self.runs() {
@@ -100,10 +100,10 @@ impl Process {
         }
         let how = match &mut self.state {
             State::Child(child) => child.wait().map_or_else(|_| String::new(), |status| format!(" ({status})")),
-            State::Alone { .. } => String::new(),
+            State::External { .. } => String::new(),
             State::Ended => {
                 let pid = serving(&self.files)?;
-                self.enter(State::Alone { pid });
+                self.enter(State::External { pid });
                 return Some(format!("node {id} runs again, as process {pid}"));
             }
         };
@@ -114,7 +114,7 @@ impl Process {
     /// Sends the node SIGTERM.
     pub(super) fn terminate(&mut self) {
         if !self.runs() {
-            self.enter(serving(&self.files).map_or(State::Ended, |pid| State::Alone { pid }));
+            self.enter(serving(&self.files).map_or(State::Ended, |pid| State::External { pid }));
         }
         // `finish` reports a node that keeps running.
         let _ = self.pid().map(sys::terminate);
@@ -149,8 +149,8 @@ impl Process {
         Some(self.log_text().lines().filter_map(|line| line.strip_prefix(&prefix)).next_back()?.trim().to_owned())
     }
 
-    /// The token that allows changes in its console, unless that has logins or `admin.token`. A node keeps the token
-    /// out of its log, and writes it to a file on request.
+    /// The token that allows changes in its console, unless the console authenticates its users or has `admin.token`. A
+    /// node keeps the token out of its log, and writes it to a file on request.
     pub(super) fn console_token(&self) -> Option<String> {
         let url = self.url("console")?;
         let address = url.strip_prefix("http://")?.trim_end_matches('/');

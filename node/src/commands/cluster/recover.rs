@@ -1,5 +1,6 @@
 //! `ringlog cluster recover`: makes a stopped controller the only voter, after a majority of the controllers has lost
-//! its disks. With `--merge` it rebuilds the controller's damaged metadata log instead. `--finish` is `cli`'s.
+//! its disks. With `--merge` it rebuilds the controller's damaged metadata log instead. The `cli` crate implements
+//! `--finish`.
 
 use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
@@ -66,7 +67,8 @@ pub struct RecoverArgs {
 /// What the loss means for one partition, by the survivor's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// It may have fallen behind since, or the partition may have moved.
+    /// A surviving replica was in the ISR or an eligible leader replica. It may have fallen behind since, or the
+    /// partition may have been reassigned.
     InSync,
     /// Only replicas that were out of sync are left.
     Incomplete,
@@ -132,7 +134,7 @@ impl RecoverArgs {
         })?;
         drop(progress);
         if survivor.is_recovered(key) && !survivor.needs_another_run(&self.lost) {
-            // The run that made it so may have been interrupted before its flush.
+            // The earlier run that made this node the only voter may have been interrupted before its flush.
             if !self.dry_run {
                 force(survivor, voter, Vec::new(), &home)?;
             }
@@ -179,7 +181,8 @@ impl RecoverArgs {
         )?)
     }
 
-    /// It loses nothing and changes no voter, so it needs no confirmation.
+    /// Rebuilds the metadata log from the copies in `--merge`. That loses nothing and changes no voter, so it needs no
+    /// confirmation.
     fn merge_logs(&self, home: &Path, id: i32, io: &mut Io<'_>) -> Outcome {
         let cluster_id = |dir: &Path| identity::stored(dir).map(|it| it.map(|it| it.cluster_id)).map_err(failed);
         for dir in &self.merge {

@@ -1,9 +1,9 @@
 //! `cluster start --secure`: creates a CA, a certificate for the nodes, and an initial user.
 //!
 //! ```text
-//! DIR/ca.pem              the authority's certificate; its key is kept nowhere
+//! DIR/ca.pem              the CA certificate; its private key is discarded
 //! DIR/nodes.pem           key and certificate of all nodes
-//! DIR/client.properties   what a client needs to come in as `admin`
+//! DIR/client.properties   the client configuration for the user `admin`
 //! ```
 
 use super::at;

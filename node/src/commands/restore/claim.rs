@@ -52,10 +52,10 @@ pub(super) fn claim(
     Err(still_writing(old_id))
 }
 
-/// Claims the manifests whose extents the new cluster inherits. That also stops the old brokers which no watch can see, because
-/// they are idle or down. Returns whether one of the manifests has changed since `contents` was read.
+/// Claims the manifests whose extents the new cluster inherits. That also fences old brokers that `watch` cannot
+/// detect, because they are idle or down. Returns whether one of the manifests has changed since `contents` was read.
 pub(super) fn claim_manifests(source: &Source, contents: &Contents, signs: Signs) -> Result<bool, Failure> {
-    let logs = Vec::from_iter(contents.of_users().filter(|log| log.is_tiered()));
+    let logs = Vec::from_iter(contents.user_logs().filter(|log| log.is_tiered()));
     let (has_changed, connect) = (AtomicBool::new(false), || source.connect());
     workers::run(signs, "claiming tiered partitions", &logs, connect, |bucket, log, _| {
         let sequence = bucket.run(async |it| it.claim_manifest(log.remote()).await);
@@ -66,8 +66,8 @@ pub(super) fn claim_manifests(source: &Source, contents: &Contents, signs: Signs
     Ok(has_changed.into_inner())
 }
 
-/// Fails if the old cluster writes. Its controller replaces the head once per interval. Brokers write the journal even without
-/// a controller, and the manifests of tiered topics even without a backup.
+/// Fails if the old cluster writes. Its controller replaces the backup's head object once per interval. Brokers write
+/// the journal even without a controller, and the manifests of tiered topics even without a backup.
 fn watch(source: &Source, bucket: &BlockingService, contents: &Contents, head: &Head, signs: Signs) -> Outcome {
     let (old_id, interval) = (contents.cluster_id(), Duration::from_millis(head.writer.interval_ms));
     let journal_ends =
@@ -87,7 +87,7 @@ fn watch(source: &Source, bucket: &BlockingService, contents: &Contents, head: &
     }
     drop(progress);
 
-    let (logs, connect) = (Vec::from_iter(contents.of_users().filter(|log| log.is_tiered())), || source.connect());
+    let (logs, connect) = (Vec::from_iter(contents.user_logs().filter(|log| log.is_tiered())), || source.connect());
     workers::run(signs, "checking tiered partitions", &logs, connect, |bucket, log, _| {
         let is_unchanged = log.manifest_in(source, bucket, old_id)?.sequence == log.manifest_sequence();
         if is_unchanged { Ok(()) } else { Err(still_writing(old_id)) }

@@ -28,7 +28,8 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::{Backup, Head};
 
-/// Steps per request. A topic can have thousands of partitions, so each has its own.
+/// The most ACL, user and quota steps in one request. Each topic gets a request of its own, because it can have
+/// thousands of partitions.
 const CLIENT_STEPS_MAX: usize = 1_000;
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
@@ -38,7 +39,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let new_id = cluster.id.as_deref().ok_or_else(|| Failure::failed("the cluster reports no cluster id"))?;
     let old_id = choose_backup(args, source, &bucket, new_id)?;
 
-    // A claim is permanent, so whatever else can refuse comes first.
+    // A claim cannot be undone, so all other checks come first.
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
     begin(&mut target, &backup, &contents, Mode::Validate)?;
     check_excluded(&mut target, &args.exclude)?;
@@ -65,7 +66,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     metadata::restore_settings(&mut target, &backup.snapshot, io)?;
     create_topics(&mut target, source, &backup, &contents, &cut, new_id, signs)?;
 
-    let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
+    let logs = Vec::from_iter(contents.user_logs().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
     let size_bytes = workers::run(signs, "copying partitions", &logs, connect, |(target, bucket), log, phase| {
         copy_log(target, source, bucket, log, new_id, phase)
@@ -117,8 +118,9 @@ fn choose_backup(
     source.choose(bucket, args.from.as_deref(), &is_candidate)
 }
 
-/// A claim with the target's id usually belongs to an interrupted run. But a cluster backs up no topics before its restore has
-/// finished. If that id has such a backup, the target is a wiped cluster that has kept its id, and `backup` is outdated.
+/// A claim with the target's id usually belongs to an interrupted run. But a cluster backs up no topics before its
+/// restore has finished. If that id has such a backup, the target is a wiped cluster that has kept its id, and `backup`
+/// is outdated.
 fn check_not_superseded(source: &Source, bucket: &BlockingService, backup: &Backup, new_id: &str) -> Outcome {
     let Some(claimed_ms) = backup.head.claim.as_ref().filter(|it| it.cluster_id == new_id).map(|it| it.claimed_ms)
     else {
@@ -158,7 +160,8 @@ fn begin(target: &mut Target, backup: &Backup, contents: &Contents, mode: Mode) 
     })
 }
 
-/// A topic that an earlier run has begun would stay incomplete, with its transactions open forever.
+/// Fails if an earlier run has begun to restore an excluded topic, which would stay incomplete, with its transactions
+/// open forever.
 fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
     let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
     let is_begun = |name: &&str| !INTERNAL_TOPICS.contains(name) && existing.topic(name).is_some();
@@ -169,7 +172,7 @@ fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
 
 /// The directories that the new cluster reads. They include those that the old cluster has inherited itself.
 fn inherited_directories(source: &Source, contents: &Contents, signs: Signs) -> Result<BTreeSet<String>, Failure> {
-    let logs = Vec::from_iter(contents.of_users().filter(|log| log.is_inherited()));
+    let logs = Vec::from_iter(contents.user_logs().filter(|log| log.is_inherited()));
     let (directories, connect) = (Mutex::new(BTreeSet::new()), || source.connect());
     workers::run(signs, "locating tiered partitions", &logs, connect, |bucket, log, _| {
         let found = bucket.run(async |it| it.extent_directories(log.remote()).await);
@@ -180,7 +183,8 @@ fn inherited_directories(source: &Source, contents: &Contents, signs: Signs) -> 
     Ok(directories.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// A tiered topic's manifests precede it, because a new leader looks for one only once.
+/// Creates the topics. A tiered topic's manifests are written first, because a new leader looks for its manifest only
+/// once.
 fn create_topics(
     target: &mut Target,
     source: &Source,
@@ -192,7 +196,7 @@ fn create_topics(
 ) -> Outcome {
     let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
     let is_inherited = |log: &&StoredLog| log.is_inherited() && existing.topic(&log.partition.topic).is_none();
-    let inherited = Vec::from_iter(contents.of_users().filter(is_inherited));
+    let inherited = Vec::from_iter(contents.user_logs().filter(is_inherited));
     workers::run(
         signs,
         "inheriting tiered partitions",
@@ -214,7 +218,8 @@ fn create_topics(
     Ok(())
 }
 
-/// The batches keep their offsets, leader epochs and producer ids. The new generation keeps later ones apart from them.
+/// The batches keep their offsets, leader epochs and producer ids. The new cluster has a higher generation, so the
+/// epochs and producer ids that it assigns cannot collide with them.
 fn copy_log(
     target: &mut Target,
     source: &Source,
@@ -238,7 +243,8 @@ fn copy_log(
     target.set_log_start(&log.partition, log.offsets.start)
 }
 
-/// Appends the cut's revocations. Their offsets show how many an interrupted run has left to do.
+/// Appends the revocations: the markers that abort transactions which the backup does not have in full. The log end
+/// offset shows how many of them an interrupted run has already appended.
 fn end_transactions(target: &mut Target, log: &StoredLog, cut: &BackupCut) -> Outcome {
     let Some(revocations) = cut.revocations.get(&log.key) else { return Ok(()) };
     target.append_all(&log.partition, |_, position| {
@@ -255,7 +261,8 @@ fn end_transactions(target: &mut Target, log: &StoredLog, cut: &BackupCut) -> Ou
     })
 }
 
-/// By one broker's settings. If they cannot be read, it is assumed.
+/// Whether the new cluster has backups enabled, according to one broker's configuration. Returns true if that cannot be
+/// read.
 fn is_backup_enabled(target: &mut Target, cluster: &Cluster) -> bool {
     let Some(broker) = cluster.brokers.first() else { return true };
     let entry = Resource::new(Kind::Brokers, broker.id.to_string()).entry(&mut target.client, BACKUP_ENABLE);

@@ -62,7 +62,7 @@ impl Contents {
         Ok((backup, contents))
     }
 
-    /// The same for one topic, which may have been deleted.
+    /// The latest restore point and the logs of one topic, which may have been deleted.
     pub(super) fn of_topic(
         source: &Source,
         bucket: &BlockingService,
@@ -97,8 +97,8 @@ impl Contents {
         backup.snapshot.topics.iter().filter(|topic| !INTERNAL_TOPICS.contains(&topic.name.as_str()))
     }
 
-    /// Their logs.
-    pub(super) fn of_users(&self) -> impl Iterator<Item = &StoredLog> {
+    /// The logs of all topics but the internal ones.
+    pub(super) fn user_logs(&self) -> impl Iterator<Item = &StoredLog> {
         self.logs.values().filter(|log| !INTERNAL_TOPICS.contains(&log.partition.topic.as_str()))
     }
 
@@ -108,7 +108,7 @@ impl Contents {
         accepted.flat_map(|it| it.lock().unwrap_or_else(PoisonError::into_inner).clone()).collect()
     }
 
-    /// Covers all that the cut depends on.
+    /// A hash of all inputs of the consistent cut, by which a resumed restore detects a changed backup.
     pub(super) fn fingerprint(&self, backup: &Backup) -> u64 {
         let mut hasher = DefaultHasher::new();
         backup.taken_ms.hash(&mut hasher);
@@ -116,7 +116,8 @@ impl Contents {
         hasher.finish()
     }
 
-    /// Reads the coordinators' topics, and the other logs from the baseline on.
+    /// Finds a consistent cut across all partitions. It reads the internal topics, and the other logs from the backup's
+    /// baseline offsets on.
     pub(super) fn find_cut(&self, source: &Source, backup: &Backup, signs: Signs) -> Result<BackupCut, Failure> {
         let offsets = self.logs.iter().map(|(key, log)| (*key, log.offsets.clone())).collect_map();
         let finder = CutFinder::new(backup, &offsets).map_err(Failure::failed)?;
@@ -143,7 +144,8 @@ impl Contents {
         Ok(finder.into_inner().unwrap_or_else(PoisonError::into_inner).finish())
     }
 
-    /// The manifests are read after the journal, so that a running cluster cannot move records out of sight.
+    /// The manifests are read after the journal, so that no record is missed if a running cluster moves it from the
+    /// journal to an extent meanwhile.
     fn load(
         source: &Source,
         bucket: &BlockingService,
@@ -201,9 +203,10 @@ impl Contents {
         Err(damaged(&format!("{first}{more}")))
     }
 
-    /// A restore does not read the extents that it inherits, so it lists them, and reads where one is absent.
+    /// A restore does not read the extents that it inherits, so this lists them, and reads only at the offsets of those
+    /// that are missing from the listing.
     fn check_inherited(&self, source: &Source, signs: Signs) -> Outcome {
-        let (logs, connect) = (Vec::from_iter(self.of_users().filter(|log| log.is_inherited())), || source.connect());
+        let (logs, connect) = (Vec::from_iter(self.user_logs().filter(|log| log.is_inherited())), || source.connect());
         workers::run(signs, "listing tiered partitions", &logs, connect, |bucket, log, _| {
             let unlisted = bucket.run(async |it| it.unlisted_extents(log.remote()).await);
             for offset in unlisted.map_err(|error| source.explain(&error))? {
@@ -225,19 +228,19 @@ impl StoredLog {
         self.is_tiered
     }
 
-    /// Whether a restored cluster reads extents of it where they are.
+    /// Whether the restored cluster reads this log's extents in place, instead of getting a copy of their records.
     pub(super) fn is_inherited(&self) -> bool {
         self.is_tiered && !self.source.plan.extents.is_empty()
     }
 
-    /// No extent is inherited beyond this offset. An extent has its own list of aborted transactions, which no later marker
-    /// changes, so the records that `cut` revokes are copied.
+    /// No extent is inherited beyond this offset. An extent has its own list of aborted transactions, which no later
+    /// marker changes, so the records that `cut` revokes are copied.
     pub(super) fn inherited_end_max(&self, cut: &BackupCut) -> i64 {
         let extents_end = if self.is_inherited() { self.source.plan.extents.end } else { self.offsets.start };
         cut.first_revoked.get(&self.key).map_or(extents_end, |first| extents_end.min(*first))
     }
 
-    /// The sequence that its manifest had when the backup was read.
+    /// The sequence number that its manifest had when the backup was read.
     pub(super) fn manifest_sequence(&self) -> u64 {
         self.source.manifest.sequence
     }
@@ -266,7 +269,8 @@ impl StoredLog {
             let Some(skipped) = &self.skipped else { return Err(damaged(&format!("{loss}: {problem}"))) };
             skipped.lock().unwrap_or_else(PoisonError::into_inner).insert(loss);
 
-            // The cut does not look below its baseline, so this marker aborts the transactions whose own markers are lost.
+            // The cut does not look below its baseline, so this marker aborts the transactions whose own markers are
+            // lost.
             if let Some(leader_epoch) = self.source.epoch_at(offsets.start) {
                 return Ok(gap_marker(offsets.end, leader_epoch));
             }
@@ -314,7 +318,7 @@ fn find_topic<'a>(backup: &'a Backup, name: &str) -> Result<&'a Topic, Failure> 
     })
 }
 
-/// As in the broker, `remote.storage.enable` has no effect without the controller's mark.
+/// As in the broker, `remote.storage.enable` has no effect unless the controller has also set `ringlog.tiered`.
 fn is_tiered(topic: &Topic) -> bool {
     let value = |key: &str| topic.configs.iter().find(|it| it.key == key).map(|it| it.value.trim());
     value(EVER_TIERED).is_some() && value("remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"))

@@ -12,7 +12,7 @@ use protocol::messages::IncrementalAlterConfigsRequest;
 use std::collections::BTreeMap;
 use tiering::backup::{GroupCheckpoint, Snapshot};
 
-/// Partitions per commit, which is a single batch.
+/// The most partitions in one offset commit, which the coordinator writes as a single batch.
 const COMMIT_PARTITIONS_MAX: usize = 2_000;
 
 /// Whether steps take effect.
@@ -33,7 +33,7 @@ pub(super) fn send(target: &mut Target, steps: &[RestoreStep], mode: Mode, what:
     })
 }
 
-/// A setting that the new cluster rejects is left out, with a notice.
+/// Restores the dynamic configs. One that the new cluster rejects is left out, with a notice.
 pub(super) fn restore_settings(target: &mut Target, snapshot: &Snapshot, io: &mut Io<'_>) -> Outcome {
     for RestoredSetting { resource_type, resource_name, key, value } in RestoredSetting::all(snapshot) {
         let mut kinds = [Kind::Brokers, Kind::Groups, Kind::ClientMetrics].into_iter();
@@ -49,7 +49,7 @@ pub(super) fn restore_settings(target: &mut Target, snapshot: &Snapshot, io: &mu
     Ok(())
 }
 
-/// `names` are those of the topics, by id.
+/// Commits a group's offsets. `names` maps topic ids to topic names.
 pub(super) fn commit_offsets(
     target: &mut Target,
     group: &GroupCheckpoint,

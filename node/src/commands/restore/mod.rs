@@ -1,7 +1,7 @@
 //! `ringlog restore`: rebuilds a cluster, or one topic, from its backup. `kafka/tiering/BACKUP.md` has the design.
 //!
-//! The command reads the bucket itself, and writes to the new cluster as a client. It keeps no state: each log's end offset in the
-//! cluster determines where to continue.
+//! The command reads the bucket itself, and writes to the new cluster as a client. It keeps no state: each log's end
+//! offset in the cluster determines where to continue.
 
 mod cluster;
 mod rehearsal;

@@ -1,4 +1,5 @@
-//! `--dry-run`: reads and verifies what a restore would copy, and prints what it would lose. It writes nothing, and needs no cluster.
+//! `--dry-run`: reads and verifies what a restore would copy, and prints what it would lose. It writes nothing, and
+//! needs no cluster.
 
 use super::contents::{Contents, StoredLog};
 use super::source::Source;
@@ -32,7 +33,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         let size_bytes = verify(source, &contents, &|log| log.inherited_end_max(&cut), signs)?;
         report::print_losses(&contents.skipped(), io)?;
         report::print_cut(&contents, &cut, io)?;
-        if contents.of_users().any(StoredLog::is_inherited) {
+        if contents.user_logs().any(StoredLog::is_inherited) {
             writeln!(
                 io.out,
                 "The history of tiered topics is not copied, so it was only listed. --topic reads all of one."
@@ -41,7 +42,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         (contents, size_bytes)
     };
 
-    let partitions = counted(contents.of_users().count() as u64, "partition");
+    let partitions = counted(contents.user_logs().count() as u64, "partition");
     Ok(writeln!(io.out, "Verified {} in {partitions}. Nothing was changed.", bytes(size_bytes))?)
 }
 
@@ -52,7 +53,7 @@ fn verify(
     start: &(dyn Fn(&StoredLog) -> i64 + Sync),
     signs: Signs,
 ) -> Result<u64, Failure> {
-    let logs = Vec::from_iter(contents.of_users());
+    let logs = Vec::from_iter(contents.user_logs());
     workers::run(
         signs,
         "verifying partitions",

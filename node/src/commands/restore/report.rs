@@ -11,7 +11,7 @@ use client::time;
 use std::collections::BTreeSet;
 use tiering::backup::Backup;
 
-/// Rows of a table. A line counts the rest.
+/// The most rows that a table prints. A last line says how many were left out.
 const ROWS_MAX: usize = 50;
 
 /// The bucket cannot show what the old cluster accepted after its last upload, so the loss is stated as a time.
@@ -24,7 +24,7 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
         "Later writes may be lost. Its controller wrote to the bucket at least every {}, for the last time {lag} after that point.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
-    let is_restored = |id: [u8; 16]| contents.of_users().any(|log| log.remote().topic.id == id);
+    let is_restored = |id: [u8; 16]| contents.user_logs().any(|log| log.remote().topic.id == id);
     for deleted in backup.snapshot.deleted_topics.iter().filter(|it| is_restored(it.topic.remote_id)) {
         let (name, at) = (&deleted.topic.name, time::text(deleted.deleted_at_ms));
         writeln!(io.out, "Topic {name} was deleted at {at}. Its records since the last upload before that are lost.")?;
@@ -43,9 +43,9 @@ pub(super) fn print_deleted_topics(backup: &Backup, io: &mut Io<'_>) -> Outcome 
     print_table("--topic restores these deleted topics:", &["TOPIC", "DELETED"], rows.collect(), io)
 }
 
-/// The transactions that are aborted, and whether that makes the cluster consistent.
+/// Prints the transactions that are aborted, and whether that makes the cluster consistent.
 pub(super) fn print_cut(contents: &Contents, cut: &BackupCut, io: &mut Io<'_>) -> Outcome {
-    let rows = contents.of_users().filter_map(|log| {
+    let rows = contents.user_logs().filter_map(|log| {
         let (first, markers) = (cut.first_revoked.get(&log.key)?, cut.revocations.get(&log.key)?);
         Some(vec![log.partition.to_string(), first.to_string(), log.offsets.end.to_string(), markers.len().to_string()])
     });
@@ -78,7 +78,7 @@ pub(super) fn print_restored(
         io.out,
         "Restored {} with {}, and the offsets of {}; {} copied. Clients can connect.",
         counted(Contents::user_topics(backup).count() as u64, "topic"),
-        counted(contents.of_users().count() as u64, "partition"),
+        counted(contents.user_logs().count() as u64, "partition"),
         counted(cut.groups.len() as u64, "group"),
         bytes(size_bytes)
     )?;
@@ -96,7 +96,7 @@ pub(super) fn print_restored(
     Ok(())
 }
 
-/// Unlike a table, the list is never shortened, because the operator deletes the directories that it lacks.
+/// Unlike a table, the list is never shortened, because the operator may delete any directory that is not listed.
 fn print_directories(directories: &BTreeSet<String>, io: &mut Io<'_>) -> Outcome {
     if directories.is_empty() {
         return Ok(());

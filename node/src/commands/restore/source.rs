@@ -14,7 +14,7 @@ use tiering::request::Failure as BucketFailure;
 
 const PASSWORD_VARIABLE: &str = "RINGLOG_BACKUP_PASSWORD";
 
-/// What it takes to read a backup.
+/// The bucket settings and the cipher for reading a backup.
 pub(super) struct Source {
     settings: Settings,
     cipher: SnapshotCipher,

@@ -1,5 +1,5 @@
-//! Appends to the partitions of the new cluster. Each append states the end offset that it expects, so after any failure the
-//! partition's own end offset says what comes next.
+//! Appends to the partitions of the new cluster. Each append states the end offset that it expects, so after any
+//! failure the partition's own end offset says what comes next.
 
 use broker::internal::RESTORE_CLIENT_ID;
 use cli::failure::{Failure, Outcome};
@@ -14,13 +14,13 @@ use protocol::ErrorCode;
 use protocol::batch::{Marker, NO_TIMESTAMP, iter_batches, patch};
 use std::time::{Duration, Instant};
 
-/// How long a request is repeated. It exceeds a consumer's session timeout, after which its group accepts the offsets.
+/// How long a request is retried. It exceeds a consumer's session timeout, after which its group accepts the offsets.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) const RESUME: &str = "once that is fixed, run this command again; it continues where it stopped";
 
-/// Where a partition ends on its leader.
+/// A partition's log end offset, leader epoch and leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     pub(super) end: i64,
@@ -31,7 +31,7 @@ pub(super) struct Position {
 /// One thread's connections to the cluster.
 pub(super) struct Target {
     pub(super) client: Client,
-    /// The topic that was last written to, until a request fails.
+    /// The metadata of the topic that was last written to. A failed request clears it.
     cached: Cluster,
 }
 
@@ -51,13 +51,14 @@ impl Target {
         let started = Instant::now();
         loop {
             match attempt(self) {
-                Err(error) if may_pass(&error) && started.elapsed() < RETRY_TIMEOUT => self.pause(),
+                Err(error) if is_retriable(&error) && started.elapsed() < RETRY_TIMEOUT => self.pause(),
                 result => return result,
             }
         }
     }
 
-    /// Appends what `next` returns for the partition's position until that is nothing, and waits until all of it is committed.
+    /// Appends what `next` returns for the partition's position until that is nothing, and waits until all of it is
+    /// committed.
     pub(super) fn append_all(
         &mut self,
         partition: &TopicPartition,
@@ -77,7 +78,7 @@ impl Target {
             match result {
                 Ok(None) => return Ok(()),
                 Ok(Some(end)) => (known, progressed) = (Some(Position { end, ..position }), Instant::now()),
-                Err(error) if may_pass(&error) && progressed.elapsed() < RETRY_TIMEOUT => self.pause(),
+                Err(error) if is_retriable(&error) && progressed.elapsed() < RETRY_TIMEOUT => self.pause(),
                 Err(error) => return Err(stopped(error)),
             }
         }
@@ -115,7 +116,8 @@ impl Target {
         })
     }
 
-    /// Hides the offsets that the old cluster had deleted. A compacted topic refuses that, and merely begins with a gap.
+    /// Advances the log start offset to that of the old cluster. A compacted topic rejects DeleteRecords, and merely
+    /// begins with a gap.
     pub(super) fn set_log_start(&mut self, partition: &TopicPartition, offset: i64) -> Outcome {
         if offset == 0 {
             return Ok(());
@@ -185,7 +187,7 @@ pub(super) fn gap_marker(end: i64, leader_epoch: i32) -> Vec<u8> {
     marker
 }
 
-/// The cluster's error has ended the restore.
+/// Converts an error of the cluster into the failure that ends the restore, with a hint on how to resume.
 pub(super) fn stopped(error: Error) -> Failure {
     let is_disk = error.code() == Some(ErrorCode::KafkaStorageError);
     let mut failure = Failure::from(error);
@@ -193,7 +195,7 @@ pub(super) fn stopped(error: Error) -> Failure {
     failure.hint(RESUME)
 }
 
-fn may_pass(error: &Error) -> bool {
+fn is_retriable(error: &Error) -> bool {
     use ErrorCode::{NonEmptyGroup, OffsetOutOfRange, UnknownMemberId, UnknownTopicOrPartition};
     error.is_transient()
         || matches!(error.code(), Some(UnknownTopicOrPartition | OffsetOutOfRange | UnknownMemberId | NonEmptyGroup))

@@ -1,6 +1,8 @@
-//! Restores one topic into any cluster. It is copied whole, as `ringlog mirror` copies one, so it depends on nothing in the old backup.
+//! Restores one topic into any cluster. It is copied whole, as `ringlog mirror` copies one, so it depends on nothing in
+//! the old backup.
 //!
-//! Until the copy is complete the topic is a mirror: producers cannot write to it, and its mark lets a later run continue.
+//! Until the copy is complete the topic is a mirror: producers cannot write to it, and the value of its `mirror.source`
+//! config lets a later run resume.
 
 use super::contents::{Contents, StoredLog};
 use super::source::Source;
@@ -21,12 +23,13 @@ use std::time::{Duration, Instant};
 use tiering::backup::{Head, Topic};
 
 const MIRROR_SOURCE: &str = "mirror.source";
-/// Ends the mark of a topic in [`Stage::Aborting`].
+/// The suffix of `mirror.source` for a topic in [`Stage::Aborting`].
 const COPIED: &str = "/copied";
 const RETENTION_MS: &str = "retention.ms";
 const TIERED: &str = "remote.storage.enable";
-/// Set in every copied producer id, as in a mirror, so that none is taken for one of the cluster's own.
-const FOREIGN: i64 = 1 << 62;
+/// This bit is set in every copied producer id, as in a mirror, so that none collides with an id that the cluster
+/// assigns.
+const FOREIGN_PRODUCER_BIT: i64 = 1 << 62;
 
 /// The least [`Backlog::step_bytes`], so that small segments do not slow the copy down.
 const BACKLOG_STEP_BYTES_MIN: u64 = 16 << 20;
@@ -59,7 +62,7 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
     let stage = create(&mut target, &topic, new_name, &mark, cluster.brokers.len(), io)?;
     let step_bytes = target.retry(|target| backlog_step_bytes(target, &resource)).map_err(stopped)?;
 
-    let logs = Vec::from_iter(contents.of_users().filter(|log| log.offsets.end > 0));
+    let logs = Vec::from_iter(contents.user_logs().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
     let partition_of = |log: &StoredLog| TopicPartition::new(new_name, log.partition.partition);
     let mut size_bytes = 0;
@@ -78,7 +81,7 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
     target.retry(|target| resource.change(&mut target.client, &release, false)).map_err(stopped)?;
 
     report::print_losses(&contents.skipped(), io)?;
-    let partitions = counted(contents.of_users().count() as u64, "partition");
+    let partitions = counted(contents.user_logs().count() as u64, "partition");
     writeln!(io.out, "Restored topic {new_name}: {partitions}, {} copied.", bytes(size_bytes))?;
     writeln!(
         io.out,
@@ -186,7 +189,7 @@ fn adopt(batches: &mut [u8], leader_epoch: i32) {
     while let Ok((batch, _)) = BatchView::parse(&batches[start..]) {
         let (base_offset, producer_id, end) = (batch.base_offset(), batch.producer_id(), start + batch.size_bytes());
         if producer_id >= 0 {
-            set_producer_id(&mut batches[start..end], producer_id | FOREIGN);
+            set_producer_id(&mut batches[start..end], producer_id | FOREIGN_PRODUCER_BIT);
         }
         patch(&mut batches[start..end], base_offset, leader_epoch);
         start = end;
@@ -195,11 +198,11 @@ fn adopt(batches: &mut [u8], leader_epoch: i32) {
 
 /// Keeps the copy of a tiered partition within about three segments of its uploads, so that it fits small disks.
 struct Backlog {
-    /// At least a segment.
+    /// The bytes between two checks of the upload progress; at least the segment size.
     step_bytes: u64,
-    /// Appended in the current step.
+    /// The bytes appended since the last check.
     size_bytes: u64,
-    /// Where the last two steps ended.
+    /// The log end offsets at the last two checks.
     step_ends: [i64; 2],
 }
 

@@ -5,7 +5,7 @@ use cli::progress::{Progress, Signs, bytes};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// Each holds one block at a time, and the caches of its own tiering service.
+/// The most worker threads. Each holds one block at a time, and the caches of its own tiering service.
 const THREADS_MAX: usize = 8;
 
 /// The progress line of one phase.
@@ -31,8 +31,8 @@ impl Phase {
     }
 }
 
-/// Calls `work` for each job, with the connections that `connect` has made for its thread. No job begins after a failure.
-/// Returns the total of [`Phase::add_bytes`].
+/// Calls `work` for each job, with the connections that `connect` has made for its thread. No job begins after a
+/// failure. Returns the total of [`Phase::add_bytes`].
 pub(super) fn run<Job: Sync, Connections>(
     signs: Signs,
     what: &'static str,

@@ -101,7 +101,7 @@ fn a_setting_without_effect_on_this_node_is_reported() {
 #[test]
 fn every_key_is_read_or_reported() {
     use table::Fate;
-    /// Read under a name that is put together, with the part that stands in the code.
+    /// The prefixes of keys whose names the code builds at run time, each with the source text that builds them.
     const COMPOSED: [(&str, &str); 3] = [
         ("sasl.oauthbearer.jwks.endpoint.", "\"sasl.oauthbearer.jwks.endpoint.{key}\""),
         ("quota.window.", "window_ms(\"quota\")"),

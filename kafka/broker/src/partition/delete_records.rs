@@ -15,8 +15,8 @@ impl<S: Storage> Partitions<S> {
         let high_watermark = partition.offsets.high_watermark();
         let offset = if offset == -1 { high_watermark } else { Offset(offset) };
 
-        // In a follower region it is refused, because after a promotion the other region would adopt this log start offset.
-        // A restore uses it to set the old log start offset.
+        // A follower region rejects DeleteRecords, because after its promotion the other region would adopt this log
+        // start offset. A restore from backup uses the request to set the original log start offset.
         let is_refused = partition.region.is_read_only() && !partition.region.is_restoring();
         let read_only = is_refused.then_some(ErrorCode::PolicyViolation);
         let out_of_range = (offset.0 < 0 || offset > high_watermark).then_some(ErrorCode::OffsetOutOfRange);
@@ -26,7 +26,8 @@ impl<S: Storage> Partitions<S> {
 
         let offset = self.hold_back_deletion(key, offset);
         if let Some(partition) = self.table.get_mut(&key) {
-            // Retention raises the start of a tiered log before that is durable. The response must not report an older one.
+            // Retention raises a tiered log's start offset before the new one is durable. The response must not report
+            // an older one.
             let visible_start = partition.tiered().map_or(offset, |_| partition.offsets.log_start_before_loss());
             partition.purgatory.await_low_watermark(offset.max(visible_start), reply_to);
         }

@@ -26,7 +26,7 @@ pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// Ringlog's sentinel for a region failover: the log end offset, once replication is frozen and every in-sync replica ends there.
 pub(crate) const FROZEN_END: i64 = -7_000;
 
-/// Ringlog's sentinel for backup: the journaled end, below which every offset is deleted or in the bucket.
+/// Ringlog's sentinel for backup: the offset below which every record is either deleted or in the bucket.
 pub(crate) const JOURNALED: i64 = -7_001;
 
 /// The replica id of a debugging tool, which may query any replica.
@@ -221,7 +221,7 @@ fn check_frozen<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Resu
     let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());
     let is_isr_at_end =
         high_watermark == log_end && leader.committed_offset(log_end, u64::MAX).is_none_or(|offset| offset == log_end);
-    // Nothing is revoked in a partition without transactions, so its high watermark will do.
+    // A failover revokes nothing in a partition without transactions, so its high watermark is sufficient.
     let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
     if is_isr_at_end || (is_plain && high_watermark >= leader.epoch_start_offset()) {
         Ok(())

@@ -31,8 +31,10 @@
 //! | bucket | The object store of tiered storage: Kafka's remote storage |
 //! | set aside | Moved to a `-stray` directory instead of being deleted |
 //! | salvage | Giving up the unreadable batches of a log that has won an unclean election (`repair/salvage.rs`) |
+//! | data loss epoch | The leader epoch in which a log was last salvaged |
 //! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
 //! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
+//! | revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
 //!
 //! `marks::planted!` is false in a normal build. It switches on a named bug, to check that the simulator finds it.
 
@@ -109,7 +111,7 @@ pub(crate) enum PartitionOutput<C> {
     FindTimestamp { ticket: u64, log: LogId, timestamp: i64 },
     /// Send this to the transaction coordinator, then call [`Partitions::handle_verification`].
     VerifyTransaction(VerificationRequest),
-    /// The next whole batches of an internal log, for its coordinator.
+    /// The next complete batches of an internal topic's partition, for the coordinator that is loading it.
     Replay(ReplayOf, C),
     /// The coordinator has received its whole log, or the log cannot be read.
     ReplayDone(ReplayOf, Result<(), ReadFault>),
@@ -138,7 +140,7 @@ pub(crate) struct Partitions<S: Storage> {
     pub(crate) now_ms: u64,
     /// The metadata has listed another broker since this process started, so partitions may be replicated and repaired.
     pub(crate) has_peers: bool,
-    /// The metadata allows records and producers to expire by time.
+    /// The metadata allows time-based retention and producer expiration.
     pub(crate) permits_expiry: bool,
 
     // Startup.
@@ -158,8 +160,9 @@ pub(crate) struct Partitions<S: Storage> {
     replays: Replays,
 
     // Replication.
-    /// Led partitions with appends in this turn. While there are any, [`Partitions::next_deadline`] is due, so the turn
-    /// ends with a tick that calls [`Partitions::wake_followers`]. The followers thus get all those appends together.
+    /// The leader replicas that had appends in this turn. While there are any, [`Partitions::next_deadline`] is due, so
+    /// the turn ends with a tick that calls [`Partitions::wake_followers`]. The followers thus get all those appends
+    /// together.
     followers_to_wake: BTreeSet<PartitionKey>,
     /// Followers whose offsets or health have changed, so that their next fetches or acknowledgements are due. The next
     /// tick passes this set to `Fetchers::drive`.

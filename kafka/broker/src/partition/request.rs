@@ -233,8 +233,9 @@ pub(crate) enum FetchClient {
     Follower(ReplicaFetch),
 }
 
-/// One partition of a Fetch response. With an error, the offsets are -1, except for the log start offset in a follower's
-/// OFFSET_OUT_OF_RANGE for lost segments (`repair/missing_start.rs`).
+/// One partition of a Fetch response. With an error, the offsets are -1, except for the log start offset in a
+/// follower's OFFSET_OUT_OF_RANGE for lost segments (`repair/missing_start.rs`), and in the result of a repair fetch
+/// (`fetch/for_repair.rs`).
 #[derive(Clone, Debug)]
 pub(crate) struct FetchResult<C> {
     pub(crate) code: ErrorCode,
@@ -248,8 +249,8 @@ pub(crate) struct FetchResult<C> {
     /// The records may predate this process, so they may include lz4 batches that [need recompression](super::legacy::recompress).
     pub(crate) may_need_recompression: bool,
     pub(crate) hint: FetchHint,
-    /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a redirection.
-    /// Records from the bucket are urgent too.
+    /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a
+    /// preferred read replica for a consumer. Records from the bucket are urgent too.
     pub(crate) is_urgent: bool,
     /// Whole record batches.
     pub(crate) chunks: Vec<C>,
@@ -261,7 +262,7 @@ impl<C> FetchResult<C> {
         self.code != ErrorCode::None || self.diverging_epoch.is_some() || self.is_urgent
     }
 
-    /// Marks the empty result of a read that local retention has overtaken.
+    /// Marks the empty result of a read whose segment local retention has deleted.
     pub(super) fn defer_to_bucket(&mut self, params: &FetchParams) {
         if !params.is_from_follower() {
             self.hint = FetchHint::AwaitsBucket;

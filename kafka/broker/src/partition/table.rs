@@ -79,7 +79,7 @@ impl<C> PartitionTable<C> {
         true
     }
 
-    /// This does not count as a change either.
+    /// Like adding a delayed fetch, removing one does not count as a change.
     pub(super) fn remove_delayed_fetch(&mut self, key: &PartitionKey, reply_to: ReplyTo) {
         *self.visits.get_mut() += 1;
         if let Some(entry) = self.entries.get_mut(key) {

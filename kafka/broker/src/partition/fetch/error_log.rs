@@ -1,9 +1,9 @@
 //! Logs the errors of reads. Clients retry a failed read many times per second, so each error is logged once per interval.
 
-/// The interval, in milliseconds.
+/// The interval in which each error is logged at most once, in milliseconds.
 pub(in crate::partition) const ERROR_INTERVAL_MS: u64 = 60_000;
 
-/// The most errors in one interval.
+/// The maximum number of errors that are logged in one interval.
 const ERRORS_LOGGED_MAX: usize = 100;
 
 #[derive(Debug, Default)]

@@ -25,7 +25,8 @@ pub(super) fn read_for_repair<S: Storage>(
     check_can_serve(partition, params)?;
     let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
-    // The error is retriable if this replica may yet have the offset: once it is durable, or after its own repair.
+    // The error is retriable if this replica may be able to serve the offset later: once the offset is durable, or
+    // after this replica's own repair.
     let may_extend_log = partition.status.health() == Health::Unwritable && partition.repair.may_succeed();
     let is_pending = offset >= offsets.durable() && (offset < offsets.log_end() || may_extend_log);
     // Only a replica that verifies this log before copying it (`repair/source_check.rs`) sends a leader epoch.

@@ -71,10 +71,11 @@ impl IdleSessions {
         self.by_key.get(&session).into_iter().flat_map(|it| it.watches.keys().copied()).collect()
     }
 
-    /// The sessions of followers that have not fetched for the first timeout that applies to a caught-up follower.
+    /// The sessions of followers that have not fetched within the peer timeout, which is the shortest timeout that
+    /// applies to a caught-up follower.
     fn silent_followers(&self, cluster: &ClusterSettings, now_ms: u64) -> Vec<SessionKey> {
         let is_silent = |session: &IdleSession| {
-            // The fetch that left the first watch may have been delayed.
+            // The fetch that created the first watch may have waited for up to `replica.fetch.wait.max.ms`.
             let first_fetch_ms = session.created_ms.saturating_sub(cluster.replica_fetch_wait_max_ms);
             session.is_follower && now_ms >= session.heartbeat_ms.max(first_fetch_ms) + cluster.peer_timeout_ms()
         };
@@ -122,8 +123,8 @@ impl<S: Storage> Partitions<S> {
         self.delayed_fetches.wake(reply_to, key);
     }
 
-    /// Fires the watches of followers that have stopped fetching, which brings their partitions back into the replica check. Any earlier,
-    /// this would add work to a broker that is merely slow.
+    /// Fires the watches of followers that have stopped fetching, which brings their partitions back into the replica
+    /// check. Firing them earlier would add work to a broker that is merely slow.
     pub(in crate::partition) fn expire_idle_watches(&mut self, cluster: &ClusterSettings) {
         for session in self.idle_sessions.silent_followers(cluster, self.now_ms) {
             self.idle_sessions.watch_ids(session).into_iter().for_each(|id| self.fire_idle_watch(session, id));

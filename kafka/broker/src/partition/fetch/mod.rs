@@ -202,8 +202,8 @@ impl<S: Storage> Partitions<S> {
             return self.fail_fetch(reply_to, code);
         };
 
-        // Local retention may have overtaken the read, and taken the aborted transactions with it. The records are still in the
-        // log, so the result is empty, and the next fetch finds them in the bucket.
+        // Local retention may have deleted the segment during the read, along with its aborted transactions. The
+        // records are still in the log, so the result is empty, and the next fetch finds them in the bucket.
         let from = partition.skip_tier_gap(Offset(params.offset));
         let is_in_tiered_log =
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();

@@ -12,7 +12,7 @@ pub(super) enum LogRead<C> {
     Done(FetchResult<C>),
     /// The records of this range are only on disk. The result is complete apart from them.
     NeedsDisk(LogId, ReadRange, FetchResult<C>),
-    /// The same for a range that begins in the remote tier.
+    /// The range begins in the remote tier. The result is complete apart from its records.
     Remote(ReadRange, FetchResult<C>),
 }
 
@@ -41,7 +41,8 @@ pub(super) fn read_records<S: Storage>(
     // A tiered log may have lost records between its remote and its local part. The read starts after them.
     let from = partition.skip_tier_gap(offset);
 
-    // A follower copies only the local log. An observer is no follower here: it copies the remote tier too.
+    // A follower copies only the local log. An observer does not count as a follower here, because it copies the remote
+    // tier too.
     if params.is_from_follower() && offsets.is_remote(from) {
         return Err(ErrorCode::OffsetMovedToTieredStorage);
     }
@@ -198,7 +199,7 @@ pub(super) fn read_range<S: Storage>(
         }
         StoreRead::End => {}
         StoreRead::Disk => return Ok(LogRead::NeedsDisk(partition.log, range, result)),
-        // Local retention has overtaken the fetch. The records are still in the log.
+        // Local retention has deleted the segment, but its records are still in the remote tier.
         StoreRead::OutOfRange if partition.tiered().is_some() && !params.is_for_repair() => {
             result.defer_to_bucket(params)
         }

@@ -21,7 +21,7 @@ pub(crate) struct LeaderView {
 }
 
 impl LeaderView {
-    /// The offset up to which a consumer may read, by its isolation level.
+    /// The offset up to which a consumer with this isolation level may read.
     pub(crate) fn end(&self, read_committed: bool) -> i64 {
         if read_committed { self.last_stable_offset } else { self.high_watermark }
     }

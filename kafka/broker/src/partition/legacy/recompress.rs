@@ -11,8 +11,8 @@ use crate::settings::BrokerSettings;
 use crate::store::{Chunk, Storage};
 use protocol::batch::{BatchView, Limits, for_consumers};
 
-/// Recompresses each partition's `records` where necessary. If that would take too long or too much memory, the records end there,
-/// and the client fetches the rest later.
+/// Recompresses each partition's `records` where necessary. If that would take too long or too much memory, the records
+/// are cut off at that batch, and the client fetches the rest later.
 pub(crate) fn recompress_for_consumers<S: Storage>(
     store: &mut S,
     settings: &BrokerSettings,

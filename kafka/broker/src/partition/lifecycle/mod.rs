@@ -1,7 +1,8 @@
 //! Opens, configures and removes the replicas of a shard.
 //!
-//! At startup, `recovery` holds the logs that were found on disk. `serve::apply_metadata` then opens each partition that the metadata
-//! assigns to this broker, with its recovered log or a new one. `strays` deals with the logs that are left.
+//! At startup, `recovery` holds the logs that were found on disk. `serve::apply_metadata` then opens each partition
+//! that the metadata assigns to this broker, with its recovered log or a new one. `strays` handles the logs that are
+//! not assigned.
 
 pub(crate) mod configs;
 mod log_dirs;
@@ -57,7 +58,7 @@ impl<S: Storage> Partitions<S> {
             self.repairs.track_unusable_log(key);
         }
 
-        // A clean shutdown says nothing about a log without fsync, because a crash may have preceded it.
+        // A log without fsync is suspect even after a clean shutdown, because an earlier crash may have lost its tail.
         let (bounds, checkpoint) = (self.store.offsets(log), self.recovered.take_checkpoint(key));
         let is_suspect = checkpoint.is_suspect
             || new_log.config.durability != Durability::Fsync
@@ -134,11 +135,12 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Removes a replica that a reassignment has dropped by `leader_epoch`. Its files are kept if it may have records that an
-    /// unclean election has lost, or if no remaining replica was [verified](super::repair::reassignment).
+    /// Removes a replica that was reassigned to another broker; `leader_epoch` is the partition's current epoch. Its
+    /// files are kept if it may have records that an unclean election has lost, or if no remaining replica was
+    /// [verified](super::repair::reassignment).
     fn remove_reassigned(&mut self, key: PartitionKey, leader_epoch: LeaderEpoch) {
         let Some(partition) = self.table.get(&key) else { return };
-        // An election and the removal take one leader epoch each.
+        // The removal bumps the leader epoch once, so a second bump may have been an election.
         let may_have_missed_election = leader_epoch.0.saturating_sub(partition.status.matched_epoch().0) >= 2
             || partition.status.health() == Health::NeedsSetAside;
         let is_being_added = partition.metadata.is_being_added();
@@ -164,7 +166,8 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Fails whatever waits at the partition, and forgets it. The caller decides what becomes of the returned log.
+    /// Fails the partition's delayed operations, and removes it from the table. The caller decides what becomes of the
+    /// returned log.
     fn close(&mut self, key: PartitionKey) -> Option<LogId> {
         self.fail_delayed_operations(key, self.not_open_error());
         self.fire_idle_watches(&key);

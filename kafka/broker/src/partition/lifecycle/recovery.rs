@@ -154,7 +154,7 @@ impl<S: Storage> Partitions<S> {
         self.recovered.logs.values().map(|unopened| unopened.log)
     }
 
-    /// The highest producer id in those logs.
+    /// The highest producer id in the recovered logs whose partitions are not open yet.
     pub(crate) fn highest_producer_id(&self) -> Option<i64> {
         self.recovered.logs.values().filter_map(|unopened| unopened.producers.highest_id()).max()
     }
@@ -176,7 +176,7 @@ pub fn recover_producers(
         Some((offset, bytes)) => (snapshot::decode(bytes)?, *offset),
         None => (Producers::default(), 0),
     };
-    // This comes before the batches are applied: they are in the log, however far it was compacted.
+    // Trim before the batches are applied: they are still in the log, so their aborted transactions must be kept.
     producers.transactions.trim(0, first_dirty);
     if marks::planted!("partition: forget the aborted transactions at startup") {
         producers.transactions.aborted.clear();
@@ -187,7 +187,7 @@ pub fn recover_producers(
             producers.apply_batch(batch, now_ms);
         }
     }
-    // Without a snapshot, the producers may have been idle for much longer than since `now_ms`.
+    // Without a snapshot, the times of the producers' last appends are unknown, and may be long before `now_ms`.
     if found.snapshot.is_none() {
         producers.record_catch_up_end(producers.last_offsets().max().map_or(0, |last| last + 1));
     }

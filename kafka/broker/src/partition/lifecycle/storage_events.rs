@@ -19,8 +19,8 @@ impl<S: Storage> Partitions<S> {
             StorageEvent::LogStartAdvanced { start, .. } => self.handle_log_start_advanced(key, Offset(start)),
             StorageEvent::SegmentSealed { .. } => {
                 self.wake_tiering_leader(key);
-                // A pending snapshot is above this durable segment already. Replacing it could postpone it, and
-                // with it local retention, indefinitely.
+                // A pending snapshot already covers this segment. Replacing it at every roll could postpone the write
+                // indefinitely, and with it local retention.
                 if !self.table.get(&key).is_some_and(|it| it.tiered().is_some() && it.snapshots.is_pending()) {
                     self.snapshot_producers(key);
                 }
@@ -94,8 +94,9 @@ impl<S: Storage> Partitions<S> {
         self.wake_delayed_fetches(key);
     }
 
-    /// Local retention stops at the newest producer snapshot. After a crash, or if segments were sealed while a snapshot was
-    /// pending, that one is below the uploaded end, and an idle partition would never take another.
+    /// Local retention stops at the newest producer snapshot. After a crash, or if segments were sealed while a
+    /// snapshot was pending, that snapshot is below the last uploaded offset, and an idle partition would never take
+    /// another.
     fn snapshot_for_local_retention(&mut self, key: PartitionKey) {
         if self.table.get(&key).is_some_and(|it| it.needs_snapshot_for_local_retention()) {
             self.snapshot_producers(key);
@@ -105,7 +106,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Takes a producer snapshot at the log end offset, unless storage has that one.
+    /// Takes a producer snapshot at the log end offset, unless one has already been written at that offset.
     fn snapshot_producers(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let (durable, log_end) = (partition.offsets.durable(), partition.offsets.log_end());

@@ -29,7 +29,8 @@ impl<S: Storage> Partitions<S> {
         let PartitionKey { topic: id, index } = key;
         let was_deleted = image.was_deleted(id) && !marks::planted!("broker: leave the logs of deleted topics");
         let same_name = image.topic(name).filter(|topic| topic.partition(index).is_some());
-        // A single-node cluster creates topics for the logs that another broker has left.
+        // A single-node cluster keeps a log of an unknown topic, such as one that Kafka wrote, and creates the topic
+        // for it.
         if !was_deleted && same_name.is_none() && !image.has_peers() {
             return;
         }

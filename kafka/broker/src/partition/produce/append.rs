@@ -268,9 +268,9 @@ impl<C> Partition<C> {
     pub(super) fn reject_invalid(&mut self, records: &[u8], mut error: ProduceError) -> ProduceError {
         let Some(batch) = BatchSequence::peek(records) else { return error };
         match error.code {
-            // Unlike Kafka, a gap behind a batch that got a retriable error is retriable too. On OUT_OF_ORDER_SEQUENCE_NUMBER
-            // librdkafka bumps its epoch and renumbers all unacknowledged batches, which duplicates those that the previous leader
-            // has replicated.
+            // Unlike in Kafka, a sequence gap after a batch that got a retriable error is retriable too. On
+            // OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka bumps its epoch and renumbers all unacknowledged batches, which
+            // duplicates those that the previous leader has replicated.
             ErrorCode::OutOfOrderSequenceNumber
                 if self.metadata.is_replicated() && self.producers.tolerate_gap(&batch) =>
             {

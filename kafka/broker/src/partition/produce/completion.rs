@@ -114,7 +114,7 @@ impl<S: Storage> Partitions<S> {
 
         self.degrade(key, Health::Unwritable);
         self.repairs.track_unusable_log(key);
-        // The retry fails the blocked appends.
+        // Retrying the blocked appends makes them fail, since the log is unwritable.
         self.retry_blocked_appends_of(now, key);
     }
 

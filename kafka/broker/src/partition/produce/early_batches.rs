@@ -1,4 +1,4 @@
-//! Keeps a producer's order while a partition is being created.
+//! Preserves the order of a producer's batches while a partition is being created.
 //!
 //! A client can learn of a new partition before its leader does. The first batch is then rejected, and the partition has no record of
 //! it. If the next batch in flight were appended, the retry of the first would be out of order forever (KAFKA-15591). So a batch that

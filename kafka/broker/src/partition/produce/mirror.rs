@@ -1,8 +1,8 @@
 //! Appends by `ringlog mirror`: batches of another cluster, which keep their offsets, gaps, timestamps and transaction markers. They
 //! are trusted as a follower trusts its leader, so the request needs the CLUSTER_ACTION permission.
 //!
-//! Each request states the log end offset that it expects. So no batch is appended twice, or behind a lost one, however many mirror
-//! processes run. `ringlog restore` appends in the same way, but its batches also keep their leader epochs.
+//! Each request states the log end offset that it expects. So no batch is appended twice, or after a lost one, however
+//! many mirror processes run. `ringlog restore` appends in the same way, but its batches also keep their leader epochs.
 
 use super::{Attempt, storage_error};
 use crate::io::{Now, Offset};
@@ -41,7 +41,7 @@ impl<S: Storage> Partitions<S> {
         Ok(attempt)
     }
 
-    /// Any produce to a partition that is being restored.
+    /// Handles a produce to a partition that is being restored from a backup. Only the restore's batches are accepted.
     #[cold]
     pub(super) fn try_append_restored(
         &mut self,
@@ -63,7 +63,8 @@ impl<S: Storage> Partitions<S> {
     }
 }
 
-/// Checks that both the request and the topic are a mirror's, and that they agree on the log end offset.
+/// Checks that the request comes from a mirror or a restore, that the topic accepts it, and that it expects the current
+/// log end offset.
 fn check_end_offset<C>(partition: &Partition<C>, expected: Option<i64>) -> Result<(), ProduceError> {
     let Offset(log_end) = partition.offsets.log_end();
     match expected {

@@ -48,7 +48,7 @@ impl<C> PendingVerifications<C> {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Takes an append that must wait for verification. Returns any other.
+    /// Queues the append if it must wait for verification. Otherwise returns it.
     pub(super) fn hold_for_verification(
         &mut self,
         key: PartitionKey,

@@ -8,9 +8,10 @@ use protocol::btree::CollectBTree;
 /// A producer may be evicted if it was last seen at or before its cutoff, in wall clock milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cutoffs {
-    /// For producers with batches, which must have expired.
+    /// The cutoff for producers that have batches. They are evicted only once they have expired.
     pub(super) expired_ms: i64,
-    /// For producers whose last marker began a new epoch. They have no sequence to lose, and their coordinator fences the old epoch.
+    /// The cutoff for producers whose last marker began a new epoch. They have no sequence number to lose, and their
+    /// coordinator fences the old epoch.
     pub(super) fenced_ms: i64,
 }
 
@@ -36,8 +37,9 @@ impl Producers {
         self.catch_up_end = end;
     }
 
-    /// The time of the last append and the id of each producer that can be forgotten without storing a retry twice. A region failover
-    /// depends on the partition's newest marker and on revocations, so their producers are left out.
+    /// The time of the last append and the id of each producer that can be evicted without the risk of appending a
+    /// retry twice. A region failover depends on the partition's newest marker and on revocations, so their producers
+    /// are left out.
     pub(super) fn evictable(&self, cutoffs: Cutoffs) -> impl Iterator<Item = (i64, i64)> + '_ {
         let newest = self.by_id.values().filter_map(|it| Some(it.marker?.offset)).max();
         let is_needed = move |it: LastMarker| Some(it.offset) == newest || it.revoked_from().is_some();
@@ -58,7 +60,7 @@ impl Producers {
         is_old && self.transactions.open_transaction(id).is_none()
     }
 
-    /// [`Transactions::trim`](crate::partition::transactions::Transactions::trim), which releases memory.
+    /// Calls [`Transactions::trim`](crate::partition::transactions::Transactions::trim), and releases the memory.
     pub(in crate::partition) fn trim_aborted(&mut self, start: i64, first_dirty: i64) {
         self.transactions.trim(start, first_dirty);
         let aborted = &mut self.transactions.aborted;
@@ -91,7 +93,8 @@ impl Producers {
 
     /// Replaces the state with `other`, and stays charged to the same pool.
     ///
-    /// The notes on rejected batches stay: no log has them, and the batches behind those may still be in flight.
+    /// The entries for rejected batches are kept: they cannot be rebuilt from the log, and later batches may still be
+    /// in flight.
     pub(in crate::partition) fn replace(&mut self, other: Producers) {
         let Producers { charge, mut first_batches, retrying, .. } = std::mem::take(self);
         first_batches.retain(|id, _| !other.has_batches(*id));

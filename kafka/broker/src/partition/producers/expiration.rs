@@ -25,7 +25,8 @@ impl ProducerExpiration {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Starts the timer of the check, and the expiration of the producers that recovery found in the logs.
+    /// Starts the timer of the check. The expiration time of the producers that recovery found in the logs counts from
+    /// now.
     pub(crate) fn start(&mut self, now: Now) {
         self.recovered.producers_mut().for_each(|producers| producers.set_unknown_times(now.wall_ms));
         self.producer_expiration.checked_ms = now.mono_ms;

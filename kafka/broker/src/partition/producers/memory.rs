@@ -7,7 +7,8 @@
 //! | 9/8 | A leader refuses new transactions in a partition that has many aborted ones |
 //! | 3/2 | Markers cannot be refused, so producers are evicted even if they are not idle |
 //!
-//! An unknown producer may start at any sequence. So one whose retry could be stored twice is never evicted: see [`Cutoffs`].
+//! An unknown producer may start at any sequence. So a producer is never evicted while its retry could be appended as a
+//! duplicate: see [`Cutoffs`].
 
 use super::BatchSequence;
 use super::eviction::Cutoffs;
@@ -52,8 +53,8 @@ impl ProducerMemory {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// Continues [`Partitions::produce`] at the limit, and rejects a batch that needs more memory.
-    /// The error is fatal, because it may take hours until memory is freed.
+    /// Continues [`Partitions::produce`] at the limit, and rejects a batch that needs more memory. The error is not
+    /// retriable, because it may take hours until memory is freed.
     #[cold]
     pub(in crate::partition) fn produce_at_memory_limit(
         &mut self,

@@ -166,7 +166,7 @@ pub struct Producers {
     /// The eviction order: (`seen_ms`, producer id) for every entry of `by_id`. It would change with nearly every batch, so it is
     /// built only when the table is full.
     by_age: Option<BTreeSet<(i64, i64)>>,
-    /// The producers whose retained batches storage has all dropped.
+    /// The producers that have no retained batch, because storage has dropped or refused their batches.
     dropped: BTreeMap<i64, DroppedBatch>,
     /// The first batch of each producer that has none in the log.
     first_batches: BTreeMap<i64, FirstBatch>,
@@ -428,7 +428,7 @@ impl Producer {
         batch.max(self.marker.map(|marker| (marker.offset, marker.timestamp)))
     }
 
-    /// Checks that `batch`, which has this epoch and is no duplicate, has the next sequence number.
+    /// Checks that `batch`, which has this epoch and is not a duplicate, has the next sequence number.
     fn check_next(&self, batch: &BatchSequence) -> Result<(), SequenceError> {
         let producer_id = batch.producer_id;
         let Some(newest) = self.batches.back() else { return Ok(()) };

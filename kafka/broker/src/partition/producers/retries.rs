@@ -1,9 +1,11 @@
-//! Notes on batches that arrived but were not appended. They keep a producer's later batches from overtaking the retry.
+//! Tracks the batches that arrived but were not appended, so that a producer's later batches cannot overtake the retry.
+//! The entries are called *notes*.
 
 use super::{BatchSequence, Producers, SequenceError, is_after};
 use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 
-/// A first batch is waited for at least this long, however often producers are checked for expiry. It exceeds clients' delivery timeouts.
+/// The minimum time to wait for the retry of a producer's first batch, however often the expiration check runs. It
+/// exceeds clients' delivery timeouts.
 pub(super) const FIRST_BATCH_WAIT_MS: i64 = 300_000;
 
 /// For a producer that has no batch in the log yet: the lowest sequence number that has arrived.
@@ -13,7 +15,7 @@ pub(super) struct FirstBatch {
     sequence: i32,
     /// The number of later batches that have arrived since this one last did.
     overtaking_count: usize,
-    /// The first expiration check since it last arrived, in wall clock milliseconds.
+    /// The time of the first expiration check since the batch last arrived, in wall clock milliseconds.
     checked_ms: Option<i64>,
 }
 

@@ -101,7 +101,7 @@ fn a_rejected_batch_is_awaited_after_the_state_is_rebuilt_from_the_log() {
     producers.replace(Producers::default());
     assert!(overtakes(&mut producers, 0, 10));
 
-    // Now the log has the first batch, so only a gap behind it is an obstacle, and a retriable one.
+    // Now the log has the first batch, so the next one is accepted, and a sequence gap gets a retriable error.
     producers.replace(after(1));
     assert!(!overtakes(&mut producers, 0, 10));
     assert!(producers.tolerate_gap(&seq(0, 20, 29)));

@@ -38,8 +38,8 @@ pub struct Transactions {
     ended: VecDeque<Ended>,
     /// The first offsets of `ended`.
     ended_firsts: BTreeSet<i64>,
-    /// In the order of their markers, like Kafka's transaction index. Each has a lower bound for the first offsets of itself and
-    /// all later ones, at which a search can stop.
+    /// In the order of their markers, like Kafka's transaction index. Each is paired with a lower bound for its own
+    /// first offset and those of all later entries, so that a search can stop early.
     pub(in crate::partition) aborted: VecDeque<(AbortedTransaction, i64)>,
     /// The offsets of revocations that are not committed. Snapshots omit them.
     revocations: VecDeque<i64>,
@@ -144,7 +144,8 @@ impl Transactions {
         self.open.retain(|_, open| open.first < end);
         self.open_firsts.split_off(&end);
         while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
-            // What a revocation aborted is committed again, except for the open transaction that `ended` has.
+            // The records that a truncated revocation aborted are committed again. If it ended an open transaction, the
+            // next loop reopens that one.
             let is_revocation = self.revocations.pop_back_if(|last| *last == aborted.last).is_some();
             if aborted.first < end && !is_revocation {
                 self.add(aborted.producer_id, -1, aborted.first);
@@ -189,8 +190,9 @@ impl Transactions {
         found
     }
 
-    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to skip.
-    /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
+    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to
+    /// skip. Revoked ranges overlap, and KafkaJS consumes one entry per record, so it would apply the entries of the
+    /// ordinary list too late.
     pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
         Self::aborted_runs_of(self.aborted_in_range(from, upto), batches)
@@ -212,7 +214,8 @@ impl Transactions {
             }
 
             if batch.marker.is_some_and(|marker| !marker.is_commit) {
-                // Old versions of librdkafka take an entry forevery abort marker, so one without its own would take the next run's.
+                // Old versions of librdkafka consume an entry for every abort marker, so a marker without its own entry
+                // would consume that of the next aborted run.
                 if !skipped.remove(&producer_id) {
                     aborted_runs.push(AbortedTransaction { producer_id, first, last: first });
                 }
@@ -231,7 +234,8 @@ impl Transactions {
 mod tests {
     use super::*;
 
-    /// 7 is aborted over 10..=14, 8 over 11..=12, 7 committed over 15..=16, and 9 is open since 13.
+    /// Producer 7 aborts offsets 10..=14 and commits 15..=16, producer 8 aborts 11..=12, and producer 9 has a
+    /// transaction open from offset 13.
     fn some() -> Transactions {
         let mut all = Transactions::default();
         all.add(7, 0, 10);

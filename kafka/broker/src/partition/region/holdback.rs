@@ -1,8 +1,9 @@
 //! Holds back compaction and log start offsets, to keep the records that a region failover may need.
 //!
-//! A follower region periodically stores a *baseline*: offsets below which all transactions are known to be complete. A failover can
-//! revoke any transaction above it. So compaction must not let such a transaction supersede older records, and the log start offset
-//! must not pass the input that it consumed. The primary likewise keeps such records until a *round* has shown that its followers
+//! A follower region periodically stores a *baseline*: offsets below which all transactions are known to be complete. A
+//! failover can revoke any transaction above it. So compaction must not let such a transaction supersede older records,
+//! and the log start offset must not pass the input records that such a transaction consumed. The primary region
+//! likewise keeps such records until a *round*, a periodic check by its controller, has shown that its follower regions
 //! have them.
 
 use super::ShardRegion;
@@ -14,9 +15,11 @@ use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
 use protocol::region::SET_ASIDE_MS;
 
-/// The next baseline may have been sampled already. The one after it covers all that a replica has now.
+/// The number of baselines to wait for. The next one may have been sampled already, so only the one after it is sure to
+/// cover the records that a replica has now.
 const BASELINES_TO_COVER: u64 = 2;
-/// The controller may have begun the next round already. The one after it covers all that a replica has now, and must have ended.
+/// The number of rounds to wait for. The next one may have begun already, so only the one after it is sure to cover the
+/// records that a replica has now, and that round must have ended.
 const ROUNDS_TO_COVER: u64 = 3;
 /// A log start offset is held back for an hour at most, so that a stuck baseline cannot fill the disk.
 const START_HELD_MS_MAX: u64 = 3_600_000;
@@ -44,7 +47,7 @@ impl ShardRegion {
     }
 }
 
-/// Delays a rising offset until a baseline or a round covers it.
+/// Delays the advance of an offset until a baseline or a round covers it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Holdback {
     released: Offset,
@@ -79,7 +82,7 @@ impl<S: Storage> Partitions<S> {
             return;
         }
 
-        // What was released in another role may have been truncated since.
+        // An offset that was released while the region had another role may have been truncated since.
         if (stored.is_some(), round.is_some()) != (old.stored.is_some(), old.round.is_some()) {
             self.table.update_all(|partition| partition.region.reset_removal_limit());
         }
@@ -166,7 +169,7 @@ impl<C> Partition<C> {
 
     /// The offset below which no failover or restore revokes a transaction. It is at most the last stable offset.
     pub(in crate::partition) fn final_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
-        // The revocations of a restore come last.
+        // A restore appends its revocations last, so nothing is final until it ends.
         if self.region.is_restoring() {
             return Offset(0);
         }

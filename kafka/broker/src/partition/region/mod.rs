@@ -1,7 +1,8 @@
-//! What replication between regions means for partitions. `design/regions.md` describes the design.
+//! The partitions' part of cross-region replication. `design/regions.md` describes the design.
 //!
-//! In a follower region, partitions are read-only, and each leader is an [`observer`] that replicates from the primary region. A
-//! failover [revokes](revocation) the transactions that have not arrived whole, and [`holdback`] keeps the records that it needs.
+//! In a follower region, partitions are read-only, and each leader is an [`observer`] that replicates from the primary
+//! region. A failover [revokes](revocation) the transactions that were only partly replicated, and [`holdback`] keeps
+//! the records that it needs.
 
 mod holdback;
 mod observer;
@@ -51,7 +52,8 @@ pub(crate) struct RegionState {
     access: Access,
     /// How far compaction and DeleteRecords may go without removing records that a region failover may need (`holdback.rs`).
     removal_limit: Holdback,
-    /// The first offset that a failover has revoked, and since when compaction has spared it, in monotonic milliseconds.
+    /// The first offset that a failover has revoked, and the time since which compaction has been held back there, in
+    /// monotonic milliseconds.
     revoked: Option<(Offset, u64)>,
 }
 
@@ -61,7 +63,8 @@ enum Access {
     /// From producers.
     #[default]
     Writable,
-    /// From another region, but this replica does not fetch from there: it is a follower, or the region follows none now.
+    /// From another region, but this replica does not fetch from there: it is a follower, or the region currently
+    /// follows no other.
     ReadOnly,
     /// From another region, and this replica, the leader, fetches them.
     Observing(Box<Observer>),

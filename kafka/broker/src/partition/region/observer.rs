@@ -147,7 +147,8 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// The partition has no leader in the other region. A known lag stays on record, provided that the topic still exists there.
+    /// The partition has no leader in the other region. The last known lag is still reported, provided that the topic
+    /// still exists there.
     pub(crate) fn clear_source_leader(&mut self, key: &PartitionKey, topic_exists: bool) {
         let Some(partition) = self.table.get_mut(key) else { return };
         if let Some(observer) = partition.region.observer_mut() {

@@ -1,5 +1,5 @@
-//! [Revocations](protocol::region::revocation): the abort markers with which a region failover undoes the transactions that were not
-//! replicated whole, even if they are committed in this partition.
+//! [Revocations](protocol::region::revocation): the abort markers with which a region failover undoes the transactions
+//! that were only partly replicated, even if they are committed in this partition.
 
 use crate::io::Offset;
 use crate::metadata::shadow::is_shadow_name;
@@ -13,15 +13,16 @@ use protocol::batch::{Marker, ProducerBatch};
 use protocol::region::{revocation, revoked_from};
 
 impl<C> Partition<C> {
-    /// The offset at which the records begin that this cluster has written since it last followed another region.
+    /// The first offset that this cluster has written since it last followed another region.
     pub(in crate::partition) fn first_own_offset(&self, store: &impl Storage) -> Offset {
         let last_foreign_epoch = self.metadata.region_generation_start().0 - 1;
         let end = (last_foreign_epoch >= 0).then(|| store.end_offset_for_epoch(self.log, last_foreign_epoch));
         end.flatten().map_or(Offset::MIN, |(_, end)| Offset(end))
     }
 
-    /// Rebases a revocation for the log end. It encodes its first offset as a distance from its own, and the controller has counted
-    /// that from the end of the primary's records.
+    /// Adjusts a revocation for an append at the log end offset. The marker encodes the first revoked offset as a
+    /// distance from its own offset, and the controller has computed that distance from the end of the primary's
+    /// records.
     pub(in crate::partition) fn revocation_at_log_end(
         &self,
         store: &impl Storage,

@@ -1,10 +1,10 @@
 //! `ringlog skip-corrupt`: an operator's [inspection of a replica, and skipping of its corrupt batches](protocol::damage), while the
 //! replica serves.
 //!
-//! Both run as passes of the replica's repair, so records that another replica can supply are never lost. An inspection verifies the
-//! whole log first, and ends once a pass has found the bounds of all damage. A skip gives up only the offsets that the operator has
-//! accepted. Each replica skips for itself. They then differ at most in gaps that none of them could read, so no data loss epoch is
-//! needed.
+//! Both run as passes of the replica's repair, so records that another replica can supply are never lost. An inspection
+//! verifies the whole log first, and ends once a pass has found the bounds of all damage. A skip gives up only the
+//! offsets that the operator has accepted. Each replica skips independently. The replicas then differ at most in gaps
+//! that none of them could read, so no data loss epoch is needed.
 
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
@@ -36,7 +36,7 @@ enum Stage {
     #[default]
     Verifying,
     Repairing,
-    /// With the error, if it failed.
+    /// The inspection or skip has ended. It holds the error if it failed.
     Ended(Option<String>),
 }
 

@@ -1,4 +1,5 @@
-//! A replica whose oldest segment files are gone, although neither retention nor DeleteRecords is known to have removed them.
+//! Handles a replica whose oldest segment files are gone, although neither retention nor DeleteRecords is known to have
+//! removed them.
 //!
 //! Followers take their log start offset from the leader, so such a replica would make all others delete the same records. Instead it
 //! sends followers the old log start offset, and repairs the missing range. It gives records up only when its leader has deleted them,
@@ -92,7 +93,7 @@ impl<C> Partition<C> {
         self.offsets.missing_start().is_some()
             && self.repair.status().is_some_and(|status| match status {
                 Status::Active | Status::Stalled | Status::Blocked => true,
-                // Kafka and older releases never supply them, whatever they have.
+                // Kafka and older releases never supply the segments, even if they have them.
                 Status::Failed => self.metadata.supports_replica_reports(),
                 Status::Lost => false,
             })

@@ -33,7 +33,7 @@ use salvage::Salvage;
 use source_check::{SourceCheck, SourceCheckQueue};
 use std::collections::BTreeSet;
 
-/// A Fetch request with the replica id of repairs, for one partition.
+/// A Fetch request for one partition, with the replica id that is reserved for repairs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RepairFetch {
     pub(crate) key: PartitionKey,
@@ -64,7 +64,7 @@ pub(crate) struct RepairState {
     salvage: Salvage,
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
-    /// This log has records that its leader lacks, and is about to be set aside under this label.
+    /// This log has records that its leader lacks, and is about to be set aside with this reason.
     loss: Option<StrayReason>,
 }
 
@@ -89,7 +89,7 @@ impl RepairState {
         self.progress.iter_mut().for_each(|repair| repair.retry_now());
     }
 
-    /// Forgets what the peers have responded so far, unless a pass is running.
+    /// Discards the peers' responses so far, unless a pass is running.
     pub(super) fn start_over(&mut self) {
         if !self.is_pass_running() {
             self.progress.iter_mut().for_each(|repair| **repair = Repair::new());

@@ -151,7 +151,7 @@ impl<S: Storage> Partitions<S> {
         self.needs_replica_check = true;
         self.progressed_followers.insert(key);
 
-        // An unwritable replica does not keep waiting for records that its leader does without.
+        // An unwritable replica does not keep waiting for records that its leader does not have either.
         let old_status = repair.status();
         repair.end(result, leader.filter(|_| partition.status.health() == Health::Unwritable), self.now_ms);
         if is_salvage {

@@ -1,8 +1,9 @@
 //! Verifies a replica before a reassignment deletes the others, which may hold the only good copy of a record.
 //!
-//! The controller completes the reassignment once a remaining replica [reports](crate::replication::report::Kind::Intact) its log as
-//! intact. A replica that was just copied has checked every batch on arrival. Any other reads its log first, because damage can stay
-//! undiscovered for days. What it finds is repaired from the replicas that are about to be removed.
+//! The controller completes the reassignment once a remaining replica
+//! [reports](crate::replication::report::Kind::Intact) its log as intact. A replica that was just copied has checked
+//! every batch on arrival. Any other replica reads its whole log first, because damage can stay undiscovered for days.
+//! Any damage that it finds is repaired from the replicas that are about to be removed.
 
 use super::RepairState;
 use crate::metadata::PartitionImage;

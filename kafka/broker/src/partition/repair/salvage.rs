@@ -19,7 +19,7 @@ use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::repair::Status;
 use crate::store::{KnownTransactions, RepairError, Storage};
 
-/// Per replica, until the broker restarts.
+/// The number of salvage passes that may fail. The count is per replica, and is reset when the broker restarts.
 const FAILURES_MAX: u8 = 3;
 
 #[derive(Debug, Default)]
@@ -139,8 +139,8 @@ impl<C> Partition<C> {
         self.is_salvage_enabled() && self.metadata.is_replicated() && checkpointed_epoch != epoch
     }
 
-    /// Counts a pass that has ended. An interruption, such as a full disk, is no failure: after a resignation, the next election
-    /// might pick an empty replica.
+    /// Counts a pass that has ended. An interruption, such as a full disk, does not count as a failure: after a
+    /// resignation, the next election might pick an empty replica.
     pub(super) fn count_failed_salvage(&mut self, result: &Result<(), RepairError>) {
         if matches!(result, Err(RepairError::Failed(_) | RepairError::NoCopy(_))) && self.is_salvage_enabled() {
             self.repair.salvage.failures += 1;

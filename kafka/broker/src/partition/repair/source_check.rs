@@ -1,8 +1,9 @@
 //! Verifies the leader's log before a replica is set aside and copied from it.
 //!
-//! The leader may have damage that no read has found yet, and this replica may have the only intact copy of those records. So unless
-//! two others are in sync, the replica first fetches the leader's log as far as its own reaches, and discards what it gets. The leader
-//! verifies what it reads, and repairs itself from this replica, which still serves repairs.
+//! The leader may have damage that no read has found yet, and this replica may have the only intact copy of those
+//! records. So unless two other replicas are in sync, this one first fetches the leader's log up to its own log end
+//! offset, and discards the records. The leader verifies what it reads, and repairs itself from this replica, which
+//! still serves repairs.
 
 use super::{FetchPurpose, RepairFetch};
 use crate::io::Offset;
@@ -115,7 +116,7 @@ impl<S: Storage> Partitions<S> {
 /// The offset up to which the leader has served, or no longer needs, the records from `offset` on.
 fn verified_end(offset: i64, response: &PartitionData<'_>) -> Option<Offset> {
     if response.error_code == ErrorCode::OffsetOutOfRange.code() {
-        // A read that retention has overtaken returns no log start offset, and is retried.
+        // If retention deleted the segment during the read, there is no log start offset, and the fetch is retried.
         let start = Some(response.log_start_offset).filter(|start| *start >= 0)?;
         return Some(if start > offset { Offset(start) } else { Offset::MAX });
     }

@@ -1,4 +1,5 @@
-//! Transient conditions of the disk under one replica. They pass without a repair, unlike its [`Health`](super::status::Health).
+//! Transient conditions of the disk under one replica. They clear without a repair, unlike its
+//! [`Health`](super::status::Health).
 
 /// How long a move between log directories is assumed to continue after it was last seen. A redirected or restarted
 /// move has no future log while its old copy is deleted, which takes far less time.

@@ -136,7 +136,7 @@ impl<C> Partition<C> {
         unstable.map_or(high_watermark, |first| Offset(first).max(self.offsets.log_start()).min(high_watermark))
     }
 
-    /// The offset up to which a consumer may read, by its isolation level.
+    /// The offset up to which a consumer with this isolation level may read.
     pub(super) fn readable_end(&self, read_committed: bool) -> Offset {
         if read_committed { self.last_stable_offset() } else { self.offsets.high_watermark() }
     }
@@ -169,7 +169,7 @@ impl<C> Partition<C> {
     pub(super) fn delete_records_before(&mut self, store: &mut impl Storage, offset: Offset) {
         self.offsets.advance_log_start(offset);
         if self.tiered().is_some() {
-            // Storage follows once the state file is durable.
+            // Storage deletes the local segments once the remote state file is durable.
             self.save_remote_state(store);
         } else {
             store.advance_log_start(self.log, offset.0);

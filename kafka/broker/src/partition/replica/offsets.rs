@@ -11,8 +11,8 @@
 //!
 //! *Durable* means fsynced, unless the topic's `durability` requires only a completed write.
 //!
-//! Two orders always hold, and debug builds assert them after every change:
-//! `log_start <= local_start`, and `high_watermark <= durable <= log_end`.
+//! Two invariants always hold, and debug builds assert them after every change: `log_start <= local_start`, and
+//! `high_watermark <= durable <= log_end`.
 //!
 //! `local_start <= high_watermark` holds whenever the offsets are loaded from storage, but not at all times. A follower adopts its
 //! leader's log start offset just before it advances its high watermark. And while storage truncates a log fully, the high watermark

@@ -25,7 +25,7 @@ pub(crate) enum Waiter {
     ListOffsets(ReplyTo, ListOffsetsParams, Offset),
 }
 
-/// An append that is not in the log yet, because storage is busy, or its transaction is being verified.
+/// An append that is not in the log yet, because it is blocked, or its transaction is being verified.
 #[derive(Clone, Debug)]
 pub(crate) enum QueuedAppend<C> {
     Produce(ReplyTo, ProduceParams<C>),
@@ -61,7 +61,8 @@ pub(crate) struct Purgatory<C> {
     awaiting_commit: WaitQueue,
     /// Waiters for this replica's durable offset: `acks=1` produces.
     awaiting_durable: WaitQueue,
-    /// Appends for which storage was busy, in order of arrival. Later appends queue behind them.
+    /// Appends that wait for storage, memory or the schema registry, in order of arrival. Later appends queue behind
+    /// them.
     blocked_appends: VecDeque<QueuedAppend<C>>,
     verifications: PendingVerifications<C>,
     /// Fetches that wait for more records.

@@ -27,8 +27,8 @@ impl ProducerSnapshots {
         self.written
     }
 
-    /// The offset from which recovery needs the log to rebuild the producer state. A state that is too large for a snapshot needs
-    /// none, or it would keep the log forever.
+    /// The offset from which recovery needs the log to rebuild the producer state. If the state is too large for a
+    /// snapshot, this is `Offset::MAX`, or the log would be retained forever.
     pub(crate) fn replay_start(&self) -> Offset {
         if self.size_bytes > SNAPSHOT_BYTES_MAX as u64 { Offset::MAX } else { self.written.unwrap_or(Offset(0)) }
     }

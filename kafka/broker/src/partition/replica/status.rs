@@ -34,7 +34,7 @@ use crate::replication::report::ReportedCompleteness;
 /// The replica's part in replication.
 #[derive(Debug)]
 pub(crate) enum Role {
-    /// Also while the partition has no leader.
+    /// A replica is also a follower while the partition has no leader.
     Follower(Follower),
     Leader(Leader),
     /// A leader whose storage has dropped records that followers may already have. Other records must not get the same offsets in

@@ -79,7 +79,8 @@ impl<S: Storage> Partitions<S> {
     /// Whether the replica has to be reported as lost even if it is the last one in the ISR.
     fn must_not_lead(&self, partition: &Partition<S::Chunk>, image: &MetadataImage, state: &PartitionImage) -> bool {
         let health = partition.status.health();
-        // Outside the ISR it is elected only after the controller has compared its log, so it can stay eligible during its repair.
+        // Outside the ISR the replica is elected only after the controller has compared its log, so it can stay
+        // eligible during its repair.
         let stays_eligible = health == Health::Unwritable
             && partition.repair.may_succeed()
             && !state.isr.contains(&self.settings.node_id)

@@ -20,9 +20,9 @@ const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 /// Limits how often a replica requests a leadership handover.
 #[derive(Debug, Default)]
 pub(crate) struct HandoverRateLimit {
-    /// To a follower in the ISR.
+    /// The last request for a handover to a follower in the ISR.
     handover: LastRequest,
-    /// While the leader was alone in the ISR.
+    /// The last request that the leader made while it was the only member of the ISR.
     resignation: LastRequest,
 }
 
@@ -172,8 +172,8 @@ fn hands_over_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
     partition.handover_rate_limit.handover.is_active(epoch)
 }
 
-/// Whether a leader that no follower fetches from requests a handover. Followers that stay in the ISR, or eligible, can reach the
-/// controller but not this leader, so the fault is probably here.
+/// Whether a leader that no follower fetches from requests a handover. Followers that are still in the ISR or the ELR
+/// can reach the controller but not this leader, so the fault is probably the leader's.
 fn hands_over_unreachable<C>(
     partition: &mut Partition<C>,
     index: i32,

@@ -83,7 +83,8 @@ fn compare_with_log<S: Storage>(
         && batch.is_committed
         && batch.producer_batch.as_ref().is_some_and(|it| partition.is_failover_abort_of_committed(store, it));
 
-    // A mirror's batches have the gaps of their source, and all in-sync replicas get them alike. Nothing is compacted during a restore.
+    // Mirrored batches keep the offset gaps of their source cluster, so all in-sync replicas have the same gaps.
+    // Nothing is compacted during a restore.
     let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
     let is_gap_harmless = batch.is_log_fresh || is_live_mirror || partition.region.is_restoring();
     let gap = if is_gap_harmless { None } else { find_gap(store, partition, last_epoch, &batch.view, now) };

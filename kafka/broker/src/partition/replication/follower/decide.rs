@@ -164,10 +164,11 @@ impl CompactionGap {
     /// Whether the gap may have held a tombstone or a marker that the log needs. Without it a deleted key would come back, or an
     /// aborted transaction would count as part of its producer's next one.
     ///
-    /// Ringlog's replicas keep both while another replica is out of sync. That does not protect a disk that was restored from a
-    /// backup, a copy that was begun from another leader, or a follower of Kafka. The missing records were written after everything
-    /// in this log, and were kept for `delete.retention.ms`, so a log that is young enough is safe. Only committed records are
-    /// compacted, so a replica that meets a gap could not have been elected anyway.
+    /// Ringlog's replicas keep both while another replica is out of sync. That does not protect a disk that was
+    /// restored from a backup, a copy that was started under another leader, or a follower of Kafka. The missing
+    /// records were written after everything in this log, and were kept for `delete.retention.ms`, so a log that is
+    /// young enough is safe. Only committed records are compacted, so a replica that meets a gap could not have been
+    /// elected anyway.
     fn may_hide_deletion(&self) -> bool {
         // A promoted region's first batches are its failover aborts. Its settings at the time of their compaction are unknown.
         self.may_hide_failover_abort
@@ -185,8 +186,8 @@ pub(super) enum BatchAction {
     RejectNewerRegionGeneration,
     /// The log is empty, and starts inside the batch. Restart it at the batch's base offset.
     RestartAtBatch,
-    /// The log ends inside a batch of converted messages. Each replica forms its own batches of those, and this log was begun from
-    /// another replica. Copy it again.
+    /// The log ends inside a batch of converted messages. Each replica forms its own batches of those, and this log was
+    /// copied from another replica. Copy it again.
     RecopyMisaligned,
     /// Copy the log again: it may have been compacted on the assumption that the aborted transaction was committed.
     RecopyAfterFailover,

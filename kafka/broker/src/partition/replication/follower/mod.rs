@@ -80,7 +80,7 @@ impl<S: Storage> Partitions<S> {
             return None;
         }
 
-        // DeleteRecords completes by the followers' log start offsets, so this is the one that would survive a crash.
+        // DeleteRecords waits for the followers' log start offsets, so report the one that would survive a crash.
         let checkpointed_start = partition.checkpointed_log_start(&self.store);
         let mut position = FetchPartition {
             partition: key.index,
@@ -207,7 +207,8 @@ impl<S: Storage> Partitions<S> {
                 self.counters.records_set_aside += high_watermark.abs_diff(from);
                 self.degrade(key, Health::NeedsSetAside);
             }
-            // This is no failure: storage frees memory as its writes complete, and a move pauses appends only briefly.
+            // This is not a failure: storage frees memory as its writes complete, and a move pauses appends only
+            // briefly.
             Err(FollowerError::Storage(AppendError::Busy)) => follower.pause(self.now_ms),
             Err(error) => {
                 if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {

@@ -161,8 +161,8 @@ impl<S: Storage> Partitions<S> {
             follower.cancel_backoff();
         }
         partition.reload_remote_state(&mut self.store);
-        // A single-node cluster truncates too, to continue a log that is in the bucket. It must not set the replication hold,
-        // which advances only in a cluster and would block retention for good.
+        // A single-node cluster truncates too, to continue a log that is in the bucket. It must not set the replication
+        // hold, which advances only in a cluster and would block retention forever.
         if self.has_peers {
             self.store.mark_replicated(partition.log);
             partition.update_replication_hold(&mut self.store);

@@ -222,8 +222,8 @@ fn check_frozen<C>(partition: &Partition<C>, params: &ListOffsetsParams) -> Resu
     let is_isr_at_end =
         high_watermark == log_end && leader.committed_offset(log_end, u64::MAX).is_none_or(|offset| offset == log_end);
     // A failover revokes nothing in a partition without transactions, so its high watermark is sufficient.
-    let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
-    if is_isr_at_end || (is_plain && high_watermark >= leader.epoch_start_offset()) {
+    let has_nothing_to_revoke = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
+    if is_isr_at_end || (has_nothing_to_revoke && high_watermark >= leader.epoch_start_offset()) {
         Ok(())
     } else {
         Err(ErrorCode::NotEnoughReplicas)

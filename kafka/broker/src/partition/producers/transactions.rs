@@ -236,7 +236,7 @@ mod tests {
 
     /// Producer 7 aborts offsets 10..=14 and commits 15..=16, producer 8 aborts 11..=12, and producer 9 has a
     /// transaction open from offset 13.
-    fn some() -> Transactions {
+    fn sample() -> Transactions {
         let mut all = Transactions::default();
         all.add(7, 0, 10);
         all.add(8, 0, 11);
@@ -258,13 +258,13 @@ mod tests {
         let table =
             [(0, 10, &[][..]), (0, 11, &[10]), (0, 18, &[10, 11]), (12, 13, &[10, 11]), (13, 18, &[10]), (15, 18, &[])];
         for (from, upto, expected) in table {
-            assert_eq!(firsts(&some(), from, upto), expected, "{from}..{upto}");
+            assert_eq!(firsts(&sample(), from, upto), expected, "{from}..{upto}");
         }
     }
 
     #[test]
     fn a_revocation_aborts_committed_records_for_readers_and_for_compaction() {
-        let mut all = some();
+        let mut all = sample();
         all.revoke(7, 15, 18);
         all.revoke(7, 5, 19);
         assert_eq!((firsts(&all, 0, 6), firsts(&all, 15, 16), firsts(&all, 20, 21)), (vec![5], vec![5, 15], vec![]));
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn truncating_a_revocation_reopens_only_what_was_open() {
-        let mut all = some();
+        let mut all = sample();
         all.advance_high_watermark(18);
         all.revoke(7, 15, 18);
         all.revoke(9, 3, 19);
@@ -294,7 +294,7 @@ mod tests {
             marker: None,
         };
 
-        let mut all = some();
+        let mut all = sample();
         all.revoke(7, 15, 18);
         all.revoke(7, 5, 19);
         let log = [data(4), data(5), data(10), marker(14), data(15), data(16), marker(18), marker(19), data(20)];
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_transaction_is_stable_once_its_marker_is_committed() {
-        let mut all = some();
+        let mut all = sample();
         for (high_watermark, unstable) in [(12, 10), (14, 10), (15, 13), (18, 13)] {
             all.advance_high_watermark(high_watermark);
             assert_eq!(all.first_unstable(), Some(unstable));
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn truncating_a_marker_reopens_its_transaction() {
         let open_after = |end| {
-            let mut all = some();
+            let mut all = sample();
             all.truncate_to(end);
             (all.open().map(|(id, open)| (id, open.epoch, open.first)).collect::<Vec<_>>(), firsts(&all, 0, 99))
         };
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn aborted_transactions_are_trimmed_only_after_a_compaction_pass_or_a_deletion() {
-        let mut all = Transactions { first_dirty: 13, ..some() };
+        let mut all = Transactions { first_dirty: 13, ..sample() };
         all.trim(0, 13);
         assert_eq!(firsts(&all, 0, 99), [10, 11]);
         all.trim(0, 14);

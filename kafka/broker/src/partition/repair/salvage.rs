@@ -109,17 +109,17 @@ impl<C> Partition<C> {
     /// `last_epoch`.
     pub(in crate::partition) fn adopt_data_loss_epoch(
         &mut self,
-        leaders: Option<LeaderEpoch>,
+        leader_loss_epoch: Option<LeaderEpoch>,
         last_epoch: LeaderEpoch,
     ) -> bool {
         let own = &mut self.repair.salvage.epoch;
-        let newest = leaders.max(*own);
+        let newest = leader_loss_epoch.max(*own);
         if self.offsets.is_locally_empty() {
-            *own = leaders;
+            *own = leader_loss_epoch;
         } else if Some(last_epoch) >= newest {
             // A batch of that epoch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
             *own = newest;
-        } else if leaders != *own {
+        } else if leader_loss_epoch != *own {
             return marks::planted!("follower: keep batches that its leader has given up");
         }
         true

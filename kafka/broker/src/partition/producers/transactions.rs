@@ -38,8 +38,8 @@ pub struct Transactions {
     ended: VecDeque<Ended>,
     /// The first offsets of `ended`.
     ended_firsts: BTreeSet<i64>,
-    /// In the order of their markers, like Kafka's transaction index. Each has a lower bound for the first offsets of itself and
-    /// all later ones, at which a search can stop.
+    /// In the order of their markers, like Kafka's transaction index. Each is paired with a lower bound for its own
+    /// first offset and those of all later entries, so that a search can stop early.
     pub(in crate::partition) aborted: VecDeque<(AbortedTransaction, i64)>,
     /// The offsets of revocations that are not committed. Snapshots omit them.
     revocations: VecDeque<i64>,
@@ -144,7 +144,8 @@ impl Transactions {
         self.open.retain(|_, open| open.first < end);
         self.open_firsts.split_off(&end);
         while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
-            // What a revocation aborted is committed again, except for the open transaction that `ended` has.
+            // The records that a truncated revocation aborted are committed again. If it ended an open transaction, the
+            // next loop reopens that one.
             let is_revocation = self.revocations.pop_back_if(|last| *last == aborted.last).is_some();
             if aborted.first < end && !is_revocation {
                 self.add(aborted.producer_id, -1, aborted.first);
@@ -189,8 +190,9 @@ impl Transactions {
         found
     }
 
-    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to skip.
-    /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
+    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to
+    /// skip. Revoked ranges overlap, and KafkaJS consumes one entry per record, so it would apply the entries of the
+    /// ordinary list too late.
     pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
         Self::aborted_runs_of(self.aborted_in_range(from, upto), batches)
@@ -212,7 +214,8 @@ impl Transactions {
             }
 
             if batch.marker.is_some_and(|marker| !marker.is_commit) {
-                // Old versions of librdkafka take an entry forevery abort marker, so one without its own would take the next run's.
+                // Old versions of librdkafka consume an entry for every abort marker, so a marker without its own entry
+                // would consume that of the next aborted run.
                 if !skipped.remove(&producer_id) {
                     aborted_runs.push(AbortedTransaction { producer_id, first, last: first });
                 }
@@ -231,8 +234,9 @@ impl Transactions {
 mod tests {
     use super::*;
 
-    /// 7 is aborted over 10..=14, 8 over 11..=12, 7 committed over 15..=16, and 9 is open since 13.
-    fn some() -> Transactions {
+    /// Producer 7 aborts offsets 10..=14 and commits 15..=16, producer 8 aborts 11..=12, and producer 9 has a
+    /// transaction open from offset 13.
+    fn sample() -> Transactions {
         let mut all = Transactions::default();
         all.add(7, 0, 10);
         all.add(8, 0, 11);
@@ -254,13 +258,13 @@ mod tests {
         let table =
             [(0, 10, &[][..]), (0, 11, &[10]), (0, 18, &[10, 11]), (12, 13, &[10, 11]), (13, 18, &[10]), (15, 18, &[])];
         for (from, upto, expected) in table {
-            assert_eq!(firsts(&some(), from, upto), expected, "{from}..{upto}");
+            assert_eq!(firsts(&sample(), from, upto), expected, "{from}..{upto}");
         }
     }
 
     #[test]
     fn a_revocation_aborts_committed_records_for_readers_and_for_compaction() {
-        let mut all = some();
+        let mut all = sample();
         all.revoke(7, 15, 18);
         all.revoke(7, 5, 19);
         assert_eq!((firsts(&all, 0, 6), firsts(&all, 15, 16), firsts(&all, 20, 21)), (vec![5], vec![5, 15], vec![]));
@@ -270,7 +274,7 @@ mod tests {
 
     #[test]
     fn truncating_a_revocation_reopens_only_what_was_open() {
-        let mut all = some();
+        let mut all = sample();
         all.advance_high_watermark(18);
         all.revoke(7, 15, 18);
         all.revoke(9, 3, 19);
@@ -290,7 +294,7 @@ mod tests {
             marker: None,
         };
 
-        let mut all = some();
+        let mut all = sample();
         all.revoke(7, 15, 18);
         all.revoke(7, 5, 19);
         let log = [data(4), data(5), data(10), marker(14), data(15), data(16), marker(18), marker(19), data(20)];
@@ -300,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_transaction_is_stable_once_its_marker_is_committed() {
-        let mut all = some();
+        let mut all = sample();
         for (high_watermark, unstable) in [(12, 10), (14, 10), (15, 13), (18, 13)] {
             all.advance_high_watermark(high_watermark);
             assert_eq!(all.first_unstable(), Some(unstable));
@@ -310,7 +314,7 @@ mod tests {
     #[test]
     fn truncating_a_marker_reopens_its_transaction() {
         let open_after = |end| {
-            let mut all = some();
+            let mut all = sample();
             all.truncate_to(end);
             (all.open().map(|(id, open)| (id, open.epoch, open.first)).collect::<Vec<_>>(), firsts(&all, 0, 99))
         };
@@ -321,7 +325,7 @@ mod tests {
 
     #[test]
     fn aborted_transactions_are_trimmed_only_after_a_compaction_pass_or_a_deletion() {
-        let mut all = Transactions { first_dirty: 13, ..some() };
+        let mut all = Transactions { first_dirty: 13, ..sample() };
         all.trim(0, 13);
         assert_eq!(firsts(&all, 0, 99), [10, 11]);
         all.trim(0, 14);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 
-/// Who requested a change.
+/// The client that requested a change.
 #[derive(Debug)]
 pub(crate) struct Requester {
     principal: String,

@@ -60,10 +60,11 @@ impl<S: Storage> Broker<S> {
         let changes = diff_of_shard(&self.image, &image, self.shard, self.shard_count);
         let old = std::mem::replace(&mut self.image, image);
 
-        // Replication costs nothing until some replica may have a peer.
+        // Replication stays disabled, and costs nothing, until some replica may have a peer.
         let is_replicated =
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
-        // The rounds of a standalone broker can only be those of its backup.
+        // A follower region and a backup both start rounds (`region::rounds`). Without an inter-broker listener, it can
+        // only be a backup.
         let may_have_follower = self.image.round().is_some() && self.settings.has_inter_broker_listener();
         let has_other_region = may_have_follower || self.image.region_role().follows();
         if self.image.has_peers() || has_other_region || changes.iter().any(is_replicated) {
@@ -81,7 +82,7 @@ impl<S: Storage> Broker<S> {
             }
         }
 
-        // The restored logs may have the producer ids that were reserved before.
+        // The restored logs may contain producer ids from the block that this shard reserved before the restore.
         if self.image.is_restoring() {
             self.producer_ids.block = Block::default();
         }
@@ -192,19 +193,19 @@ impl<S: Storage> Broker<S> {
         let spec = &mut template.spec;
         (spec.partition, spec.dir) = (key.index, self.choose_log_dir(key, &topic.name));
 
-        // Storage reports a log that it once had as lost. That is wrong for a replica that was reassigned away and now
-        // returns.
+        // If a log that storage once had is missing, storage reports it as lost. That is wrong for a replica that was
+        // reassigned away and now returns.
         let was_moved = topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id));
 
         // It is also wrong for a topic that a follower region re-creates under the same id, and for a shadow topic
-        // before the first baseline, when nothing relies on it.
+        // (`metadata::shadow`) before the first baseline is stored, when nothing relies on it yet.
         let is_recreated =
             (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
         if was_moved || (is_recreated && self.image.region_role().follows()) {
             self.partitions.store_mut().forget_lost_log(spec);
         }
 
-        // Log it for the operator if the only complete copy is in a log directory that this node no longer has.
+        // Log an error if the only complete copy is in a log directory that this node no longer has.
         if let Some(state) = topic.partition(key.index).filter(|it| self.image.awaits_own_directory(it)) {
             if self.image.awaits_only_directories(state) {
                 tracing::error!(
@@ -235,7 +236,8 @@ impl<S: Storage> Broker<S> {
         self.partitions.apply_election_history(&self.image, key);
         self.hanging_transactions.suspect(&self.partitions, topic, key);
 
-        // Quiesce it while it is in the CPU cache. With peers, the replica check must see it once first.
+        // Quiesce the new partition while its state is in the CPU cache. With peers, the replica check must see it once
+        // first.
         if self.has_image && !self.partitions.has_peers {
             self.partitions.try_quiesce(key, &self.image, self.settings.cluster());
         }
@@ -267,8 +269,8 @@ impl<S: Storage> Broker<S> {
         preferred.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(DirChoice::Any, DirChoice::Dir)
     }
 
-    /// The directory that the balancer has chosen for a replica that it adds. At startup, a crash may have left one
-    /// elsewhere.
+    /// The directory that the balancer has chosen for a replica that it adds. It is ignored at startup, because a crash
+    /// may have left the replica in another directory.
     fn planned_dir(&self, key: PartitionKey) -> Option<DirId> {
         let me = self.settings.node_id;
         let state = self.image.partition(key).filter(|it| self.has_image && it.adding_replicas.contains(&me))?;

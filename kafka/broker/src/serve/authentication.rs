@@ -31,7 +31,7 @@ use std::sync::Arc;
 pub(super) type Failure = (String, u64);
 
 impl Connections {
-    /// Adds a new connection, and authenticates it or starts to, as its listener requires.
+    /// Adds a new connection. Depending on its listener, authenticates it by certificate or starts the SASL exchange.
     pub(super) fn open(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,

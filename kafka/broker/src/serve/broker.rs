@@ -51,8 +51,8 @@ use std::sync::Arc;
 /// Calling order:
 ///
 /// 1. [`Broker::new`], [`Broker::adopt`] for each recovered log, then [`Broker::start`].
-/// 2. In each iteration of the event loop, [`Broker::handle_input`] for each input, then [`Broker::poll_shard_effect`] until
-///    it returns `None`.
+/// 2. In each iteration of the event loop, [`Broker::handle_input`] for each input, then [`Broker::poll_shard_effect`]
+///    until it returns `None`.
 /// 3. An [`Input::Tick`] no later than [`Broker::next_deadline`].
 ///
 /// Responses may complete out of order. The transport puts them back in request order, by `seq`.
@@ -221,8 +221,8 @@ impl<S: Storage> Broker<S> {
         self.finish_input();
     }
 
-    /// Sets the time of an input, and returns it. It differs from the system's time while this node's clock is being
-    /// corrected.
+    /// Sets the current time for an input, and returns it. It differs from the system clock while this node's clock is
+    /// being corrected.
     pub(crate) fn begin_input(&mut self, system: Now) -> Now {
         (self.now, self.partitions.now_ms) = (self.image.time(system), system.mono_ms);
         self.cluster.system_wall_ms = system.wall_ms;
@@ -338,7 +338,7 @@ impl<S: Storage> Broker<S> {
         }
         self.cancel_fetches(conn);
 
-        // It may have carried a broker's heartbeats.
+        // The connection may have carried a broker's heartbeats to the controller.
         if let Some(controller) = self.controller_host.controller() {
             controller.sessions.disconnected(conn, self.now.mono_ms);
         }
@@ -380,8 +380,8 @@ impl<S: Storage> Broker<S> {
         self.deliver_append_results();
         self.resume_admin_requests();
 
-        // Route the partitions' queued results, such as those of a Produce request. They may give the transaction coordinator and
-        // the share partitions work, which may in turn queue more results.
+        // Route the partitions' queued results, such as those of a Produce request. They may give the transaction
+        // coordinator and the share partitions work, which may in turn queue more results.
         loop {
             self.drain_partitions();
             if !(self.drive_transactions() || (self.shares.is_some() && self.drive_shares())) {

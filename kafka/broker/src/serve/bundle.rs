@@ -1,7 +1,7 @@
 //! Batches the appends and append results of many Produce requests into one message to another shard.
 //!
-//! With many shards, nearly every request crosses shards twice. The entries of a bundle share one mailbox slot, one allocation, and
-//! the work that the receiver does after each input.
+//! With many shards, nearly every request crosses shards twice. The entries of a bundle share one mailbox slot, one
+//! allocation, and the work that the receiver does after each input.
 
 use super::pending_produces::ProduceStatus;
 use crate::api::k00_produce;
@@ -38,7 +38,8 @@ impl<C: Chunk> ProduceBundle<C> {
         self.entries.is_empty()
     }
 
-    /// Adds a message that has only appends, or only successful results. Any other message is returned, and must be sent after the bundle.
+    /// Adds a message that has only appends, or only successful results. Any other message is returned, and must be
+    /// sent after the bundle.
     #[inline]
     pub fn absorb(&mut self, message: ShardMessage<C>) -> Option<ShardMessage<C>> {
         match message {

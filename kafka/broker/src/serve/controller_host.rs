@@ -34,13 +34,13 @@ struct PendingChange {
 /// A shard's state for administrative requests.
 #[derive(Debug)]
 pub(crate) struct ControllerHost<C> {
-    /// On shard 0, while the node leads the quorum.
+    /// The active controller. It exists only on shard 0, while this node leads the quorum.
     pub(super) controller: Option<Controller>,
     /// The headers of the envelopes whose requests are being served.
     pub(crate) envelopes: FxHashMap<Origin, Header>,
     /// Why the metadata log cannot be used.
     pub(super) failure: Option<String>,
-    /// In order of arrival.
+    /// The responses that wait for a commit, in order of arrival.
     waiting: Vec<PendingChange>,
     uncommitted: Uncommitted,
     /// Requests that arrived before the first metadata image.
@@ -244,8 +244,9 @@ impl<S: Storage> Broker<S> {
         let Change { plan, response, timeout_ms } =
             planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
 
-        // A change may only seem to have no effect: a replaced controller may not know the ACL, and a failed log may
-        // hold a change that the next start replays. Neither can commit, so requiring a commit exposes both.
+        // A request can wrongly look like a no-op: a deposed controller may have outdated ACLs, and a failed metadata
+        // log may hold a change that the next start replays. Nothing can be committed in either case, so requiring a
+        // commit makes the request fail.
         let needs_commit = match request.header.key {
             ApiKey::CreateAcls | ApiKey::DeleteAcls => newest.has_peers() || has_failed,
             ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs | ApiKey::AlterClientQuotas => {
@@ -347,8 +348,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Sends the response of a change that has ended. NOT_CONTROLLER goes in the envelope, so that the forwarding
-    /// broker retries.
+    /// Sends the response of a change that was committed, has failed or has timed out. NOT_CONTROLLER goes in the
+    /// envelope, so that the forwarding broker retries.
     fn resolve(
         &mut self,
         PendingChange { origin, header, mut response, .. }: PendingChange,

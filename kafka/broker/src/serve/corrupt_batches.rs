@@ -1,6 +1,8 @@
-//! Serves the private resource for [corrupt batches](protocol::damage), on the shard that owns the replica.
+//! Serves the private DescribeConfigs resource for [corrupt batches](protocol::damage), on the shard that owns the
+//! replica.
 //!
-//! Listing needs DESCRIBE on the cluster, and the rest ALTER. A skip also needs DELETE on the topic, and is logged.
+//! Listing needs DESCRIBE on the cluster, and the other operations need ALTER. Skipping corrupt batches also needs
+//! DELETE on the topic, and is logged.
 
 use super::admin_log::Requester;
 use super::api::private_resources::respond_private;

@@ -46,8 +46,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Like [`Broker::receive_frame`], for a Produce request whose record set is in a separate buffer. That is the
-    /// result of the transport's zero-copy receive, which the broker and storage call receiving *in place*.
+    /// Like [`Broker::receive_frame`], for a Produce request whose record set is in a separate buffer. The transport's
+    /// zero-copy (in-place) receive produces such requests.
     pub(super) fn receive_split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
         self.end_heartbeat_wait(conn, Ending::NextRequest);
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };

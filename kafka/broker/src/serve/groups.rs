@@ -24,7 +24,7 @@ pub(crate) enum Unserved {
     Malformed(Disconnect),
     /// The whole request fails with this error.
     Denied(ErrorCode),
-    /// That shard owns the group, and responds.
+    /// The given shard owns the group, so the request is forwarded to it.
     Forward(ShardId),
 }
 
@@ -53,7 +53,8 @@ impl<S: Storage> Broker<S> {
         Ok(())
     }
 
-    /// Whether a request to a coordinator must be retried later. A consumer that found no offset would reset it.
+    /// Whether a request to a coordinator must be retried because a restore is in progress. A consumer that found no
+    /// committed offset would reset its position.
     pub(crate) fn awaits_restore(&self, request: &Request<S::Chunk>) -> bool {
         self.image.is_restoring()
             && (request.header.client_id.as_deref() != Some(restore::CLIENT_ID)

@@ -46,7 +46,7 @@ impl HangingTransactions {
         (!self.suspects.is_empty()).then_some(self.due_ms)
     }
 
-    /// If a check is due: the suspects, and the query to send to all coordinators.
+    /// If a check is due, returns the suspects and the query to send to all coordinators.
     pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuery)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
@@ -81,7 +81,7 @@ impl HangingTransactions {
             suspects.retain(|suspect| !known.iter().any(|transaction| is_claimed(image, suspect, transaction)));
         }
 
-        // Those that are aborted stay suspects too, in case the marker is not written.
+        // Transactions that are about to be aborted also stay suspects, in case the marker is not written.
         self.suspects.extend_from_slice(&suspects);
         self.due_ms = now.mono_ms + RETRY_MS;
         if is_certain { suspects } else { Vec::new() }

@@ -11,8 +11,8 @@ use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
 use crate::store::{Chunk, LogId, ReadFault, ReadRange};
 
-/// An event for [`Broker::handle_input`](crate::Broker::handle_input). Messages from other shards and storage events have
-/// their own methods.
+/// An event for [`Broker::handle_input`](crate::Broker::handle_input). Messages from other shards and storage events
+/// have their own methods.
 #[derive(Debug)]
 pub enum Input<C: Chunk> {
     /// A connection was accepted.
@@ -83,7 +83,7 @@ pub enum Input<C: Chunk> {
         /// An error is returned to the client that requested the change.
         result: Result<(), String>,
     },
-    /// Concerns the metadata log, disk probes or connections to other nodes.
+    /// An event of the metadata log, a disk probe or a connection to another node.
     Cluster(ClusterInput<C>),
     /// The process is shutting down: delayed heartbeats get their responses, and muted connections are unmuted.
     Stopping,
@@ -91,7 +91,7 @@ pub enum Input<C: Chunk> {
     Tick,
 }
 
-/// A command for a connection that does not belong to any request.
+/// A command for a connection as a whole, independent of any request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Control {
     /// Stops or resumes reading from the connection.
@@ -146,7 +146,7 @@ pub enum Effect<C: Chunk> {
     },
     /// The dynamic broker configuration in the metadata image has changed. On shard 0.
     Reconfigured,
-    /// Concerns the metadata log, disk probes or connections to other nodes.
+    /// Access the metadata log, probe a disk, or communicate with another node.
     Cluster(ClusterEffect),
     /// A newer metadata image has been applied. On shard 0.
     MetadataPublished,

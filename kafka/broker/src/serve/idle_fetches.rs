@@ -1,5 +1,5 @@
-//! Connects fetch sessions with the shards that watch their idle partitions. A session does not read a partition that has had no new
-//! data in several fetches. Instead, the partition's shard notifies the session when that changes.
+//! Connects fetch sessions with the shards that watch their idle partitions. A session does not read a partition that
+//! has had no new data in several fetches. Instead, the partition's shard notifies the session when that changes.
 //!
 //! ```text
 //!  session's shard                            partition's shard
@@ -70,13 +70,14 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Makes the partitions idle for which `fetch`, which has just completed, and the fetches before it have found nothing.
+    /// Called when `fetch` has completed. Marks the partitions as idle that have returned no records in several
+    /// consecutive fetches.
     pub(crate) fn watch_idle_partitions(&mut self, session_id: i32, conn: ConnId, fetch: &DelayedFetch) {
         for candidate in self.fetch_sessions.take_idle_candidates(session_id) {
             let Ok((location, idle_fetch)) = self.resolve_idle(conn, fetch, &candidate) else { continue };
 
-            // A client that is behind may have got nothing because the response was full. Its watch would fire at once, and it could lose
-            // its turn in the meantime.
+            // A client that is behind may have got nothing because the response was full. Its watch would fire at once,
+            // and it could lose its turn in the meantime.
             let IdlePartition { partition, position, sent } = candidate;
             let (fetch_offset, durable_offset) = (position.fetch_offset.0, position.durable_offset.0);
             let is_at_end = match idle_fetch.params.client {

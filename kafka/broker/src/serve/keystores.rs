@@ -14,8 +14,8 @@ use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 
-/// If a request changes this node's key store or trust store settings: the resulting dynamic configuration, and the
-/// changed keys.
+/// If a request changes this node's key store or trust store settings, returns the resulting dynamic configuration and
+/// the changed keys.
 pub(super) fn to_validate(
     request: &Request<impl Chunk>,
     access: Access<'_>,

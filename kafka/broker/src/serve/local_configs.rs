@@ -62,7 +62,7 @@ impl BrokerChange {
         self.steps.iter().find(adds).map(|step| step.value.trim())
     }
 
-    /// The entries that it puts into one broker's `cordoned.log.dirs`.
+    /// The entries that this change adds to one broker's `cordoned.log.dirs`.
     fn cordons(&self) -> impl Iterator<Item = &str> {
         let list = self.added(cordon::KEY).filter(|_| !self.name.is_empty());
         words_of(list.unwrap_or_default()).filter(|entry| !entry.is_empty())
@@ -94,8 +94,8 @@ impl BrokerChange {
         Err(Rejection::new(ErrorCode::InvalidConfig, message))
     }
 
-    /// There are no cleaner threads here, but a Kafka broker that shares or takes back this metadata would reject the
-    /// value.
+    /// Ringlog has no log cleaner threads, but a Kafka broker that reads this metadata, in a mixed cluster or after a
+    /// rollback, would reject an invalid value.
     fn check_cleaner_threads(&self, image: &MetadataImage) -> Result<(), Rejection> {
         let number = |key| self.added(key)?.parse::<i64>().ok();
         let buffer_bytes = || number(DEDUPE_BUFFER).or_else(|| image.layers().broker_parsed(DEDUPE_BUFFER));

@@ -17,7 +17,7 @@ pub(crate) struct PendingDescribe {
     /// The number of results that have not arrived.
     missing: usize,
     pub(crate) replicas: Vec<Replica>,
-    /// By directory; `None` for one that does not respond.
+    /// The volume of each log directory; `None` for a directory that does not respond.
     pub(crate) volumes: Vec<Option<Volume>>,
 }
 
@@ -53,13 +53,13 @@ impl LogDirs {
         self.next_id - 1
     }
 
-    /// Takes a shard's replicas. Returns the request if it is complete.
+    /// Stores the replicas that a shard has listed. Returns the request if it is complete.
     pub(super) fn handle_replicas(&mut self, request_id: u64, replicas: Vec<Replica>) -> Option<PendingDescribe> {
         self.pending.get_mut(&request_id)?.replicas.extend(replicas);
         self.count_result(request_id)
     }
 
-    /// Takes the sizes of the directories. Returns the request if it is complete.
+    /// Stores the sizes of the volumes. Returns the request if it is complete.
     pub(super) fn handle_volumes(&mut self, request_id: u64, volumes: Vec<Option<Volume>>) -> Option<PendingDescribe> {
         self.pending.get_mut(&request_id)?.volumes = volumes;
         self.count_result(request_id)

@@ -34,7 +34,7 @@ impl Connections {
 
     /// If a broker has left between the two images, schedules a check of every connection that is committing offsets.
     pub(super) fn follow_brokers(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
-        // A node that has just started was absent itself.
+        // If this node has just been unfenced, it is itself a broker that was missing from Metadata responses.
         let me = new.settings().node_id;
         let has_returned = !old.is_alive(me) && new.is_alive(me) && new.members().brokers.len() > 1;
         if !has_returned && old.members().brokers.keys().all(|id| !old.is_alive(*id) || new.is_alive(*id)) {

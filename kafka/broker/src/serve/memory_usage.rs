@@ -1,10 +1,11 @@
-//! A shard's usage of each memory limit, for the metrics, and its refusals, for the cluster status.
+//! Reports a shard's usage of each memory limit to the metrics, and the requests rejected at a limit to the cluster
+//! status.
 
 use crate::memory::{MemoryLimit, MemoryUsage, Pool};
 use crate::{Broker, Storage};
 use std::sync::atomic::Ordering;
 
-/// The cluster status reports a refusal for so many milliseconds.
+/// How long the cluster status reports that a request was rejected at a memory limit.
 const REFUSAL_REPORTED_MS: u64 = 60_000;
 
 impl<S: Storage> Broker<S> {
@@ -32,7 +33,8 @@ impl<S: Storage> Broker<S> {
         usage.chain([responses]).collect()
     }
 
-    /// Shares this shard's latest refusal with the others, since a status request may arrive at any of them.
+    /// Publishes the time of this shard's latest rejection to the other shards, since a status request may arrive at
+    /// any of them.
     pub(super) fn publish_memory_refusals(&self) {
         let groups = &self.coordinators.groups.coordinator;
         let [members, offsets] = groups.pools();
@@ -61,7 +63,7 @@ impl<S: Storage> Broker<S> {
     }
 }
 
-/// The pool that is nearer to its limit, or else the first.
+/// The pool that is nearer to its limit; the first if they are equally full.
 fn fuller<'a>(one: &'a Pool, other: &'a Pool) -> &'a Pool {
     if other.used() as u128 * one.max() as u128 > one.used() as u128 * other.max() as u128 { other } else { one }
 }

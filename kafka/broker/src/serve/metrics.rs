@@ -75,17 +75,18 @@ impl<S: Storage> Broker<S> {
         self.partitions.readings(after, count)
     }
 
-    /// Records that the primary deleted before this shard had replicated them.
+    /// The number of records that the primary region deleted before this shard had replicated them.
     pub fn region_skipped_records(&self) -> u64 {
         self.partitions.counters.region_skipped_records
     }
 
-    /// On the active controller: this region's report if it is a follower, else those of its followers.
+    /// On the active controller: this region's replication report if it is a follower region, or else the reports of
+    /// its follower regions.
     pub fn region_reports(&self) -> Vec<Report> {
         self.cluster.region.reports(self.now)
     }
 
-    /// On the active controller: why the balancer's job makes no progress, if that has lasted.
+    /// On the active controller: why the balancer's job makes no progress, if it has been stalled for some time.
     #[doc(hidden)]
     pub fn job_stall(&self) -> Option<String> {
         self.controller_host.controller.as_ref()?.job_stall(self.now.mono_ms)
@@ -123,7 +124,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.missing_start(key)
     }
 
-    /// Records that this shard's replicas have set aside because their leaders lacked them.
+    /// The number of records that this shard's replicas have set aside because their leaders lacked them.
     pub fn records_set_aside(&self) -> u64 {
         self.partitions.counters.records_set_aside
     }

@@ -46,7 +46,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.add_unreadable_log(log, topic, PartitionKey { topic: topic_id, index: partition });
     }
 
-    /// The highest producer id in the recovered logs that no metadata image has claimed yet.
+    /// The highest producer id in the recovered logs that have not been matched to a partition in the metadata yet.
     pub fn highest_producer_id(&self) -> Option<i64> {
         self.partitions.highest_producer_id()
     }

@@ -1,6 +1,6 @@
-//! A shard's Produce requests that wait for the results of their partitions, the counterpart of Kafka's produce purgatory. Entries are
-//! recycled, so a steady load allocates nothing.
-//! Routing and responses are in `api::k00_produce`; other requests wait in `pending_requests`.
+//! A shard's Produce requests that wait for the results of their partitions, the counterpart of Kafka's produce
+//! purgatory. Entries are recycled, so a steady load allocates nothing. Routing and responses are in
+//! `api::k00_produce`; other requests wait in `pending_requests`.
 
 use super::deadlines::Deadlines;
 use crate::io::{ConnId, Origin, ShardId};
@@ -59,10 +59,10 @@ pub(crate) struct PendingProduces {
     #[expect(clippy::vec_box, reason = "the boxes are what is recycled")]
     spare: Vec<Box<PendingProduce>>,
     serial: u32,
-    /// Nearly every request completes long before its timeout, so deadlines are sorted only when the earliest may have passed.
-    /// That happens at most once per [`PRODUCE_WAIT_MIN_MS`](crate::limits::PRODUCE_WAIT_MIN_MS).
+    /// Nearly every request completes long before its timeout, so deadlines are sorted only when the earliest may have
+    /// passed. That happens at most once per [`PRODUCE_WAIT_MIN_MS`](crate::limits::PRODUCE_WAIT_MIN_MS).
     sorted: Deadlines,
-    /// Invariant: no deadline that is missing from `sorted` is earlier.
+    /// When to add the remaining deadlines to `sorted`. Invariant: none of them is earlier than this.
     sort_at_ms: Option<u64>,
 }
 
@@ -93,8 +93,8 @@ impl PendingProduces {
         *entry = Some(pending);
     }
 
-    /// Records the result of one partition, and returns the request if it is now complete. A result for a request that has timed out is
-    /// ignored.
+    /// Records the result of one partition, and returns the request if it is now complete. A result for a request that
+    /// has timed out is ignored.
     #[inline]
     pub(crate) fn resolve(&mut self, reply_to: ReplyTo, result: ProduceStatus) -> Option<Box<PendingProduce>> {
         let entry = self.entries.get_mut(index_of(reply_to.request_id))?;

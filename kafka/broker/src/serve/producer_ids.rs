@@ -16,7 +16,7 @@ pub(super) struct ProducerIds {
     pub(super) block: Block,
     /// An AllocateProducerIds request is in flight.
     is_requested: bool,
-    /// The InitProducerId requests that wait for it.
+    /// The InitProducerId requests that wait for a block.
     waiting: Vec<(Origin, Header)>,
 }
 

@@ -4,7 +4,7 @@
 use crate::partition::request::ReplyTo;
 use rustc_hash::FxHashMap;
 
-/// By request id: a waiter `W`, and one slot for each of its results `R`.
+/// Maps each request id to its waiter `W`, and to one slot for each of its results `R`.
 #[derive(Debug)]
 pub(super) struct Queries<W, R>(FxHashMap<u64, Entry<W, R>>);
 

@@ -13,7 +13,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.poll_remote_request()
     }
 
-    /// The brokers that must share this node's bucket, unless the metadata is as at the last call.
+    /// The brokers that must share this node's bucket, or `None` if the metadata has not changed since the last call.
     #[doc(hidden)]
     pub fn poll_bucket_members(&mut self) -> Option<Members> {
         let version = self.image.version();

@@ -1,5 +1,5 @@
-//! The last step of every request: framing the response, and delivering it to the shard that holds the connection. Also forwards a request
-//! to another shard. Successful Produce responses take a shorter path, through `response_buffer`.
+//! The last step of every request: framing the response, and delivering it to the shard that holds the connection. Also
+//! forwards a request to another shard. Successful Produce responses take a shorter path, through `response_buffer`.
 
 use super::cluster::IN_PROCESS_CONN;
 use super::connections::connection_context;
@@ -25,7 +25,8 @@ impl<S: Storage> Broker<S> {
         self.respond_with(origin, header, &[], |writer| encode(writer, header.version));
     }
 
-    /// Like [`Broker::respond`], but sends records without copying them: `Records::External { tag, .. }` stands for `records[tag]`.
+    /// Like [`Broker::respond`], but sends records without copying them: `Records::External { tag, .. }` stands for
+    /// `records[tag]`.
     pub fn respond_with(
         &mut self,
         origin: Origin,
@@ -63,8 +64,8 @@ impl<S: Storage> Broker<S> {
         self.effects.push_back(Effect::Send { to, msg });
     }
 
-    /// Delivers a framed response to the request's origin: another shard, the Envelope that the request came in, this node's own link
-    /// to its controller, or a connection of this shard.
+    /// Delivers a framed response to the request's origin: another shard, the Envelope that the request came in, this
+    /// node's own link to its controller, or a connection of this shard.
     pub(crate) fn deliver_response(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if !self.admit_response(origin, &parts) {
             let reason = "too many large responses at once for this core's share of responses.bytes.max";

@@ -1,5 +1,5 @@
-//! A reused buffer for small responses, such as those to Produce. They are encoded back to back, and handed to the event loop in runs of
-//! consecutive responses to one connection. Responses that own their memory are in `respond`.
+//! A reused buffer for small responses, such as those to Produce. They are encoded back to back, and handed to the
+//! event loop in runs of consecutive responses to one connection. Responses that own their memory are in `respond`.
 
 use super::host::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
@@ -35,12 +35,14 @@ struct Run {
     conn: ConnId,
     seqs: Range<u64>,
     bytes: Range<usize>,
-    /// The run is next when `effects_polled` reaches this. It must not be reordered with an effect that closes its connection.
+    /// The run is next when `effects_polled` reaches this. It must not be reordered with an effect that closes its
+    /// connection.
     effects_before: u64,
 }
 
 impl ResponseBuffer {
-    /// The next effect in order, from the effect queue or from the buffer. A buffered response is copied into its own effect.
+    /// The next effect in order, from the effect queue or from the buffer. A buffered response is copied into its own
+    /// effect.
     pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<Effect<C>>) -> Option<Effect<C>> {
         let Some(run) = self.runs.front_mut().filter(|run| run.effects_before == self.effects_polled) else {
             self.effects_polled += u64::from(!effects.is_empty());
@@ -62,8 +64,8 @@ impl ResponseBuffer {
 }
 
 impl<S: Storage> Broker<S> {
-    /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_shard_effect`] returns the same
-    /// responses one by one. Call this until it returns `None` before each call of that method.
+    /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_shard_effect`]
+    /// returns the same responses one by one. Call this until it returns `None` before each call of that method.
     #[inline]
     pub fn poll_responses(&mut self) -> Option<Responses<'_>> {
         let buffer = &mut self.responses;
@@ -73,8 +75,8 @@ impl<S: Storage> Broker<S> {
         Some(Responses { conn, seqs, frames: &self.responses.writer.as_bytes()[bytes] })
     }
 
-    /// Responds with the one frame that `encode` appends. Not for heartbeats or requests that the controller serves, whose
-    /// responses [`Broker::deliver_response`] has to see.
+    /// Responds with the one frame that `encode` appends. Not for heartbeats or requests that the controller serves,
+    /// whose responses [`Broker::deliver_response`] has to see.
     #[inline]
     pub(crate) fn respond_buffered(&mut self, origin: Origin, encode: impl FnOnce(&mut Writer)) {
         assert!(origin.shard == self.shard, "the buffer is for this shard's connections");

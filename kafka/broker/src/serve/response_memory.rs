@@ -1,7 +1,8 @@
 //! Keeps responses within `responses.bytes.max`.
 //!
-//! The transport stops reading while its unsent bytes exceed its budget, but it must accept the responses to the requests that
-//! it has already read. So large responses beyond that budget have their own limit, and one that exceeds it closes its connection.
+//! The transport stops reading while its unsent bytes exceed its budget, but it must accept the responses to the
+//! requests that it has already read. So large responses beyond that budget have their own limit, and one that exceeds
+//! it closes its connection.
 
 use crate::io::{Origin, ReplyPart};
 use crate::limits::{DELAYED_FETCH_PARTITION_BYTES, SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX};
@@ -25,7 +26,7 @@ impl ResponseMemory {
         ResponseMemory { queued_bytes: 0, polled_bytes: 0, overcommitted_bytes: 0, waiting: Pool::new(bytes_max) }
     }
 
-    /// The event loop has polled all responses.
+    /// Records that the event loop has polled all responses.
     #[inline]
     pub(super) fn record_polled(&mut self) {
         self.polled_bytes = self.polled_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
@@ -46,7 +47,8 @@ impl ResponseMemory {
         self.waiting.max()
     }
 
-    /// Reserves the memory to delay a consumer's fetch. `None` if the limit is reached, so that the fetch must complete at once.
+    /// Reserves the memory to delay a consumer's fetch. `None` if the limit is reached, so that the fetch must complete
+    /// at once.
     #[inline]
     pub(crate) fn charge_delayed_fetch(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
         let bytes = partitions * DELAYED_FETCH_PARTITION_BYTES;
@@ -62,8 +64,8 @@ impl ResponseMemory {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Reports by how many bytes the transports exceed their budgets. Call it once per iteration of the event loop. Without it,
-    /// only the responses that are queued here count against `responses.bytes.max`.
+    /// Reports by how many bytes the transports exceed their budgets. Call it once per iteration of the event loop.
+    /// Without it, only the responses that are queued here count against `responses.bytes.max`.
     #[inline]
     #[doc(hidden)]
     pub fn record_network_overcommit(&mut self, overcommit_bytes: impl FnOnce() -> usize) {
@@ -74,8 +76,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Counts a response, and returns whether it may be queued. A response to another node always may, unless another shard has the
-    /// connection.
+    /// Counts a response, and returns whether it may be queued. A response to another node is always admitted on the
+    /// shard that holds its connection.
     pub(super) fn admit_response(&mut self, origin: Origin, parts: &[ReplyPart<S::Chunk>]) -> bool {
         let encoded = parts.iter().map(|part| if let ReplyPart::Bytes(bytes) = part { bytes.capacity() } else { 0 });
         let bytes: usize = encoded.sum();

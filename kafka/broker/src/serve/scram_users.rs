@@ -58,7 +58,7 @@ impl KnownUsers<'_> {
 impl Users for KnownUsers<'_> {
     fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>) {
         // An unknown user gets a stable fake salt. It is derived for known users too, so that timing reveals nothing.
-        // All nodes have this key, and no client does.
+        // The key that it is derived from is known to all nodes and to no client.
         let key = self.image.clients().credentials.values().next().map_or(&[][..], |first| &first.server_key.0);
         let fake_salt = derive(key, format!("salt {} {name}", hash as i8).as_bytes());
         let salt = word(&fake_salt, WORD_LEN).into_bytes();

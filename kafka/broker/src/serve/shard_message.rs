@@ -1,7 +1,8 @@
 //! The messages between the shards of one node.
 //!
-//! A request is received by the shard that holds its connection, but each partition, group and transactional id is owned by one
-//! shard. Messages from one shard to another arrive in order, which keeps pipelined appends to a partition in order.
+//! A request is received by the shard that holds its connection, but each partition, group and transactional id is
+//! owned by one shard. Messages from one shard to another arrive in order, which keeps pipelined appends to a partition
+//! in order.
 
 use super::cluster::streams_topics::StreamsTopics;
 use super::connections::connection_context;
@@ -70,18 +71,19 @@ pub enum ShardMessage<C: Chunk> {
     Image(Arc<MetadataImage>),
     /// The sender has applied the image with this version.
     ImageApplied { version: i64 },
-    /// Shard 0 is to have this topic created, unless it exists.
+    /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },
     /// Requests the internal topics of a streams group, or reports why they were not created.
     StreamsTopics(StreamsTopics),
 
     /// The controlled shutdown is over, so the node may stop.
     ShutdownAllowed,
-    /// The sender's partitions probably have other leaders by now. Disconnecting clients makes them refresh their metadata.
+    /// The sender's partitions probably have other leaders by now. Disconnecting clients makes them refresh their
+    /// metadata.
     DisconnectClients,
     /// Whether the sender has a replica that awaits repair. Sent when that changes.
     Damaged(bool),
-    /// Whether a quorum recovery has left this controller an observer. Sent when that changes.
+    /// Whether a quorum recovery has turned this controller from a voter into an observer. Sent when that changes.
     LostVote(bool),
 }
 

@@ -26,7 +26,8 @@ impl<S: Storage> Broker<S> {
         deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
     }
 
-    /// Runs once per tick, so that its operations share messages, requests and record batches.
+    /// Drives the persister and the share coordinator. It runs once per tick, so that their operations share messages,
+    /// requests and record batches.
     pub(super) fn drive_share_state(&mut self) {
         if !self.is_share_state_due() {
             return;

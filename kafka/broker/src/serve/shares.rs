@@ -1,5 +1,5 @@
 //! Drives the data path of share groups: delivers the messages between share sessions and share partitions, and gives
-//! those access to the log and the persister.
+//! the share partitions access to the log and the persister.
 
 use super::cluster::context;
 use crate::api::{k78_share_fetch, k79_share_acknowledge};
@@ -41,7 +41,8 @@ impl<S: Storage> Broker<S> {
         self.shares.get_or_insert_default().outbox.push_back((to, message));
     }
 
-    /// Takes one step, and returns whether there was one. Not inlined, because most brokers have no share groups.
+    /// Handles one queued message, partition change or dead-letter action, and returns whether there was one. Not
+    /// inlined, because most brokers have no share groups.
     #[inline(never)]
     pub(super) fn drive_shares(&mut self) -> bool {
         let Some(shares) = &mut self.shares else { return false };
@@ -87,7 +88,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn handle_share_message(&mut self, from: ShardId, message: ShareMessage<S::Chunk>) {
         match message {
             ShareMessage::Request(request) => {
-                // The authorizer borrows the broker.
+                // The share state is taken out of the broker for this call, because the authorizer borrows the broker.
                 let (mut shares, client) = (self.shares.take().unwrap_or_default(), request.client.clone());
                 let (now_ms, image, outbox) = (self.now.mono_ms, &self.image, &mut shares.outbox);
                 let (me, shards, session_memory) = (self.shard, self.shard_count, &self.fetch_sessions.share_memory);

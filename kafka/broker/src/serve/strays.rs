@@ -1,4 +1,5 @@
-//! Serves the private resource for [stray directories](protocol::strays). The node does the file system work.
+//! Serves the private DescribeConfigs resource for [stray directories](protocol::strays). The node does the file system
+//! work.
 //!
 //! Listing needs DESCRIBE on the cluster. Deleting needs ALTER on the cluster and DELETE on the topic, and is logged.
 
@@ -16,7 +17,7 @@ use security::acl::{Operation, Resource};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-/// Per shard. A hanging disk must not collect requests without bound.
+/// The limit on a shard's pending requests, which would otherwise pile up while a disk hangs.
 const REQUESTS_MAX: usize = 64;
 
 /// File system work for a request. A shard has one task at a time, and ends it with [`Broker::stray_task_done`].
@@ -24,7 +25,7 @@ const REQUESTS_MAX: usize = 64;
 pub enum StrayTask {
     /// List the stray directories in these log directories.
     List(Vec<PathBuf>),
-    /// Delete this one.
+    /// Delete this stray directory.
     Delete(PathBuf),
 }
 

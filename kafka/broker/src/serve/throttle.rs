@@ -66,7 +66,7 @@ impl Connections {
                 .extend(throttle_time_position(&request.header).map(|position| (request.origin.seq, position)));
         }
 
-        // The longer of the two delays applies. That of the request quota is capped at one sample window.
+        // The longer of the two delays applies. The request quota's delay is capped at one sample window.
         throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
         let byte_rate_ms = throttle
             .produce
@@ -213,8 +213,8 @@ fn throttle_time_position(header: &Header) -> Option<usize> {
     (header.version >= since).then_some(8 + usize::from(header.version >= flexible_since))
 }
 
-/// Whether a request is exempt from the request quota, as those between brokers are. ACLs keep clients from sending
-/// them.
+/// Whether a request is exempt from the request quota, as ApiVersions, SASL and inter-broker requests are. ACLs keep
+/// clients from using the inter-broker ones.
 fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
     use protocol::messages::FetchRequest;
     match request.header.key {

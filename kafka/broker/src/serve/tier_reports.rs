@@ -1,4 +1,5 @@
-//! Serves the private resource that [reports on tiered storage](protocol::tiers). It needs DESCRIBE on the cluster.
+//! Serves the private DescribeConfigs resource that [reports on tiered storage](protocol::tiers). It needs DESCRIBE on
+//! the cluster.
 
 use super::api::private_resources::respond_private;
 use crate::config::remote::is_tiered;

@@ -72,7 +72,8 @@ pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mo
             return Err(invalid("Each resource must appear at most once."));
         }
 
-        // Brokers report completed deletions this way. They need not have the ALTER_CONFIGS permission.
+        // Brokers report completed deletions from remote storage through this resource. They need not have the
+        // ALTER_CONFIGS permission.
         if kind == ResourceType::Broker as i8
             && name.parse::<i32>().is_ok_and(|id| id.to_string() == remote_deletion::RESOURCE)
         {

@@ -67,8 +67,8 @@ impl Describe<'_> {
         self.entry(key.name, Some(value), source, synonyms, key.kind, key.doc)
     }
 
-    /// The configured values of these broker keys, followed by their defaults. The defaults are left out if the first
-    /// key has neither a value nor a default: those of its fallbacks would mislead.
+    /// The configured values of these broker keys, followed by their defaults. If the first key has neither a value nor
+    /// a default, all defaults are left out, because those of its fallback keys would mislead.
     fn synonyms_of(&self, names: &[&'static str], kind: Kind) -> Vec<Synonym> {
         let configured = self.image.layers().said(names.iter().copied());
         let mut synonyms: Vec<Synonym> =
@@ -145,7 +145,7 @@ impl Describe<'_> {
         let settings = self.image.settings();
         let layers = self.image.layers();
         let (value, source) = match (key.name, layers.broker_value(key.name)) {
-            // They name the same broker, whichever of them was set.
+            // Both keys report the node's id, whichever of them was set.
             ("node.id" | "broker.id", _) => (Some(settings.node_id.to_string()), self.source_of_id()),
             (DURABILITY, Some((_, source))) => {
                 (Some(DurabilityClass::word_of(TopicSettings::default_durability(layers)).to_owned()), source)

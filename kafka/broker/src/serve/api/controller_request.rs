@@ -179,7 +179,7 @@ pub(crate) fn error_of(outcome: Result<(), Rejection>) -> (i16, Option<Str<'stat
     )
 }
 
-/// An INVALID_REQUEST.
+/// A rejection with INVALID_REQUEST.
 pub(crate) fn invalid(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::InvalidRequest, message)
 }

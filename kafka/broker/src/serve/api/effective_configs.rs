@@ -48,7 +48,7 @@ pub(super) fn capped(image: &MetadataImage, name: &str) -> Option<String> {
     }
 }
 
-/// The default is what the limit on file descriptors allows, which no setting exceeds.
+/// The effective `max.connections`. The file descriptor limit determines its default, and also caps a configured value.
 fn connections_max(image: &MetadataImage) -> Option<usize> {
     let allowed: usize = host_default(image, CONNECTIONS)?.parse().ok()?;
     Some(image.layers().broker_parsed(CONNECTIONS).map_or(allowed, |chosen: usize| chosen.min(allowed)))

@@ -1,20 +1,20 @@
-//! Produce, key 0, versions 3 to 13; 0 to 2 for clients before 0.11 (`partition::legacy::convert`). Where those are not served, their
-//! versions are still advertised (KAFKA-18659), and a request closes the connection.
+//! Produce, key 0, versions 3 to 13; 0 to 2 for clients before 0.11 (`partition::legacy::convert`). Where those are not
+//! served, their versions are still advertised (KAFKA-18659), and a request closes the connection.
 //!
-//! A request is decoded into a [`PendingProduce`], and each partition's records go to the shard that owns the partition, which validates
-//! and appends them (`partition::produce`). `response` collects the results and responds. Records are borrowed from the request frame all
-//! the way to storage.
+//! A request is decoded into a [`PendingProduce`], and each partition's records go to the shard that owns the
+//! partition, which validates and appends them (`partition::produce`). `response` collects the results and responds.
+//! Records are borrowed from the request frame all the way to storage.
 //!
-//! Behaviour: each partition succeeds or fails independently. The response waits until the records are durable, as the topic's
-//! `durability` defines it: on the leader for acks=1, and on all in-sync replicas for acks=all. acks=0 gets no response, and if a partition
-//! fails, the connection is closed so that the producer notices.
+//! Behaviour: each partition succeeds or fails independently. The response waits until the records are durable, as the
+//! topic's `durability` defines it: on the leader for acks=1, and on all in-sync replicas for acks=all. acks=0 gets no
+//! response, and if a partition fails, the connection is closed so that the producer notices.
 //!
 //! | error | when |
 //! |---|---|
 //! | INVALID_REQUIRED_ACKS | acks is not -1, 0 or 1; or a conditional append without acks=all |
-//! | TRANSACTION_ABORTABLE; to version 10 INVALID_TXN_STATE | the partition is not in the batch's transaction; from version 12 on, the broker adds it |
+//! | TRANSACTION_ABORTABLE; up to version 10 INVALID_TXN_STATE | the partition is not in the batch's transaction; from version 12 on, the broker adds it |
 //! | TRANSACTIONAL_ID_AUTHORIZATION_FAILED, INVALID_PRODUCER_ID_MAPPING | a transactional batch without a transactional id, or with that of another producer |
-//! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (to version 12) or by id (13) |
+//! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (up to version 12) or by id (13) |
 //! | INVALID_TOPIC_EXCEPTION | an internal topic, unless the client id is `__admin_client` |
 //! | CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP | the records fail validation |
 //! | INVALID_RECORD | the topic validates schemas, and a record has no schema id, or one that is not registered under its subject |
@@ -29,12 +29,13 @@
 //!
 //! KIPs: 98 (idempotence, transactions), 467 (record errors), 516 (topic ids), 890 (verification), 951 (leader hints).
 //!
-//! Deviations: acks=1 waits for the leader's disk, and a duplicate batch waits until its original is durable. A batch in flight behind one
-//! that this broker rejected with a retriable error gets NOT_LEADER_OR_FOLLOWER, where Kafka appends it or returns
-//! OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::produce::early_batches`). The first thousand invalid records are
-//! listed; Kafka lists all. Producers expire by the time of their last append, and in Kafka by their last record's timestamp. A
-//! `timeout_ms` below five seconds counts as five. `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka
-//! accepts. Producer state has a memory limit (`partition::producers::memory`).
+//! Deviations: acks=1 waits for the leader's disk, and a duplicate batch waits until its original is durable. A batch
+//! in flight behind one that this broker rejected with a retriable error gets NOT_LEADER_OR_FOLLOWER, where Kafka
+//! appends it or returns OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::produce::early_batches`).
+//! The first thousand invalid records are listed; Kafka lists all. Producers expire by the time of their last append,
+//! and in Kafka by their last record's timestamp. A `timeout_ms` below five seconds counts as five.
+//! `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka accepts. Producer state has a
+//! memory limit (`partition::producers::memory`).
 
 mod response;
 
@@ -70,8 +71,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     produce(broker, request, None)
 }
 
-/// Like [`handle`], for a large request with one partition whose `records` the transport has received separately from the frame. The
-/// frame has an empty record set in their place.
+/// Like [`handle`], for a large request with one partition whose `records` the transport has received separately from
+/// the frame. The frame has an empty record set in their place.
 pub(crate) fn handle_split<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
@@ -85,8 +86,8 @@ pub(crate) fn handle_split<S: Storage>(
     produce(broker, request, Some(records))
 }
 
-/// Returns the log if a large batch can be received directly into its memory. The partition must be on this shard, and must currently
-/// store batches unchanged. The result is only a hint: the append checks everything again.
+/// Returns the log if a large batch can be received directly into its memory. The partition must be on this shard, and
+/// must currently store batches unchanged. The result is only a hint: the append checks everything again.
 pub(crate) fn log_for_in_place_receive<S: Storage>(
     broker: &Broker<S>,
     client: &Client,
@@ -135,8 +136,8 @@ fn produce<S: Storage>(
 
     let mut txn_verification = None;
     if let Some(id) = options.transactional_id {
-        // Permission for the transactional id is required only if a batch is transactional. As a second guard, a partition rejects such a
-        // batch when it comes without a `txn_verification`.
+        // Permission for the transactional id is required only if a batch is transactional. As a second guard, a
+        // partition rejects such a batch when it comes without a `txn_verification`.
         let access = broker.access(request);
         if access.unaudited().transactional_id(id).is_ok() {
             txn_verification =
@@ -166,8 +167,8 @@ fn has_transactional_batch(decoded: &FlatProduce, body: &[u8], split_records: Op
     sets.chain(split_records).any(|set| iter_batches(set).flatten().any(|batch| batch.is_transactional()))
 }
 
-/// Authorizes each topic, and gives each partition its initial status: waiting for the shard that owns it, or failed. A `request_error`
-/// fails all partitions.
+/// Authorizes each topic, and gives each partition its initial status: waiting for the shard that owns it, or failed. A
+/// `request_error` fails all partitions.
 fn route<S: Storage>(
     broker: &Broker<S>,
     request: &Request<S::Chunk>,
@@ -201,8 +202,8 @@ fn route<S: Storage>(
     }
 }
 
-/// Keeps an idempotent producer's batches in order while a partition is being created. It remembers the batches that failed because the
-/// partition is unknown, and rejects those that were in flight behind them on this connection.
+/// Keeps an idempotent producer's batches in order while a partition is being created. It remembers the batches that
+/// failed because the partition is unknown, and rejects those that were in flight behind them on this connection.
 #[cold]
 fn reject_overtaking_batches<S: Storage>(
     broker: &mut Broker<S>,
@@ -243,7 +244,8 @@ fn check_writable<'a, C>(topic: &'a TopicImage, request: &Request<C>) -> Result<
     Ok(topic)
 }
 
-/// Appends to the partitions of this shard, and sends one message to each other shard that owns partitions of the request.
+/// Appends to the partitions of this shard, and sends one message to each other shard that owns partitions of the
+/// request.
 fn append_or_forward<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
@@ -285,7 +287,8 @@ fn append_or_forward<S: Storage>(
     }
 }
 
-/// Adds a partition to the request's message for `owner`, or starts that message. The request's effects begin at `first_effect`.
+/// Adds a partition to the request's message for `owner`, or starts that message. The request's effects begin at
+/// `first_effect`.
 #[inline(never)]
 fn send_to_owner<S: Storage>(
     broker: &mut Broker<S>,

@@ -1,35 +1,38 @@
 //! Fetch, key 1, versions 4 to 18; 0 to 3 for clients before 0.11 (`legacy`).
 //!
-//! A request is resolved against its fetch session (`session`), split among the shards that own its partitions (`split`), and kept as a
-//! [`DelayedFetch`] until their results are enough. `response` then builds the response.
+//! A request is resolved against its fetch session (`session`), split among the shards that own its partitions
+//! (`split`), and kept as a [`DelayedFetch`] until it can complete. `response` then builds the response.
 //!
-//! Behaviour: returns whole batches from the fetch offset up to the high watermark, or for a follower up to the log end offset. The
-//! first batch is returned even if it exceeds the limits. With `read_committed`, records end at the last stable offset, and the response
-//! lists the aborted transactions. Records are sent from the log's memory without a copy. An empty record set is never null.
+//! Behaviour: returns whole batches from the fetch offset up to the high watermark, or for a follower up to the log end
+//! offset. The first batch is returned even if it exceeds the limits. With `read_committed`, records end at the last
+//! stable offset, and the response lists the aborted transactions. Records are sent from the log's memory without a
+//! copy. An empty record set is never null.
 //!
-//! With fewer than `min_bytes`, the fetch is delayed for up to `max_wait_ms`, and appends wake it. An error in any partition completes
-//! it. The exception is a consumer's unknown or unauthorized partition, if the fetch has other partitions to wait for. A consumer with a
-//! manual assignment keeps requesting such a partition, and would otherwise poll in a busy loop.
-//! An incremental fetch (from version 7, KIP-227) reads and returns only the partitions that changed. Batches of earlier releases that
-//! Kafka's consumers cannot read are recompressed (`partition::legacy::recompress`).
+//! With fewer than `min_bytes`, the fetch is delayed for up to `max_wait_ms`, and appends wake it. An error in any
+//! partition completes it. The exception is a consumer's unknown or unauthorized partition, if the fetch has other
+//! partitions to wait for. A consumer with a manual assignment keeps requesting such a partition, and would otherwise
+//! poll in a busy loop. An incremental fetch (from version 7, KIP-227) reads and returns only the partitions that
+//! changed. Batches of earlier releases that Kafka's consumers cannot read are recompressed
+//! (`partition::legacy::recompress`).
 //!
 //! | error | when |
 //! |---|---|
 //! | FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR | for the whole request |
-//! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (to version 12) or by id (from 13) |
+//! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (up to version 12) or by id (from 13) |
 //! | OFFSET_OUT_OF_RANGE | below the log start offset, or above the log end offset |
 //! | FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH | the client's leader epoch is older or newer than the broker's |
 //! | CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR | the data on disk is corrupt, or cannot be read; the latter also after a failed download from the bucket |
 //! | TOPIC_AUTHORIZATION_FAILED | no permission; or a follower's fetch at a node without an inter-broker listener |
-//! | NOT_LEADER_OR_FOLLOWER | another broker serves the partition, or a follower has an old broker epoch; to version 5, also for KAFKA_STORAGE_ERROR |
+//! | NOT_LEADER_OR_FOLLOWER | another broker serves the partition, or a follower has an old broker epoch; up to version 5, also for KAFKA_STORAGE_ERROR |
 //!
-//! KIPs: 74 (limits), 227 (sessions), 320 (leader epochs), 392 (fetch from follower), 516 (topic ids), 595 (diverging epoch).
+//! KIPs: 74 (limits), 227 (sessions), 320 (leader epochs), 392 (fetch from follower), 516 (topic ids), 595 (diverging
+//! epoch).
 //!
-//! Deviations: a batch that does not fit a limit is left out, never sent in part. The shards divide `max_bytes` by their partitions, so a
-//! response may be smaller than that although there are more records. A consumer over its quota gets a smaller response and is then
-//! throttled, and gets no records only once its debt has reached the limit; Kafka responds without records at once.
-//! An unknown partition beside known ones does not complete a delayed fetch. A large fetch is not delayed
-//! while `responses.bytes.max` is used up.
+//! Deviations: a batch that does not fit a limit is left out, never sent in part. `max_bytes` is divided among the
+//! shards that own the partitions, so a response may be smaller than that although there are more records. A consumer
+//! over its quota gets a smaller response and is then throttled, and gets no records only once its debt has reached the
+//! limit; Kafka responds without records at once. An unknown partition does not complete a delayed fetch that also has
+//! known ones. A large fetch is not delayed while `responses.bytes.max` is used up.
 
 mod delayed;
 mod legacy;
@@ -50,8 +53,8 @@ use protocol::messages::FetchRequest;
 use session::SessionUse;
 use smallvec::SmallVec;
 
-/// Clients fetch again at once after an empty response. When there is no memory to delay a fetch, its connection is muted for this long
-/// instead, so that the client does not spin.
+/// Clients fetch again at once after an empty response. When there is no memory to delay a fetch, its connection is
+/// muted for this long instead, so that the client does not spin.
 const UNDELAYED_MUTE_MS: u8 = 100;
 
 /// Starts a fetch. It may complete within this call.
@@ -63,7 +66,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// An error is one of the fetch session, and applies to the whole request.
+/// Resolves the fetch session and starts the reads. An error is a fetch session error, and fails the whole request.
 fn start<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
@@ -88,12 +91,13 @@ fn start<S: Storage>(
         bytes_max = bytes_max.min(broker.connections.fetch_bytes_max(&broker.image, broker.now, origin.conn));
     }
 
-    // A Ringlog follower pipelines its fetches: each reads on from where the previous response ends. So that their delays do not add
-    // up, one is not delayed if a later request has overtaken it, or if the one before it timed out empty.
+    // A Ringlog follower pipelines its fetches: each reads on from where the previous response ends. So that their
+    // delays do not add up, one is not delayed if a later request has overtaken it, or if the one before it timed out
+    // empty.
     let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.is_pipelined());
     let wants_delay = body.max_wait_ms > 0 && !is_interrupted;
 
-    // A delayed fetch holds memory for each partition. That of consumers is limited.
+    // A delayed fetch holds memory for each partition. Only consumers' fetches count against the limit.
     let charged_partitions = if wants_delay && !is_replica { fetch_partitions.len() } else { 0 };
     let memory = broker.response_memory.charge_delayed_fetch(charged_partitions, now_ms);
     let may_delay = wants_delay && memory.is_some();
@@ -129,7 +133,8 @@ fn start<S: Storage>(
     let deadline_ms = may_delay.then(|| now_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let request_id = broker.fan_out(origin, &request.header, deadline_ms, split, RequestKind::Fetch(fetch));
 
-    // While the fetch is delayed, an idle partition of its session may join it, and a follower's next request may interrupt it.
+    // While the fetch is delayed, an idle partition of its session may join it, and a follower's next request may
+    // interrupt it.
     if let SessionUse::Incremental { id, .. } = session
         && let Some(session) = broker.fetch_sessions.get_mut(id)
     {

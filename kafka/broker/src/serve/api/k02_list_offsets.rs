@@ -1,8 +1,9 @@
 //! ListOffsets, key 2, versions 1 to 11; 0 for clients before 0.10.1.
 //!
-//! Behaviour: returns for each partition the offset of the first record at or after a timestamp, or the offset that a sentinel names.
-//! Timestamps are compared record by record, which decompresses one batch. If no record matches, offset and timestamp are -1 without an
-//! error. From version 4 on, the client's leader epoch is checked and the record's is returned (KIP-320).
+//! Behaviour: returns for each partition the offset of the first record at or after a timestamp, or the offset that a
+//! sentinel names. Timestamps are compared record by record, which decompresses one batch. If no record matches, offset
+//! and timestamp are -1 without an error. From version 4 on, the client's leader epoch is checked and the record's is
+//! returned (KIP-320).
 //!
 //! | timestamp | from version | returns |
 //! |---|---|---|
@@ -18,12 +19,12 @@
 //! A search in a tiered topic ends with REQUEST_TIMED_OUT after `timeout_ms` (from version 10, KIP-1075) or else
 //! `remote.list.offsets.request.timeout.ms`. If the bucket fails, it gets KAFKA_STORAGE_ERROR. Clients retry both.
 //!
-//! Version 0 returns a list of up to `max_num_offsets`: the base offsets of the segments that began by the timestamp, newest first. For -1
-//! the high watermark precedes them, and for -2 the list has only the log start offset.
+//! Version 0 returns a list of up to `max_num_offsets`: the base offsets of the segments that began by the timestamp,
+//! newest first. For -1 the high watermark precedes them, and for -2 the list has only the log start offset.
 //!
-//! Deviations: a segment's age is its largest timestamp, where Kafka 3.9 used the file's modification time. The remote tier counts as one
-//! segment. -3 covers both tiers, where Kafka searches only local segments. Followers (replica id 0 and above) get
-//! TOPIC_AUTHORIZATION_FAILED from a node without an inter-broker listener.
+//! Deviations: a segment's age is its largest timestamp, where Kafka 3.9 used the file's modification time. The remote
+//! tier counts as one segment. -3 covers both tiers, where Kafka searches only local segments. Followers (replica id 0
+//! and above) get TOPIC_AUTHORIZATION_FAILED from a node without an inter-broker listener.
 
 use crate::config::remote::is_tiered;
 use crate::partition::list_offsets;

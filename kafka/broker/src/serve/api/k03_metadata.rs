@@ -6,8 +6,8 @@
 //! name is INVALID_TOPIC_EXCEPTION, an unknown one UNKNOWN_TOPIC_OR_PARTITION, and an unknown id UNKNOWN_TOPIC_ID. A
 //! repeated name or id is listed once. Endpoints are those of the listener that the client connected to.
 //!
-//! KIPs: 4, 204, 430 (authorized operations), 516 (topic ids), 700 (cluster operations left to DescribeCluster from 11
-//! on), 1102 (top-level error code from 13 on).
+//! KIPs: 4, 204, 430 (authorized operations), 516 (topic ids), 700 (from version 11 on, only DescribeCluster has the
+//! cluster's authorized operations), 1102 (top-level error code from version 13 on).
 //!
 //! Deviations: while a topic is being created, Kafka returns LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION; here
 //! the response waits until the topic is writable. The controller id is the active controller's, if that is a broker

@@ -70,7 +70,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Makes the client retry. The request has either groups or topics.
+/// A COORDINATOR_LOAD_IN_PROGRESS response, which makes the client retry. Depending on its version, the request has
+/// either groups or topics.
 fn loading_response<'a>(body: &OffsetFetchRequest<'a>, version: i16) -> OffsetFetchResponse<'a> {
     let error_code = ErrorCode::CoordinatorLoadInProgress.code();
     let groups = body.groups.iter().map(|group| OffsetFetchResponseGroup {
@@ -208,7 +209,7 @@ fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16
 }
 
 /// The topics of a result, and whether each is unauthorized. Unauthorized topics are left out if the request was for
-/// all.
+/// all topics.
 fn visible<'a>(
     access: Access<'_>,
     result: &'a OffsetsResult,

@@ -8,9 +8,9 @@
 //! KIPs: 35, 511 (names), 482 (flexible), 584 and 1022 (features). Version 3 leaves out features whose lowest level is
 //! 0, which clients before 3.9 refuse (KAFKA-17011); version 4 has them.
 //!
-//! Deviations: only keys that work are listed. Versions that Kafka 4.0 removed are served and not listed, unless
-//! `legacy.clients` says otherwise; Produce is listed from 0 in any case (KAFKA-18659). For an unknown version Kafka
-//! lists only ApiVersions; Ringlog lists every key.
+//! Deviations: only the API keys that are served are listed. Versions that Kafka 4.0 removed are served and not listed,
+//! unless `legacy.clients` says otherwise; Produce is listed from 0 in any case (KAFKA-18659). For an unknown version
+//! Kafka lists only ApiVersions; Ringlog lists every key.
 
 use crate::cluster::neighbours;
 use crate::connections::HeartbeatWait;
@@ -127,7 +127,7 @@ fn response<S: Storage>(
     features_epoch: i64,
 ) -> ApiVersionsResponse<'static> {
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
-    // The last row of a key counts, so the quorum has its own versions.
+    // A later row for the same key overrides an earlier one, so a controller listener advertises the quorum's versions.
     let controller_rows = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(controller_rows).map(|row| (row.key as i16, row)).collect_map();
@@ -135,7 +135,7 @@ fn response<S: Storage>(
 
     let kraft_version = broker.cluster.kraft_version(broker.settings.cluster());
     let feature = |(name, min, max): (&'static str, i16, i16)| {
-        // A single node can have inherited levels from Kafka that it does not serve.
+        // A single node may have inherited a feature level from Kafka that is above the highest it supports.
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level.min(max));
         let in_quorum = kraft_version.filter(|_| name == features::KRAFT_VERSION).unwrap_or(0);
         Feature { name, min, max, finalized: finalized.max(in_quorum) }

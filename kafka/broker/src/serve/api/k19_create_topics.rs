@@ -2,7 +2,8 @@
 //!
 //! Behaviour: each topic succeeds or fails on its own; a name that appears twice is INVALID_REQUEST. -1 partitions or
 //! replicas take the broker's defaults. A manual assignment numbers its partitions from 0 without gaps and leaves both
-//! counts at -1. `validate_only` checks and changes nothing. The response is sent once the topics are writable.
+//! counts at -1. `validate_only` validates the request without changing anything. The response is sent once the topics
+//! are writable.
 //!
 //! KIPs: 4, 464 (defaults), 525 (configuration in the response from version 5 on), 516 (topic id from 7 on).
 //!

@@ -1,8 +1,8 @@
 //! OffsetForLeaderEpoch, key 23, versions 2 to 4; 0 and 1 for clients before 2.1.
 //!
-//! Behaviour: returns the largest leader epoch that is not above the requested one, and its end offset. If the log has no epoch that old,
-//! the end offset is the log start offset. If the requested epoch is in the future, both are -1. The client's current leader epoch is
-//! checked first (FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH).
+//! Behaviour: returns the largest leader epoch that is not above the requested one, and its end offset. If the log has
+//! no epoch that old, the end offset is the log start offset. If the requested epoch is in the future, both are -1. The
+//! client's current leader epoch is checked first (FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH).
 //!
 //! Ringlog's followers do not send this request. They truncate by the diverging epoch in Fetch responses.
 //!

@@ -3,8 +3,8 @@
 //! Behaviour: the response is sent once the decision is durable, and the markers follow. A retry gets the same
 //! response. Version 5 bumps the epoch with every transaction, and returns the producer id and epoch for the next one.
 //!
-//! KIPs: 98, 588, 890. Deviations: it waits as AddPartitionsToTxn does. A version 5 commit of a transaction that has
-//! timed out is PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
+//! KIPs: 98, 588, 890. Deviations: like AddPartitionsToTxn, it waits while the previous transaction is completing. A
+//! version 5 commit of a transaction that has timed out is PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};

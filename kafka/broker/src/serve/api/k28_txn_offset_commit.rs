@@ -1,9 +1,9 @@
 //! TxnOffsetCommit, key 28, versions 0 to 6.
 //!
 //! Behaviour: as OffsetCommit, but the offsets take effect only when their transaction commits; until it ends,
-//! OffsetFetch with `require_stable` says that they are unstable. The group's partition of `__consumer_offsets` must be
-//! in the transaction, and from version 5 on is added to it. A request with a member id must have the group's
-//! generation; one without may always commit.
+//! OffsetFetch with `require_stable` returns UNSTABLE_OFFSET_COMMIT for them. The group's partition of
+//! `__consumer_offsets` must be in the transaction, and from version 5 on is added to it. A request with a member id
+//! must have the group's generation; one without may always commit.
 //!
 //! KIPs: 98, 320, 447, 890, 1319 (topic ids). Deviations: none known.
 

@@ -64,8 +64,8 @@ fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
     Err(invalid(why))
 }
 
-/// A node without subnet support would ignore a DENY for one, so subnets need the metadata version that excludes such
-/// nodes.
+/// A node without subnet support would ignore a DENY ACL for a subnet, so subnets need the metadata version that
+/// excludes such nodes.
 fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
     if host.is_empty() {
         return Err(invalid("The host is empty: use * for all hosts"));

@@ -65,7 +65,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         (it.resource_type, &it.resource_name, &it.configuration_keys)
     });
 
-    // Any name describes as a group with all its settings, so the metadata does not bound the response's size.
+    // Describing any group name returns all group settings, even if the group does not exist, so the metadata does not
+    // bound the response's size.
     let mut bytes_left = broker.response_memory.bytes_max();
     results.extend(others.map(|resource| {
         if bytes_left == 0 {

@@ -1,9 +1,10 @@
 //! CreatePartitions, key 37, versions 0 to 3.
 //!
 //! Behaviour: raises the number of partitions, never lowers it: a count that is not above the current one is
-//! INVALID_PARTITIONS. A topic that is named twice is INVALID_REQUEST. `validate_only` checks and changes nothing.
+//! INVALID_PARTITIONS. A topic that is named twice is INVALID_REQUEST. `validate_only` validates the request without
+//! changing anything.
 //!
-//! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
+//! KIPs: 195, 599 (THROTTLING_QUOTA_EXCEEDED, version 3). Deviations: none known.
 
 use super::controller_request::{Change, Planning, error_of, unique_topics};
 use super::mutation_quota::MutationQuota;

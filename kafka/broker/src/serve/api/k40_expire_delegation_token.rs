@@ -1,7 +1,7 @@
 //! ExpireDelegationToken, key 40, versions 1 and 2.
 //!
-//! Behaviour: the token expires after the requested period, and a negative period deletes it. Sessions that it has
-//! opened last until its earlier expiry time, or `connections.max.reauth.ms`.
+//! Behaviour: the token expires after the requested period, and a negative period deletes it. Sessions that have
+//! already authenticated with it last until its previous expiry time, or until `connections.max.reauth.ms`.
 //!
 //! KIPs: 48. Deviations: none known.
 

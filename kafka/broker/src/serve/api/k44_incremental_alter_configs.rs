@@ -18,7 +18,7 @@ use protocol::messages::incremental_alter_configs::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-/// Whether a request is about loggers alone, which each node alters for itself.
+/// Whether a request has only BROKER_LOGGER resources, which each node alters for itself.
 pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
     request.header.key == IncrementalAlterConfigsRequest::KEY
         && request

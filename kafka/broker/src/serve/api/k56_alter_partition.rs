@@ -3,7 +3,7 @@
 //! Behaviour: a leader proposes the ISRs of its partitions; each is accepted if the request has the partition's current
 //! leader epoch and partition epoch.
 //!
-//! KIPs: 497, 704 (recovery), 841 (fenced replicas), 903 (broker epochs). Deviations: INELIGIBLE_REPLICA raises the
+//! KIPs: 497, 704 (recovery), 841 (fenced replicas), 903 (broker epochs). Deviations: INELIGIBLE_REPLICA bumps the
 //! partition epoch.
 
 use super::controller_request::{Change, Planning};

@@ -3,9 +3,9 @@
 //! Behaviour: a broker forwards a client's request, and gets the encoded response. NOT_CONTROLLER is an error of the
 //! envelope, so that the broker retries and the client never sees it.
 //!
-//! KIPs: 590. Deviations: an envelope without a principal has its sender's; nodes of release 0.2 send those. An
-//! envelope on a connection from before this controller's election closes it, and the broker sends it again. A broker
-//! accepts an envelope without a request from a node's console: see [`handle_proxy`].
+//! KIPs: 590. Deviations: an envelope without a principal, which nodes of release 0.2 send, is authorized as its
+//! sender. If the connection was opened before this controller's election, it is closed, and the broker sends the
+//! envelope again. A broker accepts an envelope without a request from a node's console: see [`handle_proxy`].
 
 use super::Api;
 use crate::client::loopback::NODE_PRINCIPAL;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// the controllers.
 const UNVERIFIED: &str = "Console:unverified";
 
-/// Serves the request inside.
+/// Serves the embedded request.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EnvelopeRequest::decode)?;
     // The envelope may have been delayed, and retried at another controller since. Applying it again would undo later
@@ -77,8 +77,8 @@ pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request
     let user = client_of(&body, sender).filter(|_| body.request_data.is_empty()).ok_or_else(unknown)?;
 
     let proxied = match &settings.security.authorizer {
-        // The controllers may have an authorizer. Any client could forge the user's principal, and the sender's is a
-        // node's.
+        // The controllers may have an authorizer. The user's principal cannot be used, because any client could forge
+        // it. Nor can the sender's, which has a node's permissions.
         None if !is_own => {
             Ok((sender.peer, Some(Arc::new(Identity { principal: UNVERIFIED.to_owned(), by_token: true }))))
         }

@@ -4,8 +4,8 @@
 //! listener, endpoint type 2 returns the controllers. A type that does not match the listener is
 //! MISMATCHED_ENDPOINT_TYPE. Other types are UNSUPPORTED_ENDPOINT_TYPE.
 //!
-//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller also accepts CLUSTER_ACTION, which
-//! can read the same from the metadata log.
+//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller accepts CLUSTER_ACTION as well as
+//! ALTER, because that permission already allows fetching the metadata log.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};

@@ -71,7 +71,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             response.broker_epoch = epoch;
         }
         Err(rejection) => {
-            // That error is normal for a broker that restarts quickly.
+            // DUPLICATE_BROKER_REGISTRATION is normal for a broker that restarts quickly.
             if rejection.code != ErrorCode::DuplicateBrokerRegistration {
                 plan.warn(format!(
                     "broker {} from {} is not registered: {rejection}",

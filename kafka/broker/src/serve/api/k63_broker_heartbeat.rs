@@ -3,9 +3,9 @@
 //! Behaviour: renews a broker's session, unfences it once it has read its own registration, and leads it through a
 //! controlled shutdown.
 //!
-//! KIPs: 631, 858 (failed directories), 1066 (cordoned ones). Deviations: a heartbeat that changes nothing waits for no
-//! other change. That of a Ringlog broker carries a [`DiskReport`], a [`Reading`] of its clock and its [`Generations`],
-//! and waits for a commit only to end a controlled shutdown.
+//! KIPs: 631, 858 (failed directories), 1066 (cordoned directories). Deviations: a heartbeat that changes nothing does
+//! not wait for earlier changes to be committed. A Ringlog broker's heartbeat carries a [`DiskReport`], a [`Reading`]
+//! of its clock and its [`Generations`], and waits for a commit only to end a controlled shutdown.
 
 use super::controller_request::{Change, ControllerResponse, Planning};
 use crate::controller::clocks::{Reading, TimedResponse};
@@ -46,7 +46,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     Ok(Change::of(plan, response))
 }
 
-/// Adds the verdict on the clocks to a successful response, and moves leaderships from a broker whose clock is wrong.
+/// Adds the result of comparing the nodes' clocks to a successful response, and moves leaderships from a broker whose
+/// clock is wrong.
 fn compare_clocks<C: Chunk>(
     planning: &mut Planning<'_>,
     plan: &mut Plan,

@@ -2,7 +2,7 @@
 //!
 //! Behaviour: removes a stopped broker's registration. An unknown id is BROKER_ID_NOT_REGISTERED.
 //!
-//! KIPs: 500. Deviations: a running broker is INVALID_REQUEST. Kafka unregisters it, and leaves its partitions without
+//! KIPs: 631. Deviations: a running broker is INVALID_REQUEST. Kafka unregisters it, and leaves its partitions without
 //! a leader until it restarts.
 
 use super::controller_request::{Change, Planning, error_of, invalid};

@@ -5,10 +5,10 @@
 //! the assignment if that has changed or the request was a full one. UNSUPPORTED_VERSION if `group.version` or
 //! `group.coordinator.rebalance.protocols` disables the protocol.
 //!
-//! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignments at intervals). Deviations: regular
-//! expressions are matched at once, not in the background; racks are stored and described, but assignors ignore them. A
-//! member's owned partitions count only with its current epoch, so that a late heartbeat revokes nothing. A response
-//! without changes may be delayed until there are some (`group::hold`).
+//! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignment interval). Deviations: regular expressions
+//! are matched at once, not in the background; racks are stored and described, but assignors ignore them. The owned
+//! partitions in a heartbeat are used only if it has the member's current epoch, so that a late heartbeat revokes
+//! nothing. A response without changes may be delayed until there are some (`group::hold`).
 
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};

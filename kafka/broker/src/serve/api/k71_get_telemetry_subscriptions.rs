@@ -15,7 +15,7 @@ use crate::{Broker, Storage};
 use protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use protocol::{ErrorCode, Uuid};
 
-/// zstd, lz4, gzip, snappy.
+/// The accepted compression types, in order of preference: zstd, lz4, gzip, snappy.
 const CODECS: [i8; 4] = [4, 3, 1, 2];
 
 /// Responds with the metrics that a client should push.

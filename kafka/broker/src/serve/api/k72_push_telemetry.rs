@@ -38,7 +38,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     } else {
         let accepted = unpack(&body, &subscription, bytes_max);
         (pushes.last_ms, pushes.has_pushed, pushes.is_terminating) = (now_ms, true, body.terminating);
-        // The last push is exempt from the interval, so it counts even if it fails, and lifts no throttle.
+        // A terminating push is exempt from the interval. So it is the last one even if it fails, and its failure does
+        // not allow an early GetTelemetrySubscriptions request.
         let is_stale =
             matches!(accepted, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
         pushes.may_resubscribe = is_stale && !body.terminating;

@@ -4,8 +4,8 @@
 //! the assignment if that has changed or the request has a subscription. UNSUPPORTED_VERSION while `share.version` is
 //! 0.
 //!
-//! KIPs: 932, 1263 (assignments at intervals). Deviations: while an assignment is pending, the heartbeat interval is at
-//! most `group.consumer.reconciliation.heartbeat.interval.ms`. A join during an offset reset or deletion is
+//! KIPs: 932, 1263 (assignment interval). Deviations: while an assignment is pending, the heartbeat interval is at most
+//! `group.consumer.reconciliation.heartbeat.interval.ms`. A join during an offset reset or deletion is
 //! COORDINATOR_LOAD_IN_PROGRESS.
 
 use crate::group::consumer::heartbeat::HeartbeatReply;

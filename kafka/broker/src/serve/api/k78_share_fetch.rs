@@ -18,9 +18,9 @@
 //!
 //! KIPs: 932, 1206 (acquire mode), 1222 (renewal).
 //!
-//! Deviations: Records are acquired while the fetch waits for `min_bytes`, so it then waits at most a tenth of the lock
-//! duration. A partition's error ends the wait only the first time. A consumer beyond its quota gets its records and
-//! then waits. A `min_bytes` of 0 counts as 1.
+//! Deviations: records are acquired while the fetch waits for `min_bytes`, so it then waits at most a tenth of the lock
+//! duration. A partition's error ends the wait only the first time. A consumer over its quota gets its records and is
+//! then throttled. A `min_bytes` of 0 counts as 1.
 
 use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};
@@ -45,7 +45,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Returns the size of the records.
+/// Sends the response, and returns the size of its records in bytes.
 pub(crate) fn respond<S: Storage>(
     broker: &mut Broker<S>,
     origin: Origin,

@@ -1,6 +1,6 @@
 //! ShareAcknowledge, key 79, versions 1 and 2.
 //!
-//! Behaviour: accepts, releases, rejects or renews acquired records, all or none of a partition's, and responds once
+//! Behaviour: accepts, releases, rejects or renews acquired records, atomically for each partition, and responds once
 //! that is durable. Epoch -1 then ends the share session and releases the member's other records.
 //!
 //! | error | when |

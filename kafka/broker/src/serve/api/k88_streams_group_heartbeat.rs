@@ -1,12 +1,12 @@
 //! StreamsGroupHeartbeat, key 88, versions 0 and 1.
 //!
-//! Behaviour: joins with epoch 0 and a topology, reports owned tasks, leaves with -1 or, as a static member, with -2.
-//! Missing internal topics are created with the client's ACLs. UNSUPPORTED_VERSION if `streams.version` or
-//! `group.coordinator.rebalance.protocols` disables the protocol.
+//! Behaviour: a member joins with epoch 0 and a topology, reports its owned tasks, and leaves with -1 or, as a static
+//! member, with -2. Missing internal topics are created with the client's ACLs. UNSUPPORTED_VERSION if
+//! `streams.version` or `group.coordinator.rebalance.protocols` disables the protocol.
 //!
 //! KIPs: 1071, 1263 (assignment interval), 1331 (version 1). Deviations: the size of a topology is bounded
-//! (`group::limits`); the assignment is repeated to a member that may have missed it; the members of one endpoint share
-//! an entry.
+//! (`group::limits`); the assignment is repeated to a member that may have missed it; members with the same user
+//! endpoint share one entry of `partitions_by_user_endpoint`.
 
 use super::k03_metadata::may_create;
 use crate::access::Access;

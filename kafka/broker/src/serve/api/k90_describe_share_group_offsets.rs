@@ -36,7 +36,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 const LAG_SINCE: i16 = 1;
-/// Each takes 4 bytes in the request, and hundreds until the response is encoded.
+/// The limit on a request's partitions. Each takes 4 bytes in the request, but hundreds in memory until the response is
+/// encoded.
 const PARTITIONS_MAX: usize = 100_000;
 /// How long another broker has to report its offsets.
 const ENDS_MS: u64 = 5_000;
@@ -48,7 +49,7 @@ pub(crate) struct Description {
     header: Header,
     /// The response without offsets, and the summaries so far.
     groups: Vec<(Group<'static>, HashMap<PartitionKey, StateResult>)>,
-    /// The lookups in partitions that this broker leads, by the slot of their ticket.
+    /// The lookups in partitions that this broker leads, indexed by their result slot.
     local: Vec<Lookup>,
     offsets: HashMap<Lookup, i64>,
     /// The number of results that have not arrived.
@@ -58,7 +59,7 @@ pub(crate) struct Description {
 /// A partition, and [`EARLIEST`] or [`LATEST`].
 type Lookup = (PartitionKey, i64);
 
-/// A ListOffsets request for the description with this id, and its timestamp.
+/// Identifies a ListOffsets request to another broker: the id of the waiting request, and the timestamp looked up.
 #[derive(Debug)]
 pub(crate) struct EndsCall(u64, i64);
 

@@ -4,7 +4,7 @@
 //! members it is NON_EMPTY_GROUP. Offset -1 applies `share.auto.offset.reset` again. If a partition is named twice, the
 //! last offset counts.
 //!
-//! KIPs: 932. Deviations: the group epoch is raised, which fences writes of the old state. An offset below -1 is
+//! KIPs: 932. Deviations: the group epoch is bumped, which fences writes of the old state. An offset below -1 is
 //! INVALID_REQUEST.
 
 use crate::group::modern::Refused;

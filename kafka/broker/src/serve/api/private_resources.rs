@@ -1,9 +1,9 @@
 //! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]) and of the balancer
 //! ([`balancer::status`]).
 //!
-//! Any broker serves the catalog. A request for a status or with a report names no other resource, and is forwarded to
-//! the active controller. All need DESCRIBE_CONFIGS on the cluster; a status and the salts also need DESCRIBE, and the
-//! others CLUSTER_ACTION.
+//! Any broker serves the catalog that follower regions read. A request that reads a status or delivers a follower
+//! region's report must name no other resource, and is forwarded to the active controller. All resources need
+//! DESCRIBE_CONFIGS on the cluster. The statuses and the SCRAM salts also need DESCRIBE, and the others CLUSTER_ACTION.
 
 use super::config_entries::Entry;
 use crate::controller::plan::Rejection;

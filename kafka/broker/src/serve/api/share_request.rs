@@ -8,7 +8,7 @@ use crate::share::sessions::SessionKey;
 use crate::{Broker, ConnId, PartitionKey, ShardId, Storage};
 use protocol::ErrorCode;
 
-/// The session of a request whose sender may read the group.
+/// Validates the group and member ids, checks READ on the group, and returns the key of the share session.
 pub(super) fn authorize<S: Storage>(
     broker: &Broker<S>,
     request: &Request<S::Chunk>,

@@ -1,8 +1,9 @@
 //! The common part of GetTelemetrySubscriptions (71) and PushTelemetry (72): which metrics a client should push
 //! (KIP-714).
 //!
-//! Deviations: both APIs are served only while a subscription exists, so that other brokers' clients notice nothing.
-//! The state of a client's pushes belongs to its connection, not to its instance id.
+//! Deviations: both APIs are served only while a subscription exists, so that clients of a cluster without
+//! subscriptions send no telemetry requests. The state of a client's pushes belongs to its connection, not to its
+//! instance id.
 
 use crate::config::value::words_of;
 use crate::connections::Conn;

@@ -15,7 +15,7 @@ pub(in crate::serve) struct Faults {
     damaged_shards: Vec<ShardId>,
     /// This shard has a corrupt or missing log, and no peer to repair it from.
     pub(super) has_corrupt_log: bool,
-    /// `cluster recover` on another node has left this controller an observer.
+    /// `cluster recover` on another node has turned this controller from a voter into an observer.
     pub(in crate::serve) has_lost_vote: bool,
 }
 
@@ -23,7 +23,8 @@ impl Faults {
     /// Whether the node has this fault.
     pub(in crate::serve) fn has(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {
-            // The remedy for damage would give up records that return with the directory.
+            // Damage is not reported while a log directory is missing: its remedy would discard records that come back
+            // with the directory.
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty() && !image.health().is_dir_gone,
             Sickness::NotVoter => self.has_lost_vote,
             Sickness::RecoveryUnfinished | Sickness::RestoreUnfinished => image.unfinished_recovery() == Some(cause),
@@ -40,8 +41,8 @@ impl Faults {
         is_damaged != was_damaged
     }
 
-    /// Looks for damage that no scheduled repair shows: a sole replica that is missing or fenced, and any corrupt log
-    /// of a single node.
+    /// Detects damage for which no repair is scheduled: a partition's only replica that is unusable, and any corrupt
+    /// log in a single-node cluster.
     pub(super) fn check_logs(&mut self, image: &MetadataImage, partitions: &Partitions<impl Storage>) {
         // The logs of a failed log directory are not corrupt.
         let has_failed_dir =
@@ -52,10 +53,10 @@ impl Faults {
             is_unusable || (is_single_node && !partitions.store().logs_with_read_errors().is_empty());
     }
 
-    /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A
-    /// controller that is still joining, or that an operator removed, is healthy.
+    /// Returns `Some(true)` when a quorum recovery has turned this controller into an observer, and `Some(false)` when
+    /// it votes again. A controller that is still joining, or that an operator removed, is healthy.
     pub(super) fn check_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
-        // The finding outlasts the snapshot that removes the recovery from the log.
+        // The flag stays set after a snapshot has removed the recovery's records from the log.
         let has_lost_vote = settings.cluster().controller.is_some()
             && settings.cluster().auto_join
             && quorum.voters().iter().all(|voter| voter.key.id != settings.node_id)

@@ -1,5 +1,5 @@
-//! The link from a node to its own controller, and back. It carries the same requests as a connection, between shards instead of
-//! sockets, so it needs no listener, credentials or reachable address.
+//! The in-process link between a node and its own controller. It carries the same requests as a connection, between
+//! shards instead of sockets, so it needs no listener, credentials or reachable address.
 
 use super::Cluster;
 use crate::client::{Identity, loopback};

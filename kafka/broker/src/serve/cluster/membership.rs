@@ -17,7 +17,7 @@ use crate::{Broker, ShardId, Storage};
 use protocol::ErrorCode;
 
 impl<C> Cluster<C> {
-    /// On shard 0, the level of `kraft.version`.
+    /// The level of `kraft.version`. On shard 0.
     pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> Option<i16> {
         Some(self.membership.as_ref()?.kraft_version(cluster))
     }
@@ -97,7 +97,8 @@ impl<S: Storage> Broker<S> {
         self.cluster.membership.as_ref()?.log_failure()
     }
 
-    /// A node with peers exits, so that they take over. One without them keeps serving its partitions.
+    /// Handles a failure of the metadata log. A node with peers exits, so that they take over. A single node keeps
+    /// serving its partitions.
     pub(super) fn metadata_log_failed(&mut self, reason: String) {
         let keeps_serving = self.is_ready() && !self.image.has_peers();
         match (&mut self.cluster.membership, self.controller_host.controller()) {
@@ -122,8 +123,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// What the probe of a log directory is to write. The next start passes it to [`Broker::adopt_previous_run`]. On
-    /// shard 0.
+    /// The bytes that the disk probe writes to a log directory. The next start passes it to
+    /// [`Broker::adopt_previous_run`]. On shard 0.
     #[doc(hidden)]
     pub fn probe_contents(&self, dir: DirId) -> Vec<u8> {
         self.cluster.membership.as_ref().map(|it| it.probe_contents(dir)).unwrap_or_default()
@@ -136,8 +137,8 @@ impl<S: Storage> Broker<S> {
         Some(self.cluster.membership.as_ref()?.committed_end())
     }
 
-    /// A flush that shares a queue with the probes completed at this time, so a late probe does not mean a hanging
-    /// disk.
+    /// Records the completion time of a flush that shares an I/O queue with the disk probes. While flushes complete, a
+    /// late probe does not mean that the disk hangs.
     pub fn note_flush(&mut self, mono_ms: u64) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.note_flush(mono_ms);

@@ -97,7 +97,7 @@ pub(crate) struct Cluster<C> {
     pub(super) fetchers: Fetchers,
     pub(super) region: Region,
     replica_check: ReplicaCheck,
-    /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
+    /// Partitions are assigned to shards by the map from [`Broker::adopt_shard_map`], instead of by `shard_of`.
     pub(super) has_shard_map: bool,
     /// The first image, after shard 0 has sent it to the other shards and until it applies it at its next input.
     pub(super) first_image: Option<Arc<MetadataImage>>,
@@ -106,7 +106,7 @@ pub(crate) struct Cluster<C> {
     pub(super) faults: faults::Faults,
     /// When to call [`Broker::drive_cluster`] next, in monotonic milliseconds. 0 means at once.
     pub(crate) wake_ms: u64,
-    /// The system's time at this input. The broker acts on [`MetadataImage::time`].
+    /// The system's wall clock time at this input. The broker itself uses the corrected time, [`MetadataImage::time`].
     pub(super) system_wall_ms: i64,
     /// The controlled shutdown is over: the node has handed over all the leaderships that it could.
     is_shutdown_complete: bool,
@@ -136,7 +136,7 @@ impl<C: Chunk> Cluster<C> {
         }
     }
 
-    /// Only shard 0 probes the log directories.
+    /// The estimated time until a disk is full. Only shard 0 knows it, because it probes the log directories.
     pub(super) fn disk_full_in_ms(&self) -> Option<u64> {
         self.membership.as_ref()?.disk_full_in_ms()
     }
@@ -155,21 +155,21 @@ impl<S: Storage> Broker<S> {
         self.partitions.load_checkpoint(high_watermarks);
     }
 
-    /// Takes the decoded snapshot of an `earlier` read, if that is the adopted one. Call it after
-    /// [`Broker::adopt_cluster`].
+    /// Reuses the snapshot that an `earlier` read of the metadata log decoded, if the adopted log has the same
+    /// snapshot. Call it after [`Broker::adopt_cluster`].
     pub fn reuse_snapshot(&mut self, earlier: &FoundMetadata, restored: &Replay) {
         self.cluster.restored = (earlier.snapshot == self.cluster.found.snapshot).then(|| Box::new(restored.clone()));
     }
 
-    /// The adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`. On shard 0,
-    /// before the start.
+    /// Records that the adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`.
+    /// Call it on shard 0, before [`Broker::start`].
     pub fn adopt_metadata_loss(&mut self, end: raft::OffsetAndEpoch, kraft_version: i16) {
         self.cluster.lost = (end, kraft_version);
     }
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
-    /// [`Broker::committed_metadata`] that was stored. On shard 0 of a node with a shared metadata log, before the
-    /// start.
+    /// [`Broker::committed_metadata`] that was stored. Call it on shard 0 of a node with a shared metadata log, before
+    /// [`Broker::start`].
     #[doc(hidden)]
     pub fn adopt_previous_run(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
         self.cluster.previous_run = (probe_contents, committed);
@@ -193,7 +193,7 @@ impl<S: Storage> Broker<S> {
         Some(self.cluster.membership.as_ref()?.quorum())
     }
 
-    /// On the first shard: whether a controller lacks metadata that this node knows to be committed.
+    /// Whether a controller lacks metadata that this node knows to be committed. On shard 0.
     pub fn has_metadata_conflict(&self) -> bool {
         self.cluster.membership.as_ref().is_some_and(|membership| membership.has_metadata_conflict(self.now))
     }
@@ -356,7 +356,8 @@ impl<S: Storage> Broker<S> {
             });
         }
 
-        // A change of brokers or features may affect any replica. Those of the first image are all checked anyway.
+        // A change of brokers or features may affect any replica. After the first image, all replicas are checked
+        // anyway.
         if self.has_image
             && ((self.partitions.has_peers && !has_same_members) || self.image.features() != old.features())
         {

@@ -18,7 +18,7 @@ impl<S: Storage> Broker<S> {
             self.partitions.send_remote(request, RemoteCall::DeleteTopic);
         }
 
-        // Without a controller the report ends at once, and the next poll sets its timer.
+        // Without a controller the report fails at once, and the next poll schedules its retry.
         while let Some(report) = self.cluster.remote_deletions.poll_report(&self.image, timer) {
             if !Context::<Purpose>::call_controller(context!(self), Call::of(report), Purpose::RemoteDeletions) {
                 self.cluster.remote_deletions.handle_report_end(timer.now_ms);

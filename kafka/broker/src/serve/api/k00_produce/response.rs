@@ -1,4 +1,5 @@
-//! Completes a Produce request: collects the results of its partitions, applies its timeout, updates the metrics, and responds.
+//! Completes a Produce request: collects the results of its partitions, applies its timeout, updates the metrics, and
+//! responds.
 
 use crate::cluster::NO_CONTROLLER;
 use crate::partition::request::{ProduceError, ReplyTo};
@@ -123,7 +124,8 @@ fn respond_general<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce)
     broker.respond(origin, &header, |writer, version| response.encode(writer, version));
 }
 
-/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the producer a backoff and a Metadata request.
+/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the producer a backoff and a Metadata
+/// request.
 fn add_leader_hints<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
         let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };

@@ -14,7 +14,8 @@ use crate::partition::request::{FetchParams, FetchResult, PartitionResponse};
 use protocol::ErrorCode;
 use smallvec::SmallVec;
 
-/// A fetch in progress, like Kafka's `DelayedFetch`. It is part of a `PendingRequest`, which has one result slot for each partition.
+/// A fetch in progress, like Kafka's `DelayedFetch`. It is part of a `PendingRequest`, which has one result slot for
+/// each partition.
 #[derive(Debug)]
 pub(crate) struct DelayedFetch {
     pub(super) version: i16,
@@ -87,8 +88,9 @@ impl DelayedFetch {
         false
     }
 
-    /// Whether a fetch session may hold these partitions. A session outlives its connection, so it must hold little besides partitions
-    /// that exist. Absent partitions never become idle, so every fetch of the session has all of them.
+    /// Whether a fetch session may hold these partitions. A session outlives its connection, so it must hold little
+    /// besides partitions that exist. Absent partitions never become idle, so every fetch of the session has all of
+    /// them.
     pub(super) fn fits_session(&self) -> bool {
         let is_too_long = |topic: &TopicRef| matches!(topic, TopicRef::Name(name) if name.len() > TOPIC_NAME_BYTES_MAX);
         self.absent_slots.len() <= SESSION_ABSENT_PARTITIONS_MAX

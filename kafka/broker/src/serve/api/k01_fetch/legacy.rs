@@ -1,8 +1,8 @@
-//! Fetch versions 0 to 3, whose responses have message sets: magic 0 up to version 1, and magic 1 from version 2. The connection's shard
-//! down-converts the batches. A zstd batch gives UNSUPPORTED_COMPRESSION_TYPE.
+//! Fetch versions 0 to 3, whose responses have message sets: magic 0 up to version 1, and magic 1 from version 2. The
+//! connection's shard down-converts the batches. A zstd batch gives UNSUPPORTED_COMPRESSION_TYPE.
 //!
-//! Control batches have no legacy form. If a partition has returned nothing else, the client would fetch the same offset forever, so the
-//! whole fetch is retried with that partition's offset moved past them.
+//! Control batches have no legacy form. If a partition has returned nothing else, the client would fetch the same
+//! offset forever, so the whole fetch is retried with that partition's offset moved past them.
 
 use super::{DelayedFetch, split};
 use crate::connections::sender::FetchSender;

@@ -1,5 +1,5 @@
-//! Selects the records for a follower region, whose leaders fetch as observers through a quiet queue and several bulk queues.
-//! `replication::wan` is the follower's side, and explains the queues.
+//! Selects the records for a follower region, whose leaders fetch as observers through a quiet queue and several bulk
+//! queues. `replication::wan` is the follower's side, and explains the queues.
 
 use super::response::{SelectedRecords, size_bytes};
 use crate::Chunk;
@@ -8,8 +8,9 @@ use crate::partition::request::FetchResult;
 use crate::replication::session::end_of_batches;
 use smallvec::smallvec;
 
-/// For the quiet queue: only the partitions that catch up within both size limits, smallest first. There is no exception for the first
-/// batch, which could occupy the stream for seconds. The follower sees which partitions are still behind, and moves them to bulk queues.
+/// For the quiet queue: selects only the partitions whose whole backlog fits both the partition's and the response's
+/// size limit, smallest first. There is no exception for the first batch, which could occupy the stream for seconds.
+/// The follower sees which partitions are still behind, and moves them to bulk queues.
 pub(super) fn select_quiet<C: Chunk>(
     fetch_partitions: &[(TopicPartition, FetchPosition)],
     results: &[&FetchResult<C>],
@@ -34,8 +35,9 @@ pub(super) fn select_quiet<C: Chunk>(
     records
 }
 
-/// For a bulk queue: keeps only one backlogged partition per response. Otherwise one with small batches would get the remainder of every
-/// response, out of turn. This does not apply to a partition whose own limit keeps it from filling a response.
+/// For a bulk queue: keeps only one backlogged partition per response. Otherwise one with small batches would get the
+/// remainder of every response, out of turn. This does not apply to a partition whose own limit keeps it from filling a
+/// response.
 pub(super) fn trim_bulk<C: Chunk>(
     fetch_partitions: &[(TopicPartition, FetchPosition)],
     results: &[&FetchResult<C>],

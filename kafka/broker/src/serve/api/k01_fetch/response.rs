@@ -1,6 +1,8 @@
-//! Builds the response to a completed fetch: selects the records that fit, updates the session, the metrics and the quota, and encodes it.
+//! Builds the response to a completed fetch: selects the records that fit, updates the session, the metrics and the
+//! quota, and encodes it.
 //!
-//! `results` and `records` have one element for each slot of the request. `records` is the part of the results' chunks that is sent.
+//! `results` and `records` have one element for each slot of the request. `records` is the part of the results' chunks
+//! that is sent.
 
 use super::delayed::{DelayedFetch, fetch_result};
 use super::legacy::{self, Conversion};
@@ -114,7 +116,8 @@ fn select_records<C: Chunk>(
     records
 }
 
-/// Selects the first partition that has records whatever their size (KIP-74), and each further one if it fits within `bytes_max`.
+/// Selects the first partition that has records whatever their size (KIP-74), and each further one if it fits within
+/// `bytes_max`.
 fn select_within<C: Chunk>(results: &[&FetchResult<C>], bytes_max: usize) -> SelectedRecords<C> {
     let mut selected_bytes = 0;
     let select = |result: &&FetchResult<C>| {

@@ -1,5 +1,5 @@
-//! Applies a Fetch request to its fetch session before reading, and the results to the session afterwards. The sessions themselves are in
-//! `connections::sessions`.
+//! Applies a Fetch request to its fetch session before reading, and the results to the session afterwards. The sessions
+//! themselves are in `connections::sessions`.
 
 use super::DelayedFetch;
 use crate::connections::sender::FetchSender;
@@ -86,8 +86,8 @@ pub(super) fn listed_partitions(body: &FetchRequest<'_>, version: i16) -> Vec<(T
     fetch_partitions
 }
 
-/// Records in the session what the response will have. Returns the response's session id and, for an incremental fetch, whether each slot
-/// is included.
+/// Records in the session what the response will have. Returns the response's session id and, for an incremental fetch,
+/// whether each slot is included.
 pub(super) fn record_response<S: Storage>(
     broker: &mut Broker<S>,
     fetch: &DelayedFetch,

@@ -9,8 +9,8 @@ use crate::{Broker, Client, Storage};
 use protocol::{ApiKey, ErrorCode};
 use smallvec::{SmallVec, smallvec};
 
-/// Authorizes and locates each partition, in order. Consecutive partitions of one topic share its entry in the response. Records the absent
-/// partitions and the owning shards in `fetch`.
+/// Authorizes and locates each partition, in order. Consecutive partitions of one topic share its entry in the
+/// response. Records the absent partitions and the owning shards in `fetch`.
 pub(super) fn by_partition<S: Storage>(
     broker: &Broker<S>,
     client: &Client,
@@ -64,8 +64,9 @@ pub(super) fn by_partition<S: Storage>(
 
 /// Gives each shard a share of the response's `max_bytes`, in proportion to what its partitions may return.
 ///
-/// The shards read concurrently, and whatever exceeded the limit would be discarded. A fetch session skips its idle partitions, so the
-/// limit soon goes to the partitions that have records. Each shard still returns a first batch of any size.
+/// The shards read concurrently, and whatever exceeded the limit would be discarded. A fetch session skips its idle
+/// partitions, so the limit soon goes to the partitions that have records. Each shard still returns a first batch of
+/// any size.
 fn divide_bytes_max<C>(split: &mut SplitRequest<C>, fetch: &DelayedFetch, shard_count: u16) {
     let mut bytes_by_shard: SmallVec<[u64; 64]> = smallvec![0; usize::from(shard_count)];
     let mut largest_bytes_max = 0;
@@ -78,7 +79,8 @@ fn divide_bytes_max<C>(split: &mut SplitRequest<C>, fetch: &DelayedFetch, shard_
         return;
     }
 
-    // Any one shard must be able to reach `min_bytes` with whole batches. For the default of 1, its first batch is enough.
+    // Any one shard must be able to reach `min_bytes` with whole batches. For the default of 1, its first batch is
+    // enough.
     let share_min =
         if fetch.bytes_min > 1 { fetch.bytes_min.saturating_add(largest_bytes_max).min(fetch.bytes_max) } else { 1 };
     for (owner, params) in split.fetches() {

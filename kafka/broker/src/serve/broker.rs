@@ -95,7 +95,7 @@ pub struct Broker<S: Storage> {
     /// The client of the share coordinators.
     pub(crate) persister: Persister,
     pub(super) share_state_requests: Queries<(Origin, Header), (PartitionKey, StateResult)>,
-    pub(super) share_offset_requests: FxHashMap<u64, api::k90_describe_share_group_offsets::Description>,
+    pub(super) share_offset_requests: FxHashMap<u64, api::k90_describe_share_group_offsets::PendingDescribeOffsets>,
 
     pub(crate) controller_host: ControllerHost<S::Chunk>,
     pub(crate) cluster: Cluster<S::Chunk>,

@@ -221,7 +221,7 @@ impl<S: Storage> Broker<S> {
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
     ) -> Result<(), Disconnect> {
-        if k44_incremental_alter_configs::is_of_loggers(request) {
+        if k44_incremental_alter_configs::alters_only_loggers(request) {
             return self.respond_without_controller(request, planner, None);
         }
         if !request.client.is_at_controller {

@@ -17,7 +17,7 @@ use crate::metadata::MetadataImage;
 /// in the first second.
 const STALLED_MS: u64 = 3_000;
 /// How long librdkafka caches a coordinator that it does not use.
-const CACHED_MS: u64 = 15 * 60_000;
+const COORDINATOR_CACHE_MS: u64 = 15 * 60_000;
 
 impl Connections {
     /// Starts to watch the transaction of a connection that has sent AddOffsetsToTxn, until its EndTxn.
@@ -27,7 +27,7 @@ impl Connections {
             name.starts_with("confluent-kafka") || name.contains("rdkafka") || version.contains("rdkafka")
         });
         conn.is_committing_offsets = is_librdkafka;
-        if is_librdkafka && self.broker_left_ms.is_some_and(|left_ms| now_ms < left_ms + CACHED_MS) {
+        if is_librdkafka && self.broker_left_ms.is_some_and(|left_ms| now_ms < left_ms + COORDINATOR_CACHE_MS) {
             self.check_later(id, now_ms);
         }
     }

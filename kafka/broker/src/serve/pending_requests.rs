@@ -405,13 +405,13 @@ impl<S: Storage> Broker<S> {
 
         // The broker also makes partition requests of its own, for share groups and transaction markers.
         if matches!(reply_to.slot, leader::SLOT | dead_letters::SLOT) {
-            return self.share_log_read(reply_to, response);
+            return self.handle_share_log_read(reply_to, response);
         }
 
         if let PartitionResponse::ListOffsets(end) = response
             && self.share_offset_requests.contains_key(&reply_to.request_id)
         {
-            return api::k90_describe_share_group_offsets::local_end_read(self, reply_to, end);
+            return api::k90_describe_share_group_offsets::handle_local_offset(self, reply_to, end);
         }
 
         if let PartitionResponse::WriteTxnMarker(result) = response

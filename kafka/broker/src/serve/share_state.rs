@@ -85,7 +85,7 @@ impl<S: Storage> Broker<S> {
                 Caller::Partition => self.with_share_leader(|leader, cx| leader.handle_persisted(cx, &key, result)),
                 Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, (key.partition, result)),
                 Caller::Offsets(id, group) => {
-                    k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)
+                    k90_describe_share_group_offsets::handle_summary(self, id, group, key.partition, result)
                 }
                 Caller::Group(token) => {
                     self.coordinators.groups.coordinator.share_state_changed(

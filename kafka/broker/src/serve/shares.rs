@@ -70,7 +70,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Passes the result of a read to the share partition or dead-letter writer that made it.
-    pub(super) fn share_log_read(&mut self, reply_to: ReplyTo, response: PartitionResponse<S::Chunk>) {
+    pub(super) fn handle_share_log_read(&mut self, reply_to: ReplyTo, response: PartitionResponse<S::Chunk>) {
         match (&mut self.shares, response) {
             (Some(shares), PartitionResponse::Fetch(fetched)) if reply_to.slot == dead_letters::SLOT => {
                 shares.dead_letters.handle_read(self.now, &self.image, reply_to.request_id, &fetched);

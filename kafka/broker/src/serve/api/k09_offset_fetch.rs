@@ -31,9 +31,9 @@ const GROUPS_SINCE: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
 /// First version in which a partition without an offset is not an error.
-const NONE_SINCE: i16 = 1;
+const MISSING_OFFSET_OK_SINCE: i16 = 1;
 /// First version with a top-level error code.
-const TOP_ERROR_SINCE: i16 = 2;
+const TOP_LEVEL_ERROR_SINCE: i16 = 2;
 
 /// Looks up the offsets of one request.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -88,7 +88,7 @@ fn loading_response<'a>(body: &OffsetFetchRequest<'a>, version: i16) -> OffsetFe
         });
         OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
     });
-    let error_code = if (TOP_ERROR_SINCE..GROUPS_SINCE).contains(&version) { error_code } else { 0 };
+    let error_code = if (TOP_LEVEL_ERROR_SINCE..GROUPS_SINCE).contains(&version) { error_code } else { 0 };
     OffsetFetchResponse { error_code, groups: groups.collect(), topics: topics.collect(), ..Default::default() }
 }
 
@@ -183,7 +183,7 @@ fn encode_group<'a, S: Storage>(
 
 /// The response of versions 0 to 7. Versions 0 and 1 have errors only per partition.
 fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16) -> OffsetFetchResponse<'a> {
-    if result.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
+    if result.error != ErrorCode::None && version >= TOP_LEVEL_ERROR_SINCE {
         return OffsetFetchResponse { error_code: result.error.code(), ..OffsetFetchResponse::default() };
     }
     let missing = match result.error {
@@ -193,7 +193,7 @@ fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16
 
     let topics = visible(access, result).map(|(topic, found, is_denied)| {
         let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let error = if version < NONE_SINCE && committed.is_none() { missing } else { result.error };
+            let error = if version < MISSING_OFFSET_OK_SINCE && committed.is_none() { missing } else { result.error };
             let it = encode_partition(result, topic, is_denied, *index, committed.as_ref(), error);
             OffsetFetchResponsePartition {
                 partition_index: it.partition_index,

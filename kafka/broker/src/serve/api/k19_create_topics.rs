@@ -26,12 +26,12 @@ use protocol::messages::create_topics::{
 use security::acl::{Operation, Resource};
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 6;
+const STRICT_QUOTA_SINCE: i16 = 6;
 
 /// Plans the creation of topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
+    let mut mutations = MutationQuota::of(planning, request, STRICT_QUOTA_SINCE);
     let Planning { controller, access, .. } = planning;
     let mut plan = controller.plan();
     let mut topics: Vec<CreatableTopicResult<'static>> = Vec::new();

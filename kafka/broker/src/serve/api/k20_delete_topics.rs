@@ -22,7 +22,7 @@ use security::acl::{Operation, Resource};
 use std::sync::Arc;
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 5;
+const STRICT_QUOTA_SINCE: i16 = 5;
 
 /// Deletes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
@@ -38,7 +38,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 
     let newest = planning.controller.newest();
     let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
-    let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
+    let mut mutations = MutationQuota::of(planning, request, STRICT_QUOTA_SINCE);
     let (plan, responses) = if allowed {
         plan(planning, &mut mutations, &named)
     } else {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// The minimum timeout for partitions with one replica. Kafka responds for those without waiting, so clients may send
 /// 0.
-const FLUSH_MS: i32 = 30_000;
+const UNREPLICATED_TIMEOUT_MS_MIN: i32 = 30_000;
 
 /// Sends the new log start offsets to the partitions' owners.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -43,7 +43,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         }
     }
 
-    let timeout_ms = body.timeout_ms.max(if is_replicated { 0 } else { FLUSH_MS });
+    let timeout_ms = body.timeout_ms.max(if is_replicated { 0 } else { UNREPLICATED_TIMEOUT_MS_MIN });
     let deadline_ms = Some(broker.now.mono_ms + u64::from(timeout_ms.unsigned_abs()));
     let kind = RequestKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
     broker.fan_out(request.origin, &request.header, deadline_ms, parts, kind);

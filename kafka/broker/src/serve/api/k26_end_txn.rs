@@ -15,12 +15,12 @@ use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
 
 /// First version of transaction protocol 2 (KIP-890).
-const NEXT_EPOCH_SINCE: i16 = 5;
+const TRANSACTION_V2_SINCE: i16 = 5;
 
 /// Passes the request to the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
-    let version = if request.header.version >= NEXT_EPOCH_SINCE { BUMPS_SINCE } else { 0 };
+    let version = if request.header.version >= TRANSACTION_V2_SINCE { BUMPS_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
     broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())

@@ -21,10 +21,10 @@ use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Clients before this version treat COORDINATOR_LOAD_IN_PROGRESS as fatal (KAFKA-9656).
-const LOADING_SINCE: i16 = 2;
+const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 const ABORTABLE_SINCE: i16 = 4;
 /// First version of transaction protocol 2 (KIP-890).
-const ADDS_SINCE: i16 = 5;
+const ADDS_PARTITIONS_SINCE: i16 = 5;
 /// First version with topic ids, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
 const TOPIC_IDS_SINCE: i16 = 6;
 
@@ -57,8 +57,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         CommitTopic { name, id: requested.topic_id.0, partitions: partitions.collect() }
     });
 
-    let txn_verification =
-        TxnVerification::configured(&broker.image, &body.transactional_id, request.header.version >= ADDS_SINCE);
+    let txn_verification = TxnVerification::configured(
+        &broker.image,
+        &body.transactional_id,
+        request.header.version >= ADDS_PARTITIONS_SINCE,
+    );
     let commit = CommitRequest {
         version: request.header.version,
         group: (&*body.group_id).into(),
@@ -83,7 +86,9 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 pub(crate) fn response(reply: &CommitReply, version: i16) -> TxnOffsetCommitResponse<'_> {
     let partition = |&(partition_index, error): &(i32, ErrorCode)| {
         let code = match error {
-            ErrorCode::CoordinatorLoadInProgress if version < LOADING_SINCE => ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::CoordinatorLoadInProgress if version < LOAD_IN_PROGRESS_SINCE => {
+                ErrorCode::CoordinatorNotAvailable
+            }
             ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
             ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if version < TOPIC_IDS_SINCE => {
                 ErrorCode::IllegalGeneration

@@ -16,12 +16,13 @@ use protocol::messages::create_partitions::{
 };
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 3;
+const STRICT_QUOTA_SINCE: i16 = 3;
 
 /// Adds partitions to topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreatePartitionsRequest::decode)?;
-    let (mut plan, mut mutations) = (planning.controller.plan(), MutationQuota::of(planning, request, STRICT_SINCE));
+    let (mut plan, mut mutations) =
+        (planning.controller.plan(), MutationQuota::of(planning, request, STRICT_QUOTA_SINCE));
     let mut results = Vec::new();
     for (topic, unique) in unique_topics(&body.topics, |topic| &topic.name) {
         let current = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());

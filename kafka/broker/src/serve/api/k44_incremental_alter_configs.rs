@@ -19,7 +19,7 @@ use protocol::messages::incremental_alter_configs::{
 };
 
 /// Whether a request has only BROKER_LOGGER resources, which each node alters for itself.
-pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
+pub(crate) fn alters_only_loggers<C: Chunk>(request: &Request<C>) -> bool {
     request.header.key == IncrementalAlterConfigsRequest::KEY
         && request
             .body(IncrementalAlterConfigsRequest::decode)

@@ -40,11 +40,11 @@ const LAG_SINCE: i16 = 1;
 /// encoded.
 const PARTITIONS_MAX: usize = 100_000;
 /// How long another broker has to report its offsets.
-const ENDS_MS: u64 = 5_000;
+const LIST_OFFSETS_TIMEOUT_MS: u64 = 5_000;
 
 /// A request that waits for summaries and log offsets.
 #[derive(Debug)]
-pub(crate) struct Description {
+pub(crate) struct PendingDescribeOffsets {
     origin: Origin,
     header: Header,
     /// The response without offsets, and the summaries so far.
@@ -61,7 +61,7 @@ type Lookup = (PartitionKey, i64);
 
 /// Identifies a ListOffsets request to another broker: the id of the waiting request, and the timestamp looked up.
 #[derive(Debug)]
-pub(crate) struct EndsCall(u64, i64);
+pub(crate) struct ListOffsetsCall(u64, i64);
 
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let mut groups = request.body(DescribeShareGroupOffsetsRequest::decode)?.groups;
@@ -127,8 +127,14 @@ pub(crate) fn read_offsets<S: Storage>(
         for timestamp in [EARLIEST, LATEST] {
             let mut request = list_ends(&partitions, &|id| broker.image.topic_name(id));
             request.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.timestamp = timestamp);
-            let (call, purpose) = (Call::of(request), EndsCall(id, timestamp).into());
-            broker.cluster.links.call(&to, Channel::ShareLag, call, purpose, broker.now.mono_ms + ENDS_MS);
+            let (call, purpose) = (Call::of(request), ListOffsetsCall(id, timestamp).into());
+            broker.cluster.links.call(
+                &to,
+                Channel::ShareLag,
+                call,
+                purpose,
+                broker.now.mono_ms + LIST_OFFSETS_TIMEOUT_MS,
+            );
             missing += 1;
         }
         broker.cluster.wake_ms = 0;
@@ -143,7 +149,7 @@ pub(crate) fn read_offsets<S: Storage>(
     let (origin, header, missing) = (pending.origin, pending.header.clone(), missing + local.len() + 1);
     broker
         .share_offset_requests
-        .insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), missing });
+        .insert(id, PendingDescribeOffsets { origin, header, groups, local, offsets: HashMap::new(), missing });
     broker.send_to_owners(id, lookups);
     resolve(broker, id, |_| {});
 }
@@ -183,7 +189,7 @@ fn response_skeleton<S: Storage>(
     (group, keys)
 }
 
-pub(crate) fn summary_read<S: Storage>(
+pub(crate) fn handle_summary<S: Storage>(
     broker: &mut Broker<S>,
     id: u64,
     group: usize,
@@ -193,7 +199,7 @@ pub(crate) fn summary_read<S: Storage>(
     resolve(broker, id, |it| _ = it.groups[group].1.insert(key, summary));
 }
 
-pub(crate) fn local_end_read<S: Storage>(
+pub(crate) fn handle_local_offset<S: Storage>(
     broker: &mut Broker<S>,
     reply_to: ReplyTo,
     end: Result<TimestampAndOffset, ErrorCode>,
@@ -203,9 +209,9 @@ pub(crate) fn local_end_read<S: Storage>(
     });
 }
 
-pub(crate) fn remote_ends_read<S: Storage>(
+pub(crate) fn handle_remote_offsets<S: Storage>(
     broker: &mut Broker<S>,
-    EndsCall(id, timestamp): EndsCall,
+    ListOffsetsCall(id, timestamp): ListOffsetsCall,
     outcome: &Outcome<S::Chunk>,
 ) {
     let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
@@ -214,7 +220,7 @@ pub(crate) fn remote_ends_read<S: Storage>(
 }
 
 /// Stores one result, and responds after the last.
-fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
+fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut PendingDescribeOffsets)) {
     let Some(pending) = broker.share_offset_requests.get_mut(&id) else { unreachable!("a request outlives its parts") };
     store(pending);
     pending.missing -= 1;
@@ -225,7 +231,10 @@ fn resolve<S: Storage>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut 
     }
 }
 
-fn respond<S: Storage>(broker: &mut Broker<S>, Description { origin, header, groups, offsets, .. }: Description) {
+fn respond<S: Storage>(
+    broker: &mut Broker<S>,
+    PendingDescribeOffsets { origin, header, groups, offsets, .. }: PendingDescribeOffsets,
+) {
     let mut response = DescribeShareGroupOffsetsResponse::default();
     for (mut group, summaries) in groups {
         for topic in &mut group.topics {

@@ -13,7 +13,7 @@ mod remote_deletions;
 mod replicas;
 pub(crate) mod streams_topics;
 
-use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
+use crate::api::k90_describe_share_group_offsets::{ListOffsetsCall, handle_remote_offsets};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Channel, Links, Outcome};
@@ -75,7 +75,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -326,7 +326,7 @@ impl<S: Storage> Broker<S> {
                 self.persister.handle_response(self.now, &self.image, call, outcome);
                 self.drain_persister();
             }
-            Purpose::ShareLag(call) => remote_ends_read(self, call, outcome),
+            Purpose::ShareLag(call) => handle_remote_offsets(self, call, outcome),
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
         }
     }

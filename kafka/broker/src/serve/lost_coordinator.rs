@@ -17,7 +17,7 @@ use crate::metadata::MetadataImage;
 /// in the first second.
 const STALLED_MS: u64 = 3_000;
 /// How long librdkafka caches a coordinator that it does not use.
-const CACHED_MS: u64 = 15 * 60_000;
+const COORDINATOR_CACHE_MS: u64 = 15 * 60_000;
 
 impl Connections {
     /// Starts to watch the transaction of a connection that has sent AddOffsetsToTxn, until its EndTxn.
@@ -27,14 +27,14 @@ impl Connections {
             name.starts_with("confluent-kafka") || name.contains("rdkafka") || version.contains("rdkafka")
         });
         conn.is_committing_offsets = is_librdkafka;
-        if is_librdkafka && self.broker_left_ms.is_some_and(|left_ms| now_ms < left_ms + CACHED_MS) {
+        if is_librdkafka && self.broker_left_ms.is_some_and(|left_ms| now_ms < left_ms + COORDINATOR_CACHE_MS) {
             self.check_later(id, now_ms);
         }
     }
 
     /// If a broker has left between the two images, schedules a check of every connection that is committing offsets.
     pub(super) fn follow_brokers(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
-        // A node that has just started was absent itself.
+        // If this node has just been unfenced, it is itself a broker that was missing from Metadata responses.
         let me = new.settings().node_id;
         let has_returned = !old.is_alive(me) && new.is_alive(me) && new.members().brokers.len() > 1;
         if !has_returned && old.members().brokers.keys().all(|id| !old.is_alive(*id) || new.is_alive(*id)) {

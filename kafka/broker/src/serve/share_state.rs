@@ -26,7 +26,8 @@ impl<S: Storage> Broker<S> {
         deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
     }
 
-    /// Runs once per tick, so that its operations share messages, requests and record batches.
+    /// Drives the persister and the share coordinator. It runs once per tick, so that their operations share messages,
+    /// requests and record batches.
     pub(super) fn drive_share_state(&mut self) {
         if !self.is_share_state_due() {
             return;
@@ -84,7 +85,7 @@ impl<S: Storage> Broker<S> {
                 Caller::Partition => self.with_share_leader(|leader, cx| leader.handle_persisted(cx, &key, result)),
                 Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, (key.partition, result)),
                 Caller::Offsets(id, group) => {
-                    k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)
+                    k90_describe_share_group_offsets::handle_summary(self, id, group, key.partition, result)
                 }
                 Caller::Group(token) => {
                     self.coordinators.groups.coordinator.share_state_changed(

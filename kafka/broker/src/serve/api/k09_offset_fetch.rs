@@ -31,9 +31,9 @@ const GROUPS_SINCE: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
 /// First version in which a partition without an offset is not an error.
-const NONE_SINCE: i16 = 1;
+const MISSING_OFFSET_OK_SINCE: i16 = 1;
 /// First version with a top-level error code.
-const TOP_ERROR_SINCE: i16 = 2;
+const TOP_LEVEL_ERROR_SINCE: i16 = 2;
 
 /// Looks up the offsets of one request.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -70,7 +70,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Makes the client retry. The request has either groups or topics.
+/// A COORDINATOR_LOAD_IN_PROGRESS response, which makes the client retry. Depending on its version, the request has
+/// either groups or topics.
 fn loading_response<'a>(body: &OffsetFetchRequest<'a>, version: i16) -> OffsetFetchResponse<'a> {
     let error_code = ErrorCode::CoordinatorLoadInProgress.code();
     let groups = body.groups.iter().map(|group| OffsetFetchResponseGroup {
@@ -87,7 +88,7 @@ fn loading_response<'a>(body: &OffsetFetchRequest<'a>, version: i16) -> OffsetFe
         });
         OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
     });
-    let error_code = if (TOP_ERROR_SINCE..GROUPS_SINCE).contains(&version) { error_code } else { 0 };
+    let error_code = if (TOP_LEVEL_ERROR_SINCE..GROUPS_SINCE).contains(&version) { error_code } else { 0 };
     OffsetFetchResponse { error_code, groups: groups.collect(), topics: topics.collect(), ..Default::default() }
 }
 
@@ -182,7 +183,7 @@ fn encode_group<'a, S: Storage>(
 
 /// The response of versions 0 to 7. Versions 0 and 1 have errors only per partition.
 fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16) -> OffsetFetchResponse<'a> {
-    if result.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
+    if result.error != ErrorCode::None && version >= TOP_LEVEL_ERROR_SINCE {
         return OffsetFetchResponse { error_code: result.error.code(), ..OffsetFetchResponse::default() };
     }
     let missing = match result.error {
@@ -192,7 +193,7 @@ fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16
 
     let topics = visible(access, result).map(|(topic, found, is_denied)| {
         let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let error = if version < NONE_SINCE && committed.is_none() { missing } else { result.error };
+            let error = if version < MISSING_OFFSET_OK_SINCE && committed.is_none() { missing } else { result.error };
             let it = encode_partition(result, topic, is_denied, *index, committed.as_ref(), error);
             OffsetFetchResponsePartition {
                 partition_index: it.partition_index,
@@ -208,7 +209,7 @@ fn encode_single<'a>(access: Access<'_>, result: &'a OffsetsResult, version: i16
 }
 
 /// The topics of a result, and whether each is unauthorized. Unauthorized topics are left out if the request was for
-/// all.
+/// all topics.
 fn visible<'a>(
     access: Access<'_>,
     result: &'a OffsetsResult,

@@ -2,7 +2,8 @@
 //!
 //! Behaviour: each topic succeeds or fails on its own; a name that appears twice is INVALID_REQUEST. -1 partitions or
 //! replicas take the broker's defaults. A manual assignment numbers its partitions from 0 without gaps and leaves both
-//! counts at -1. `validate_only` checks and changes nothing. The response is sent once the topics are writable.
+//! counts at -1. `validate_only` validates the request without changing anything. The response is sent once the topics
+//! are writable.
 //!
 //! KIPs: 4, 464 (defaults), 525 (configuration in the response from version 5 on), 516 (topic id from 7 on).
 //!
@@ -25,12 +26,12 @@ use protocol::messages::create_topics::{
 use security::acl::{Operation, Resource};
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 6;
+const STRICT_QUOTA_SINCE: i16 = 6;
 
 /// Plans the creation of topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let mut mutations = MutationQuota::of(planning, request, STRICT_SINCE);
+    let mut mutations = MutationQuota::of(planning, request, STRICT_QUOTA_SINCE);
     let Planning { controller, access, .. } = planning;
     let mut plan = controller.plan();
     let mut topics: Vec<CreatableTopicResult<'static>> = Vec::new();

@@ -3,8 +3,8 @@
 //! Behaviour: the response is sent once the decision is durable, and the markers follow. A retry gets the same
 //! response. Version 5 bumps the epoch with every transaction, and returns the producer id and epoch for the next one.
 //!
-//! KIPs: 98, 588, 890. Deviations: it waits as AddPartitionsToTxn does. A version 5 commit of a transaction that has
-//! timed out is PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
+//! KIPs: 98, 588, 890. Deviations: like AddPartitionsToTxn, it waits while the previous transaction is completing. A
+//! version 5 commit of a transaction that has timed out is PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
@@ -15,12 +15,12 @@ use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
 
 /// First version of transaction protocol 2 (KIP-890).
-const NEXT_EPOCH_SINCE: i16 = 5;
+const TRANSACTION_V2_SINCE: i16 = 5;
 
 /// Passes the request to the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
-    let version = if request.header.version >= NEXT_EPOCH_SINCE { BUMPS_SINCE } else { 0 };
+    let version = if request.header.version >= TRANSACTION_V2_SINCE { BUMPS_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
     broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())

@@ -1,9 +1,10 @@
 //! CreatePartitions, key 37, versions 0 to 3.
 //!
 //! Behaviour: raises the number of partitions, never lowers it: a count that is not above the current one is
-//! INVALID_PARTITIONS. A topic that is named twice is INVALID_REQUEST. `validate_only` checks and changes nothing.
+//! INVALID_PARTITIONS. A topic that is named twice is INVALID_REQUEST. `validate_only` validates the request without
+//! changing anything.
 //!
-//! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
+//! KIPs: 195, 599 (THROTTLING_QUOTA_EXCEEDED, version 3). Deviations: none known.
 
 use super::controller_request::{Change, Planning, error_of, unique_topics};
 use super::mutation_quota::MutationQuota;
@@ -15,12 +16,13 @@ use protocol::messages::create_partitions::{
 };
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 3;
+const STRICT_QUOTA_SINCE: i16 = 3;
 
 /// Adds partitions to topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreatePartitionsRequest::decode)?;
-    let (mut plan, mut mutations) = (planning.controller.plan(), MutationQuota::of(planning, request, STRICT_SINCE));
+    let (mut plan, mut mutations) =
+        (planning.controller.plan(), MutationQuota::of(planning, request, STRICT_QUOTA_SINCE));
     let mut results = Vec::new();
     for (topic, unique) in unique_topics(&body.topics, |topic| &topic.name) {
         let current = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());

@@ -1,4 +1,4 @@
-//! Listening sockets, and how a shard opens TCP on them.
+//! Listening sockets, and the `Binding` that starts a shard's TCP transport on them.
 
 use crate::{TcpDialer, TcpTransport};
 use engine::shard::Io;

@@ -30,10 +30,10 @@ pub(crate) const TLS_SEND_BYTES_SOFT: usize = 256 << 10;
 /// The largest ciphertext buffer that a shard keeps for reuse, in bytes.
 pub(crate) const SPARE_CIPHERTEXT_BYTES_MAX: usize = 2 << 20;
 
-/// The pause between handshake steps while requests are arriving, in microseconds. It fits a request, and allows 2,000
-/// steps per second.
+/// The pause between handshake steps while requests are arriving, in microseconds. It leaves time to serve a request,
+/// and allows 2,000 steps per second.
 pub(crate) const HANDSHAKE_PAUSE_US: u64 = 500;
 
-/// The size of a TLS receive while a frame still needs at least this many bytes: few receives, each within the CPU
-/// cache.
+/// The size of a TLS receive while a frame still needs at least this many bytes: large enough to need few receives, and
+/// small enough for the CPU cache.
 pub(crate) const TLS_RECEIVE_BYTES: usize = 256 << 10;

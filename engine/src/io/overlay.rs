@@ -188,7 +188,7 @@ impl Overlay {
         Ok(OpenFile { contents, original })
     }
 
-    /// Only for files. Recovery renames a directory only to get a foreign one out of its way.
+    /// Renames a file. Directories are not supported: recovery renames one only to move a foreign directory aside.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file @ Node::File(_) = self.find(from)? else { return Err(ErrorKind::ReadOnlyFilesystem.into()) };
         self.set(from, Node::Removed);
@@ -200,7 +200,7 @@ impl Overlay {
         self.find(dir)?;
         let mut op = Op::List { path: dir.to_owned(), entries: Vec::new() };
         match perform(&mut op, -1).result {
-            // Otherwise the directory exists only in the overlay.
+            // `NotFound` means that the directory exists only in the overlay.
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }

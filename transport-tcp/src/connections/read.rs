@@ -98,7 +98,7 @@ impl TcpTransport {
         }
 
         self.budget.account(before, conn.channel.cost_bytes());
-        // A connection may exceed the budget only until the frame for which it was allowed to is complete.
+        // The permit to exceed the budget lasts only until the current frame is complete.
         if count > 0 || !conn.channel.inbound.is_in_body() {
             self.budget.revoke_overcommit_permit(conn.id);
         }
@@ -132,8 +132,8 @@ impl TcpTransport {
         };
         let is_budget_exhausted = self.budget.is_exhausted();
 
-        // At its own limits, the connection is advanced again by its next response. For the budget, it joins `paused`.
-        // Either way the timeout of its partial frame is paused, because the delay is not the peer's.
+        // A connection at its own limits resumes with its next response, and one over the shard's budget waits in
+        // `paused`. Either way the timeout of its partial frame is paused, because the delay is not the peer's.
         if !conn.channel.can_read_request(&self.limits) {
             return conn.channel.frame_timeout_mut().pause();
         }

@@ -9,7 +9,7 @@ use transport::server::ServerTransport;
 use transport::{Admission, Limits};
 use transport_tcp::{Migration, TcpTransport};
 
-/// A world around the transport of shard 0, and the transport of shard 1.
+/// Returns a `World` that drives the transport of shard 0, and the transport of shard 1.
 fn shards() -> (World, TcpTransport, Arc<Admission>) {
     let limits = Limits { idle_ms: Some(60_000), ..Limits::default() };
     let admission = Arc::new(Admission::unlimited());

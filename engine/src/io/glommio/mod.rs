@@ -3,7 +3,7 @@
 //! ```text
 //!  submit ─ sockets, reads, writes, syncs ─▶ queue ── tasks ─▶ executor ─▶ reap
 //!         ─ paths, lengths, space ────────▶ disk threads ─── adopt files ─▶ reap
-//!         ─ timers ─▶ a table here; park runs the executor no longer than to the earliest
+//!         ─ timers ─▶ a table here; park runs the executor until the earliest at most
 //! ```
 //! glommio's ops need its executor, which runs only inside park and reap, where each op becomes a task. A reap that
 //! does not follow a park runs the executor for one iteration, which submits and completes I/O.
@@ -13,7 +13,8 @@
 //! * It has no synchronous write: a write followed by a flush.
 //! * It lacks vectored sends, receives into uninitialized memory, and accepts on a shared listener: non-blocking system
 //!   calls, once its stream reports readiness.
-//! * It lacks GSO, GRO and control messages: the same. A full socket is retried after a millisecond.
+//! * It lacks GSO, GRO and control messages: non-blocking system calls too. A send on a full socket is retried after a
+//!   millisecond.
 //! * It cannot adopt a direct file or open one with O_EXCL: a disk thread opens it, and glommio reopens
 //!   `/proc/self/fd/N`.
 //! * An empty file misleads its test for polled I/O: a temporary file is opened first.
@@ -65,8 +66,8 @@ const RINGS: usize = 3;
 /// executor sleep despite ready tasks, so it must never happen.
 const PREEMPT: Duration = Duration::from_secs(24 * 3600);
 
-/// The longest park while more ops are in flight than a ring has entries. So many completions also preempt the tasks,
-/// with the same effect.
+/// The longest park while more ops are in flight than a ring has entries. That many completions also preempt the tasks,
+/// so the executor may sleep despite ready ones.
 const OVERLOADED_PARK: Duration = Duration::from_millis(5);
 
 /// The opcodes that glommio needs. It aborts the process if one is missing, so they are probed first.
@@ -202,7 +203,7 @@ async fn next_iteration() {
     drop(other_end);
 }
 
-/// Creates the executor, and returns it with the entries per ring. Those are halved on ENOMEM.
+/// Creates the executor, and returns it with the number of entries per ring, which is halved on ENOMEM.
 fn executor() -> Result<(LocalExecutor, usize), UringRefused> {
     let mut entries = *RING_ENTRIES.end();
     loop {
@@ -309,7 +310,7 @@ impl KernelDriver for GlommioDriver {
         self.rings.iter().try_for_each(|ring| rings::hold(*ring, files))
     }
 
-    /// Its streams belong to its executor.
+    /// A glommio stream is bound to the executor that created it.
     fn supports_migration(&self) -> bool {
         false
     }

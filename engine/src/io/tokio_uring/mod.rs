@@ -3,7 +3,7 @@
 //! ```text
 //!  submit ─ sockets, reads, writes ────────▶ queue ── futures ─▶ runtime ─▶ reap
 //!         ─ paths, flushes, allocation ───▶ thread pools ─────────────────▶ reap
-//!         ─ timers ─▶ a table here; park runs the runtime no longer than to the earliest
+//!         ─ timers ─▶ a table here; park runs the runtime until the earliest at most
 //! ```
 //! tokio-uring's ops need its runtime, which runs only inside park and reap. The runtime waits in epoll, for the ring
 //! and for the wake-up eventfd. It submits only before it waits, and reads completions only once the ring is readable.
@@ -154,7 +154,7 @@ impl TokioUringDriver {
     }
 }
 
-/// Creates the runtime, and returns it with its ring's entries. Those are halved on ENOMEM.
+/// Creates the runtime, and returns it with the number of ring entries, which is halved on ENOMEM.
 fn runtime() -> Result<(Runtime, u32), UringRefused> {
     let mut ring = tokio_uring::uring_builder();
     // Deferred task work would need waits in the ring, and the runtime waits in epoll.
@@ -275,7 +275,8 @@ impl Drop for TokioUringDriver {
             tracing::warn!("the kernel still holds buffers of a dropped driver; their memory is leaked");
             return;
         }
-        // SAFETY: neither is used again. What is in flight goes first: its eventfd is registered with the runtime.
+        // SAFETY: neither is used again. `in_flight` is dropped first, because its eventfd is registered with the
+        // runtime.
         unsafe {
             ManuallyDrop::drop(&mut self.in_flight);
             ManuallyDrop::drop(&mut self.runtime);

@@ -55,9 +55,9 @@ pub(crate) struct Requester {
 #[derive(Debug)]
 pub(crate) struct Sessions {
     by_id: BTreeMap<i32, Session>,
-    /// The most sessions of consumers.
+    /// The maximum number of consumer sessions.
     consumer_slots: usize,
-    /// The most sessions of followers and observers.
+    /// The maximum number of follower and observer sessions.
     privileged_slots: usize,
     /// For consumers: this shard's share of `fetch.sessions.bytes.max`.
     pub(crate) memory: Pool,

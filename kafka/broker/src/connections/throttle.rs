@@ -48,7 +48,7 @@ impl Allowance {
             let entity: Entity =
                 parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect_map();
             let per_second = *quotas.get(&entity)?.get(kind.key())?;
-            // Connections share a meter if they agree in the parts that the entity has.
+            // Connections share a meter if their user, client id or both match, whichever the quota entity specifies.
             let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
             Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
         })

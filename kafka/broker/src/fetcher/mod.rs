@@ -58,7 +58,7 @@ pub(crate) enum FetchCall {
     DurableAck { leader: i32, positions: Positions },
     /// A ListOffsets request for the leader's log start offsets, after fetches from these positions got OFFSET_OUT_OF_RANGE.
     LogStartOffsets(Positions),
-    /// The same for the leader's local log start offsets, after OFFSET_MOVED_TO_TIERED_STORAGE.
+    /// A ListOffsets request for the leader's local log start offsets, after OFFSET_MOVED_TO_TIERED_STORAGE.
     LocalStartOffsets(Positions),
     /// An ApiVersions request that makes a Ringlog leader complete the delayed fetches ahead of it.
     Interrupt,

@@ -69,8 +69,8 @@ impl Fetcher {
 
     /// Copies `positions_to_refresh` from the logs into the session. Returns whether a fetch may be sent.
     ///
-    /// `adapt` adjusts a position for the leader, and returns false if no fetch may be sent with it yet. `backoffs` learns when the first
-    /// backoff of a partition ends.
+    /// `adapt` adjusts a position for the leader, and returns false if no fetch may be sent with it yet. `backoffs` is
+    /// set to wake when the first backoff of a partition ends.
     pub(super) fn refresh_positions<S: Storage>(
         &mut self,
         partitions: &mut Partitions<S>,

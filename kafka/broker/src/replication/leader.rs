@@ -98,8 +98,8 @@ impl FollowerProgress {
             && (self.durable_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
     }
 
-    /// Raises the offsets in `fetch` to those in `last`, so that an overtaken fetch does not set the follower's progress back.
-    /// Outside the ISR, though, the follower may really have restarted its log.
+    /// Raises the offsets in `fetch` to those in `last`, so that an out-of-order fetch does not set the follower's
+    /// progress back. Outside the ISR, though, the follower may really have restarted its log.
     fn keep_progress(&self, fetch: &mut ReplicaFetch, last: &ReplicaFetch, fetch_offset: Offset) {
         let is_same_log = fetch_offset.0 >= last.durable_offset && fetch.partition_epoch == last.partition_epoch;
         if self.is_in_isr || is_same_log {

@@ -168,14 +168,14 @@ impl Repair {
         self.due_ms = self.due_ms.map(|ms| ms.min(latest_ms));
     }
 
-    /// Ends the backoff, and resets its growth.
+    /// Ends the backoff, and caps the next one at its length after [`PASSES_MIN`] failed passes.
     pub(crate) fn retry_now(&mut self) {
         self.failed_passes = self.failed_passes.min(PASSES_MIN);
         self.due_ms = self.due_ms.map(|_| 0);
     }
 
-    /// The lowest offset after the unsupplied one that any peer has. `None` unless every peer has confirmed that it lacks the
-    /// unsupplied offset.
+    /// The lowest log start offset of the peers whose logs begin after the start of the range that none supplied.
+    /// `None` unless every peer has confirmed that it lacks that start.
     pub(crate) fn oldest_peer_offset(&self) -> Option<i64> {
         self.unsupplied.as_ref()?.iter().try_fold(i64::MAX, |oldest, (_, failure)| match failure {
             PeerFailure::StartsAt(start) => Some(oldest.min(*start)),

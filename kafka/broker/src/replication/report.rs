@@ -46,7 +46,7 @@ pub(crate) struct LogState {
     pub(crate) lacks_start: bool,
     /// The log replaces one that was set aside, and has not been in sync since.
     pub(crate) is_partial_copy: bool,
-    /// How many offsets a [`ReportedCompleteness::Damaged`] log would give up.
+    /// How many offsets a [`ReportedCompleteness::Damaged`] log would discard.
     pub(crate) unreadable: i64,
 }
 
@@ -62,7 +62,8 @@ pub(crate) enum ReportedCompleteness {
     Suspect = 2,
     /// The replica cannot lead.
     Unavailable = 3,
-    /// Recovery found damage that no running replica can repair. This replica can lead only by giving those records up.
+    /// Recovery found damage that no running replica can repair. This replica can lead only by discarding those
+    /// records.
     Damaged = 4,
 }
 

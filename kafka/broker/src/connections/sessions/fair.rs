@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Bytes that a new or idle partition is sent ahead of the backlogged ones.
 const CREDIT_BYTES: i64 = 64 << 10;
-/// The most bytes that count against a partition from the time when the link was not saturated.
+/// The limit on the bytes that a partition is charged for traffic from before the link was saturated.
 const DEBT_BYTES_MAX: i64 = 256 << 10;
 
 #[derive(Debug, Default)]

@@ -15,7 +15,8 @@ impl Backoff {
         self.until_ms
     }
 
-    /// Delays the next attempt. Returns true for the first of a series, which is worth logging. A long pause ends a series.
+    /// Delays the next attempt. Returns true for the first of consecutive failures, which should be logged. A long
+    /// pause resets the backoff.
     pub(super) fn extend(&mut self, now_ms: u64) -> bool {
         let is_first = self.delay_ms == 0 || now_ms > self.until_ms + 2 * DELAY_MS_MAX;
         self.delay_ms = if is_first { DELAY_MS_MIN } else { (self.delay_ms * 2).min(DELAY_MS_MAX) };

@@ -30,8 +30,8 @@ impl<C> Partition<C> {
         if self.remote_epochs().is_empty() { self.offsets.local_start() } else { self.offsets.log_start() }
     }
 
-    /// The epochs that begin below the local log. A summary that does not reach it may lack some, and would make a follower that has
-    /// them truncate, so it is not used.
+    /// The epochs that begin below the local log. A summary that ends below the local log is not used: it may lack
+    /// epochs, and a follower that has them would truncate.
     fn remote_epochs(&self) -> &[EpochStart] {
         let local_start = self.offsets.local_start();
         let remote = self.tiered().filter(|remote| {
@@ -56,7 +56,7 @@ fn epoch_end(epochs: &[EpochStart], epoch: i32, end: Offset) -> Option<(i32, i64
     Some((found.epoch, next.map_or(end.0, |next| next.start)))
 }
 
-/// The first local epoch may have begun in the remote tier.
+/// Concatenates the remote and local epochs. An epoch that spans both tiers keeps its remote start offset.
 fn join(remote: &[EpochStart], local: &[(i32, i64)]) -> Vec<EpochStart> {
     let last_remote = remote.iter().map(|entry| entry.epoch).max();
     let newer = local.iter().filter(|(epoch, _)| Some(*epoch) > last_remote);

@@ -31,7 +31,8 @@ pub(super) struct StateFile {
     pub(super) summary: Option<Summary>,
     /// Present while the local log begins where it was restarted.
     pub(super) initial_producers: Option<InitialProducers>,
-    /// Replaces the fields above if the local log turns out to begin there. Otherwise the restart did not happen.
+    /// A pending restart of the local log. It replaces the fields above if the log begins at its offset after a crash,
+    /// and is discarded otherwise.
     pub(super) restart: Option<RestartPoint>,
 }
 
@@ -51,7 +52,7 @@ pub(super) struct RestartPoint {
 }
 
 impl StateFile {
-    /// Decides an interrupted restart, by where storage's log begins.
+    /// Completes or discards an interrupted restart, depending on the local log start offset.
     pub(super) fn resolve_restart(&mut self, local_start: Offset) {
         if let Some(point) = self.restart.take().filter(|point| point.producers.offset == local_start) {
             (self.log_start, self.is_log_start_known, self.verified_end) = (point.log_start, true, local_start);

@@ -1,13 +1,13 @@
 //! One shard's view of the bucket's health, from the results of its requests. Nothing polls the bucket.
 //!
-//! An outage ends with a success that disproves it. A successful read does not disprove a failed write: with read-only credentials
-//! a leader alternates between the two. An outage also ends once nothing has failed for a while, since the request that failed may
-//! never be repeated.
+//! An outage ends with a successful request, but a read does not end one that a write caused: with read-only
+//! credentials, successful reads and failed writes alternate. An outage also ends once nothing has failed for a while,
+//! since the request that failed may never be repeated.
 
 use tiering::journal::JournalRequest;
 use tiering::request::{Failure, Operation, Request};
 
-/// Longer than a read that times out, plus the longest backoff before it.
+/// An outage expires after this time without a failure. It exceeds a read's timeout plus the longest backoff.
 const QUIET_MS: u64 = 120_000;
 
 /// A run of failed requests.
@@ -19,7 +19,7 @@ pub struct BucketFailure {
     pub cause: String,
 }
 
-/// What a request needs of the bucket.
+/// The kind of access to the bucket that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Read,
@@ -39,7 +39,7 @@ impl Access {
     }
 }
 
-/// The successes that end an outage, from the most to the fewest.
+/// Which successful requests end an outage, in order of increasing strictness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum EndedBy {
     AnySuccess,

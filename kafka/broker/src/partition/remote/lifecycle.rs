@@ -26,7 +26,8 @@ impl<S: Storage> Partitions<S> {
             return;
         }
 
-        // Without a file the log start offset is unknown. Its lower bound, 0, makes no follower delete and no consumer skip.
+        // Without a file the log start offset is unknown. Its lower bound, 0, is safe: no follower deletes records and
+        // no consumer skips any.
         let mut file = file.unwrap_or_default();
         file.resolve_restart(partition.offsets.local_start());
         file.verified_end = file.verified_end.min(partition.offsets.durable());
@@ -156,7 +157,7 @@ impl<C> Partition<C> {
         self.save_remote_state(store);
     }
 
-    /// Deletes the records that are only in the bucket from the log.
+    /// Raises the log start offset to the local one, which drops the records that are only in the bucket.
     fn disable_tiering(&mut self, store: &mut impl Storage) {
         marks::reached!("tiering: a replica dropped its remote tier");
         self.offsets.drop_remote_tier();
@@ -172,7 +173,7 @@ impl<C> Partition<C> {
     }
 }
 
-/// The settings to apply to a replica that was tiered at the metadata offset `enabled_at`, or else 0.
+/// The settings to apply to a replica. `enabled_at` is a metadata offset at which it was tiered, or 0 if it was not.
 fn resolve_config(image: &MetadataImage, topic: &TopicImage, enabled_at: i64) -> RemoteTopicConfig {
     let config = image.remote_config(topic);
     if config.is_enabled || is_really_disabled(enabled_at, image.version(), topic.overrides.contains_key(EVER_TIERED)) {

@@ -108,7 +108,7 @@ pub(crate) struct ShardRemote {
     pub(crate) journal_interval_ms: Option<u64>,
     /// The result of a [`RemoteCall::DeleteTopic`], until the broker takes it.
     pub(crate) topic_deletion: Option<Result<(), Failure>>,
-    /// The same for a [`RemoteCall::RestorePoint`].
+    /// The result of a [`RemoteCall::RestorePoint`], until the broker takes it.
     pub(crate) restore_point: Option<Result<Response, Failure>>,
     /// The version of the metadata whose brokers the tiering service was last given.
     pub(crate) members_version: Option<i64>,

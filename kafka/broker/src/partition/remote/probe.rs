@@ -1,4 +1,4 @@
-//! The check of the bucket at a node's start, so that a mistake shows before the first upload is due.
+//! The check of the bucket at a node's start, so that a misconfiguration is reported before the first upload is due.
 //!
 //! It is repeated until it passes. Until then its failures keep the outage in the cluster status.
 

@@ -7,7 +7,8 @@ use protocol::tiers::{PartitionTiers, Scope};
 
 const NO_BUCKET: &str = "it has replicas of a tiered topic, but no remote.log.storage.url";
 
-/// Uploads of transactions always wait for a few rounds. These are too long for that: a time, and a number of backup intervals.
+/// Uploads of transactional records normally wait for a few rounds (`region::rounds`). A wait is reported as a failure
+/// once it exceeds both this time and this number of backup intervals.
 const HOLD_MS_MAX: u64 = 60_000;
 const HOLD_INTERVALS_MAX: u64 = 10;
 

@@ -60,7 +60,8 @@ enum UnusablePoint {
     Producers(#[from] snapshot::SnapshotError),
 }
 
-/// The producer snapshot with which a recovered log was restarted, and its offset. It stands in until storage has one.
+/// The producer snapshot with which a recovered log was restarted, and its offset. It is used until storage has its own
+/// snapshot.
 pub(in crate::partition) fn initial_snapshot(store: &impl Storage, log: LogId) -> Option<(i64, Vec<u8>)> {
     let mut file = StateFile::decode(store.remote_state(log)?)?;
     file.resolve_restart(Offset(store.offsets(log).local_start));
@@ -77,7 +78,7 @@ impl<S: Storage> Partitions<S> {
             return;
         }
         if !self.remote.settings.has_bucket {
-            // This logs the cause.
+            // Without a bucket, `check_manifest` only logs a warning.
             return self.check_manifest(key);
         }
         let Some(remote) = partition.tiered_mut() else { return };
@@ -114,7 +115,7 @@ impl<S: Storage> Partitions<S> {
         result: Result<Response, Failure>,
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        // The leader has uploaded records, so it has another bucket.
+        // The leader has uploaded records, so a missing manifest means that it uses a different bucket.
         if matches!(&result, Ok(Response::Resumed(resumed)) if resumed.summary.sequence == 0) {
             self.remote.health.handle_missing_manifest(&partition.name, key.index, self.now_ms);
         }
@@ -191,7 +192,7 @@ impl<C> Partition<C> {
             (remote.confirmed_end, remote.lost) = (local_start, None);
             self.offsets.set_tiered_start(remote.file.log_start);
         } else if self.offsets.is_empty() {
-            // What was known of the old log may be of another history.
+            // The old log may have diverged, so its remote state is discarded.
             remote.file = StateFile { enabled_at: remote.file.enabled_at, ..StateFile::default() };
             (remote.confirmed_end, remote.lost) = (Offset(0), None);
         } else {

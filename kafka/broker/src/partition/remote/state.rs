@@ -33,7 +33,8 @@ pub(crate) struct RemoteLog {
     /// Like the file's verified end, but only by a summary that was obtained since the replica opened. The bucket may have
     /// changed while the broker was down.
     pub(super) confirmed_end: Offset,
-    /// Storage's upload hold, unless the producer snapshot is lower.
+    /// The upload hold: local retention deletes nothing at or above it. An older producer snapshot lowers the value
+    /// that storage gets.
     hold: Offset,
     /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
     pub(super) lost: Option<Range<Offset>>,
@@ -82,7 +83,8 @@ impl RemoteLog {
         self.file.summary.as_ref()
     }
 
-    /// If not, the replica opened without a state file, and its log start offset is only a lower bound until it has read the manifest.
+    /// Whether the log start offset is exact. A replica that opened without a state file has only a lower bound until
+    /// it has read the manifest.
     pub(crate) fn is_log_start_known(&self) -> bool {
         self.file.is_log_start_known || !self.config.is_enabled
     }
@@ -134,7 +136,7 @@ impl<C> Partition<C> {
         self.tiered().is_some_and(|remote| remote.durable_log_start > self.offsets.log_start())
     }
 
-    /// The first offset from `offset` on that is not among the records that were given up between the two tiers.
+    /// The first offset from `offset` on that is not among the records that were declared lost between the two tiers.
     #[inline]
     pub(in crate::partition) fn skip_tier_gap(&self, offset: Offset) -> Offset {
         let lost = self.remote.as_ref().and_then(|remote| remote.lost.as_ref());
@@ -192,7 +194,8 @@ impl<C> Partition<C> {
             store.write_remote_state(self.log, write.bytes.clone());
         }
 
-        // An earlier write must not allow what this one takes back.
+        // Forget earlier writes with a higher log start offset or hold, so that their completion cannot allow
+        // deletions.
         let pending = &mut remote.pending_writes;
         pending.retain(|it| it.bytes != write.bytes && it.log_start <= write.log_start && it.hold <= write.hold);
         let earlier_count = pending.len();

@@ -4,8 +4,9 @@
 //! it does not know its log start offset, when the last summary does not reach its local log, or when a reassignment is about to
 //! delete other replicas.
 //!
-//! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other replicas. If
-//! none has them, only these offsets are given up. The log start offset stays, because raising it would delete the whole remote tier.
+//! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other
+//! replicas. If none has them, only these offsets are declared lost and skipped. The log start offset stays, because
+//! raising it would delete the whole remote tier.
 
 use super::RemoteCall;
 use super::backoff::Backoff;
@@ -61,16 +62,16 @@ struct OwnLog {
 enum Verdict {
     /// The manifest has the replica's records from `log_start` up to `verified_end`. The older ones were deleted.
     Accept { log_start: Offset, verified_end: Offset },
-    /// The replica has seen a later manifest. The result was overtaken, or this is not the same bucket.
+    /// The replica has seen a later manifest. The response is stale, or this is not the same bucket.
     Outdated,
-    /// One of the two has records that an unclean election has dropped.
+    /// The manifest or the log has records that an unclean leader election has dropped.
     Diverged,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GapAction {
     Repair,
-    /// Give the gap up below this offset.
+    /// Declare the part of the gap below this offset lost.
     GiveUp(Offset),
 }
 
@@ -83,7 +84,7 @@ impl<S: Storage> Partitions<S> {
         is_accepted
     }
 
-    /// Only the upload hold keeps a segment on disk.
+    /// Handles storage's event that a segment is due for local deletion, but is not known to be uploaded.
     pub(in crate::partition) fn handle_upload_hold_reached(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let (epoch, durable) = (partition.metadata.leader_epoch(), partition.offsets.durable());
@@ -303,15 +304,15 @@ impl<C> Partition<C> {
         })
     }
 
-    /// Every offset below this one is deleted, in the bucket, or given up.
+    /// Every offset below this one is deleted, in the bucket, or declared lost.
     pub(super) fn remote_end(&self) -> Offset {
         let verified_end = self.tiered().map_or(Offset(0), |remote| remote.file.verified_end);
         self.skip_tier_gap(verified_end.max(self.offsets.log_start()))
     }
 }
 
-/// Two logs that have the same leader epoch at one offset are equal up to there. So it is enough to compare the last offset that
-/// both have.
+/// Checks a summary against the replica's log. Two logs that have the same leader epoch at one offset are equal up to
+/// there. So it is enough to compare the last offset that both have.
 fn judge(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offset) -> Option<i32>) -> Verdict {
     // An older manifest is acceptable once the log no longer needs any record of the newer one.
     let (accepted_sequence, accepted_end) = own.accepted;
@@ -326,12 +327,12 @@ fn judge(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offset) -> O
         if (is_local || own_epoch.is_some()) && own_epoch != epoch_at(&summary.epochs, last) {
             return Verdict::Diverged;
         }
-        // The manifest's log start offset was durable on all in-sync replicas of this very history.
+        // The manifest matches the log, and its log start offset was durable on all in-sync replicas.
         if is_local {
             return Verdict::Accept { log_start: start.min(own.high_watermark), verified_end: end };
         }
     }
-    // Nothing shows that the manifest concerns the local records, so it says nothing about them.
+    // The manifest cannot be compared with any local record, so it is accepted only below the local log.
     Verdict::Accept { log_start: start.min(own.local_start), verified_end: end.min(own.local_start) }
 }
 
@@ -373,7 +374,7 @@ mod tests {
             (6, 10..200, 2, own, Diverged),
             // The manifest ends below the local log.
             (6, 10..40, 2, own, accept(10, 40)),
-            // A higher log start offset deletes local records only if they are of the same history, and committed.
+            // A higher log start offset deletes local records only if they match the manifest and are committed.
             (6, 55..60, 3, own, accept(55, 60)),
             (6, 75..90, 3, own, accept(70, 80)),
             (6, 90..99, 9, own, accept(50, 50)),

@@ -95,7 +95,8 @@ impl Scheduler {
         match queue {
             Queue::Bulk(number) => self.bulk.get(&number).map_or(&Window::default(), |it| &it.window).limits(),
             Queue::Quiet => {
-                // When many partitions become busy together, pipelined responses would queue until all of them have left.
+                // When many partitions become busy together, pipelined responses would pile up until all of those
+                // partitions have moved to bulk queues.
                 let in_flight =
                     if self.period.is_overloaded || self.last_period.is_overloaded { 1 } else { QUIET_IN_FLIGHT };
                 let bytes = (self.allowance() / 4).clamp(QUIET_BYTES, BULK_FETCH_BYTES_MAX);
@@ -174,7 +175,8 @@ impl Scheduler {
     fn split_by_traffic(&self, is_eligible: impl Fn(Queue, Traffic) -> bool) -> [Vec<(usize, PartitionKey)>; 2] {
         let eligible = self.period.partitions.iter().filter(|(key, traffic)| is_eligible(self.queue(key), **traffic));
         let mut light: Vec<_> = eligible.map(|(key, traffic)| (traffic.bytes, *key)).collect();
-        // Steady traffic counts a quarter: the first batch of a partition that is becoming busy must not displace it.
+        // Traffic that a partition also had in the last period is weighted by a quarter, so that the first batch of a
+        // partition that is becoming busy does not displace a steady one.
         light.sort_by_cached_key(|(bytes, key)| {
             bytes - self.last_period.partitions.get(key).map_or(0, |last| last.bytes.min(*bytes)) * 3 / 4
         });

@@ -1,5 +1,5 @@
-//! The round-trip time to a leader, from probes on their own connection. A fetch's latency would include its wait for records, and
-//! the very queue that is being sized.
+//! The round-trip time to a leader, from probes on their own connection. A fetch's latency would include its wait for
+//! records, and the queuing delay that the window itself causes.
 
 use crate::limits::{HORIZON_MS_MAX, HORIZON_MS_MIN, HORIZON_ROUND_TRIPS};
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ pub(crate) struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// The horizon: a window keeps in flight what its queue delivers in this time.
+    /// The horizon, a few round trips. A queue's window is its delivery rate multiplied by this time.
     pub(super) fn horizon_ms(&self) -> u64 {
         let round_trip_ms = self.samples_ms.iter().min().unwrap_or(&INITIAL_MS);
         (HORIZON_ROUND_TRIPS * round_trip_ms).clamp(HORIZON_MS_MIN, HORIZON_MS_MAX)

@@ -1,9 +1,10 @@
-//! Sizes a bulk queue by the bandwidth-delay product: it keeps in flight what its delivery rate brings within the horizon, which is
-//! a few round trips.
+//! Sizes a bulk queue by the bandwidth-delay product: its window is the delivery rate multiplied by the *horizon*,
+//! which is a few round trips.
 //!
-//! While the window is the bottleneck, all of it arrives in every round trip, so it grows exponentially. Once the link is, it settles
-//! at the queue's bandwidth times the horizon. Queues that share a link need no coordination: their windows add up like their rates.
-//! The window counts responses as well as bytes, because a response has at least one batch of any size.
+//! While the window is the bottleneck, all of it arrives in every round trip, so it grows exponentially. Once the link
+//! is the bottleneck, the window settles at the queue's bandwidth times the horizon. Queues that share a link need no
+//! coordination: their windows add up like their rates. The window counts responses as well as bytes, because a
+//! response has at least one batch of any size.
 
 use super::FetchLimits;
 use crate::limits::{
@@ -11,8 +12,8 @@ use crate::limits::{
 };
 use std::collections::VecDeque;
 
-/// Fetches among which the bytes are divided. The primary serves them one at a time. If its disk or CPU allowed fewer within the
-/// horizon, they would shrink, and the rate with them.
+/// The number of fetches into which a saturated window is divided. It is small because the primary serves them one at a
+/// time: if it completed fewer per horizon, the window and the rate would keep shrinking.
 const FETCHES: usize = 4;
 /// If one response takes this many horizons, pipelining gains nothing, and the second fetch might time out.
 const SLOW_HORIZONS: u64 = 8;

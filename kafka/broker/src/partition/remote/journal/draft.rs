@@ -30,7 +30,8 @@ impl Draft {
         self.batches.len()
     }
 
-    /// The size of the next read, when so many partitions share the remaining space. `None` if the object is full.
+    /// The size of the next read, when `partition_count` partitions share the remaining space. `None` if the object is
+    /// full.
     pub(super) fn next_read_bytes(&self, partition_count: usize) -> Option<usize> {
         let free_bytes = self.size_bytes_max.checked_sub(self.batches.len()).filter(|bytes| *bytes > 0)?;
         Some((free_bytes / partition_count.max(1)).clamp(READ_BYTES_MIN, BLOCK_BYTES))
@@ -58,7 +59,7 @@ impl Draft {
             end = offsets.end;
         }
 
-        // Growing step by step would copy the batches again and again.
+        // Reserve the full size at once, to avoid reallocations.
         if self.batches.is_empty() && !bytes.is_empty() {
             self.batches.reserve_exact(self.size_bytes_max + BLOCK_BYTES + EXTENT_SPARE_BYTES);
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tiering::journal::JournalRequest;
 use tiering::request::{BLOCK_BYTES, EXTENT_BYTES_MAX, Failure, Request, Response};
 
-/// The reads from memory that one tick makes, and their size. Requests of clients are served in between.
+/// The limits on the number and total size of in-memory reads per tick. Client requests are served between ticks.
 const READS_PER_TICK_MAX: usize = 64;
 const BYTES_PER_TICK_MAX: usize = 1 << 20;
 
@@ -23,7 +23,7 @@ const BYTES_PER_TICK_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) enum JournalCall {
     Survey,
-    /// Extents wait for the memory that the object holds.
+    /// The object counts against the upload memory budget until the write completes.
     Write {
         _memory: Charge,
     },
@@ -31,7 +31,7 @@ pub(crate) enum JournalCall {
 }
 
 impl<S: Storage> Partitions<S> {
-    /// The result of the ListOffsets sentinel for the journaled end.
+    /// The end offset of the backup, which ListOffsets returns for a special timestamp.
     pub(in crate::partition) fn journaled_end(&self, key: PartitionKey, current_epoch: i32) -> Result<i64, ErrorCode> {
         let partition = self.led_partition(&key, current_epoch)?;
         let known = self.remote.journal.journaled_end(key, partition.metadata.leader_epoch().0);

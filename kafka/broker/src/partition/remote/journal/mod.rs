@@ -7,8 +7,10 @@
 //!  +-----------------------------------------------------------------------------------------+
 //! ```
 //!
-//! The [leaders](super::leader) report their partitions when those change. So a produce does no work for the journal, and an
-//! idle shard has no timer. This module is the state machine; `drive` reads the logs and sends the requests.
+//! A *survey* reads each partition's newest progress from the journal, so that a new leader continues where its
+//! predecessor stopped. The [leaders](super::leader) report their partitions when those change. So a produce does no
+//! work for the journal, and an idle shard has no timer. This module is the state machine; `drive` reads the logs and
+//! sends the requests.
 
 mod draft;
 mod drive;
@@ -30,13 +32,14 @@ use tiering::journal::{NewObject, Progress, StreamId};
 use tiering::request::RemotePartition;
 use track::Track;
 
-/// For so many intervals, footers still list a partition that has moved away.
+/// The number of intervals for which object footers still list a partition that this shard no longer leads.
 const RETIRED_INTERVALS: u64 = 20;
 
-/// The cluster collects garbage once in so many intervals. Its shards take turns by chance.
+/// The average number of intervals between garbage collections in the cluster. Shards do not coordinate them.
 const COLLECTION_INTERVALS: u64 = 30;
 
-/// A stream's first collection is spread over so many intervals, because the shards of a cluster often start together.
+/// A stream's first garbage collection is at a random time within this many intervals, because the shards of a cluster
+/// often start together.
 const FIRST_COLLECTION_INTERVALS: u64 = 240;
 
 /// See the module comment. Times are monotonic milliseconds.
@@ -49,7 +52,7 @@ pub(super) struct Journal {
     /// `None` until the first survey.
     stream: Option<Stream>,
     phase: Phase,
-    /// A track may have work.
+    /// Some partition may have something to write in the next interval.
     is_awake: bool,
     next_interval_ms: u64,
     /// The partitions that have not reached their targets. Each read moves one to the back.
@@ -64,7 +67,8 @@ struct Stream {
     next_sequence: u64,
     /// `None` while a collection is in flight.
     next_collection_ms: Option<u64>,
-    /// Only a stream's own writes make it collect, so an idle cluster makes no request.
+    /// The stream has written since its last garbage collection. Only then is another due, so an idle cluster makes no
+    /// request.
     has_written: bool,
 }
 
@@ -87,7 +91,7 @@ struct Read {
     size_bytes_max: usize,
 }
 
-/// What [`Journal::poll`] wants done.
+/// An action that [`Journal::poll`] returns for the caller to perform.
 #[derive(Debug)]
 enum Action {
     /// Then call [`Journal::handle_survey`].
@@ -103,15 +107,16 @@ enum Action {
 /// The settings that the journal depends on.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Paces collections, and how long footers list a retired partition.
+    /// The backup interval. Garbage collection and the expiry of retired partitions are measured in it.
     interval_ms: u64,
-    /// Paces the objects. It is at most `interval_ms`.
+    /// The interval between journal objects. It is at most `interval_ms`.
     write_interval_ms: u64,
     object_bytes_max: usize,
 }
 
 impl Journal {
-    /// Takes note of a partition that this shard leads. One that has never had a record is not in the backup.
+    /// Records the log state of a partition that this shard leads. One that has never had a record is not in the
+    /// backup.
     pub(super) fn observe(&mut self, key: PartitionKey, id: &RemotePartition, log: LogState, now_ms: u64) {
         let is_same = |track: &Track| track.leader_epoch() == log.leader_epoch && track.partition() == id;
         if !self.tracks.get(&key).is_some_and(is_same) {
@@ -208,8 +213,8 @@ impl Journal {
         }
     }
 
-    /// Places the partitions that can have no predecessor in the journal, so that new topics cost no survey. Returns whether
-    /// others are waiting.
+    /// Sets the starting point of the partitions that cannot have an earlier leader in the journal, so that new topics
+    /// need no survey. Returns whether other partitions need one.
     fn place_first_leaders(&mut self) -> bool {
         let mut has_others = false;
         for track in self.tracks.values_mut().filter(|track| track.awaits_placement()) {
@@ -247,7 +252,7 @@ impl Journal {
         self.begin_interval(now_ms, limits);
     }
 
-    /// Partitions that are left from the last interval keep their places.
+    /// Queues the partitions with a backlog. Those still queued from the last interval keep their positions.
     fn begin_interval(&mut self, now_ms: u64, limits: Limits) {
         self.begin_object(limits);
         let queued = BTreeSet::from_iter(self.backlog.iter().copied());

@@ -114,7 +114,7 @@ fn a_shard_writes_one_object_per_interval_and_none_while_it_is_idle() {
     assert_eq!((rig.journal.next_deadline(), rig.interval()), (2 * INTERVAL_MS, "[1:1]".to_owned()));
     assert_eq!((rig.journaled_end(0), rig.journaled_end(1), rig.last_footer.len()), (Some(2), Some(2), 2));
 
-    // An extent takes a footer, which lets the collection delete the sections.
+    // A new extent causes an object with only a footer, which lets garbage collection delete the sections.
     rig.observe(0, LogState { tiered_end: Some(2), ..log(2) });
     assert_eq!((rig.interval(), rig.last_footer[0].runs.len()), ("[]".to_owned(), 0));
     assert_eq!(String::from_iter((0..1000).map(|_| rig.interval())), "collect");

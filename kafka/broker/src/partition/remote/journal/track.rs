@@ -1,10 +1,10 @@
-//! How far one led partition is journaled, and where its leader continues the work of its predecessor.
+//! Tracks how much of a partition is in the backup journal, and where a new leader continues from the previous one.
 
 use std::ops::Range;
 use tiering::journal::{Progress, StreamId, Writer};
 use tiering::request::RemotePartition;
 
-/// A led partition at one moment.
+/// A snapshot of the offsets of a partition that this shard leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::partition::remote) struct LogState {
     pub(in crate::partition::remote) leader_epoch: i32,
@@ -15,11 +15,11 @@ pub(in crate::partition::remote) struct LogState {
     pub(in crate::partition::remote) log_end: i64,
     /// `None` until the leader has compared the manifest with its log.
     pub(in crate::partition::remote) tiered_end: Option<i64>,
-    /// An extent is due or under way, or the leader does not know.
+    /// An extent upload is due or in progress, or the leader has not read the manifest yet.
     pub(in crate::partition::remote) is_uploading: bool,
 }
 
-/// One leader epoch of one partition.
+/// The journal progress of one partition in one leader epoch.
 ///
 /// After [`Track::place`], each object takes [`Track::begin_object`], any number of [`Track::extend`],
 /// [`Track::finish_object`], and then [`Track::handle_written`] or [`Track::handle_failure`].
@@ -38,11 +38,12 @@ pub(super) struct Track {
 struct Placement {
     /// What is in the bucket.
     stored: Progress,
-    /// Whether a footer has `stored`.
+    /// Whether the footer of a written object lists `stored`.
     is_listed: bool,
-    /// `stored`, and the object that is being read or written.
+    /// `stored` plus the sections of the object that is being built or written.
     draft: Progress,
-    /// A footer replaces the predecessor's progress, so it lists this one only once that takes no record from the backup.
+    /// The end offset that `draft` must reach before a footer lists it. Its entry replaces the previous leader's, so an
+    /// earlier one would drop records from the backup.
     listed_end_min: i64,
     /// The high watermark at the start of the interval.
     target: i64,
@@ -178,7 +179,7 @@ impl Track {
         self.update_lag(now_ms);
     }
 
-    /// The object may still arrive. Its sections are then duplicates of the next one's.
+    /// A failed write may still take effect. Its sections then duplicate those of the next object.
     pub(super) fn handle_failure(&mut self) {
         if let Some(placement) = &mut self.placement {
             if marks::planted!("tiering: take a failed journal write for a write") {
@@ -208,7 +209,8 @@ impl Placement {
     }
 }
 
-/// `own`, with the predecessor's runs below `shared_end`, up to where both logs are the same. `None` if there are none.
+/// Returns `own` with the previous leader's runs below `shared_end`, the offset up to which both logs match. `None` if
+/// no run can be used.
 fn inherit(own: &Progress, predecessor: &Progress, shared_end: i64) -> Option<Progress> {
     // The runs begin at extents that this leader's manifest lacks.
     if predecessor.tiered_end > own.covered_end().max(predecessor.log_start) {

@@ -1,5 +1,5 @@
-//! Decides which extents a backup needs: those that let the journal go, and those that replace an outdated copy of a compacted
-//! log.
+//! Decides which extents a backup needs: those that allow journal objects to be deleted, and those that replace an
+//! outdated copy of a compacted log.
 
 use super::upload::ExtentPlan;
 use super::view::LogView;
@@ -10,11 +10,12 @@ use std::ops::Range;
 use tiering::request::EXTENT_BYTES_MAX;
 use tiering::summary::Summary;
 
-/// The journal keeps about so many objects per shard, which bounds its listings and the time of a restore.
+/// The journal keeps about this many objects per shard, which bounds its listings and the time of a restore.
 const INTERVALS_PER_EXTENT: u64 = 720;
 const EXTENT_AGE_MS_MAX: u64 = 6 * 3_600_000;
 
-/// How often a leader checks whether the rounds have released more offsets.
+/// How often a leader checks whether [`BackupView::final_end`] has advanced. It moves with the rounds of
+/// `region::rounds`.
 const HOLDBACK_RECHECK_MS: u64 = 5_000;
 
 /// How long records stay in the journal before they go into an extent: six hours with the default interval.
@@ -22,7 +23,7 @@ pub(in crate::partition::remote) fn extent_age_ms(interval_ms: u64) -> i64 {
     interval_ms.saturating_mul(INTERVALS_PER_EXTENT).clamp(1, EXTENT_AGE_MS_MAX) as i64
 }
 
-/// What the decisions know of a partition's backup.
+/// The state of a partition's backup, as input to the upload decisions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct BackupView {
     /// No restore revokes a transaction below this offset. It is at most the last stable offset.
@@ -94,7 +95,7 @@ pub(super) fn may_lack_tombstones(summary: &Summary, first_dirty: i64, expired_b
     summary.oldest.is_some() && first_dirty > summary.offsets.end && summary.max_timestamp < expired_before_ms
 }
 
-/// Each segment counts by its share of the offsets.
+/// Estimates the size of `offsets`, assuming that each segment's bytes are spread evenly over its offsets.
 fn estimated_bytes(view: &LogView, offsets: &Range<i64>) -> u64 {
     let share = |segment: &SegmentInfo| {
         let count = (segment.end.min(offsets.end) - segment.base.max(offsets.start)).max(0).unsigned_abs();
@@ -104,7 +105,8 @@ fn estimated_bytes(view: &LogView, offsets: &Range<i64>) -> u64 {
     view.segments_above(offsets.start).iter().map(share).sum()
 }
 
-/// The first segments of `offsets` as one, up to the size of an extent. So small segments make no small extents.
+/// The first segments of `offsets` as one, up to the size of an extent. This avoids small extents when segments are
+/// small.
 fn merge_segments(view: &LogView, offsets: Range<i64>) -> Option<SegmentInfo> {
     let (first, later) = view.segments_above(offsets.start).split_first().filter(|_| !offsets.is_empty())?;
     let (mut end, mut size_bytes, mut later_bytes) = (first.end, first.size_bytes, 0);
@@ -116,7 +118,8 @@ fn merge_segments(view: &LogView, offsets: Range<i64>) -> Option<SegmentInfo> {
             (segment.end, size_bytes + segment.size_bytes, later_bytes + segment.size_bytes);
     }
 
-    // A partition loses its turn if the size changes while it waits, and the active segment grows all the time.
+    // The size is rounded up, because a queued partition loses its turn if the size changes, and the active segment
+    // keeps growing.
     Some(SegmentInfo { end: end.min(offsets.end), size_bytes: size_bytes.next_power_of_two(), ..*first })
 }
 

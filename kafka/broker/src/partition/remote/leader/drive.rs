@@ -70,7 +70,7 @@ impl<S: Storage> Partitions<S> {
             set_aside_bytes: summary.map_or(0, |summary| summary.set_aside_bytes),
             pending_bytes: upload::pending_bytes(&view, tiered_end),
         };
-        // Without a backup, only the start of an extent finds a hold.
+        // Without a backup, held-back uploads are detected in `is_upload_blocked`, and only cleared here.
         if backup.is_some() || sizes.pending_bytes == 0 {
             self.remote.leaders.update_hold(key, upload::is_held_by_backup(&view, tiered_end), now.mono_ms);
         }
@@ -159,12 +159,12 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Whether the segment waits for a repair, or for the other region. A region failover may revoke the transactions
-    /// above the final end, and an extent's list of aborted transactions cannot change.
+    /// above `final_end`, and an extent's list of aborted transactions cannot change.
     fn is_upload_blocked(&mut self, key: PartitionKey, plan: &ExtentPlan) -> bool {
         let Some(partition) = self.table.get_mut(&key) else { return true };
         let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
         let damaged = self.store.damaged_offsets(partition.log).unwrap_or_default();
-        // With a backup, the plan already ends below the holdback.
+        // With a backup, the plan already ends at or below `final_end`.
         let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
         let is_held = !is_backed_up && partition.final_end(&self.region, self.now_ms) < stable_end;
         self.remote.leaders.update_hold(key, is_held, self.now_ms);
@@ -218,7 +218,7 @@ impl<S: Storage> Partitions<S> {
         let config = Some(*self.remote_log(key).config()).filter(|config| config.is_backed_up)?;
         let schedule = leader.schedule_mut();
 
-        // Advancing the holdback counts as a change of the partition, which would keep an idle one awake.
+        // Calling `Partition::final_end` counts as a change of the partition, which would keep an idle one awake.
         let mut final_end = schedule.final_end();
         if final_end != self.table[&key].last_stable_offset().0 {
             final_end = self.table.get_mut(&key)?.final_end(&self.region, self.now_ms).0;

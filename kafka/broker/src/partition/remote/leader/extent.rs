@@ -124,7 +124,7 @@ mod tests {
         bytes
     }
 
-    /// An extent from `start` to at most 100, limited to so many batches.
+    /// An extent from `start` to at most 100, limited to `batch_count` batches.
     fn builder(start: i64, batch_count: usize, producers: Producers) -> ExtentBuilder {
         let segment = SegmentInfo { base: 0, end: 100, size_bytes: 1 << 30, max_timestamp: 0, is_active: false };
         let plan = ExtentPlan { start, read_start: start, segment, log_start: 0 };

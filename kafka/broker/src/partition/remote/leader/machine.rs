@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Until it has work, a leader decides by the replica's stored summary, and makes no request. That summary may be older
-//! than the manifest, so whatever it calls for only starts a session, which decides again.
+//! than the manifest, so any work that it indicates only starts a session, which reads the manifest and decides again.
 
 use super::backup::Schedule;
 use super::retention;
@@ -25,7 +25,7 @@ use tiering::summary::{RetentionLimits, Summary};
 pub(super) enum Step {
     Resume,
     PlanRetention(RetentionLimits),
-    /// To this log start offset, or all extents.
+    /// Trims the manifest to this log start offset. `None` removes all extents.
     Trim(Option<i64>),
 }
 
@@ -98,7 +98,8 @@ impl TieringLeader {
     pub(super) fn next_work(&self, view: &LogView, stored: &Summary, timer: &mut Timer) -> Work {
         let (summary, work) = match &self.state {
             State::Unresumed { quiet_start } => {
-                // The journal needs the tiered end at once. An empty log leaves the copy of an earlier one as it is.
+                // The journal needs the tiered end at once. An empty log makes no request, so the backup of an earlier
+                // log is kept.
                 let is_needed = (view.config.is_backed_up && view.high_watermark > 0)
                     || (!view.config.is_backup_only()
                         && (quiet_start.is_none_or(|start| view.log_start > start) || has_work(view, stored, timer)));

@@ -41,7 +41,8 @@ use std::collections::BTreeMap;
 /// How often a leader looks at a partition that changes, or that waits for its followers, in milliseconds.
 const RECHECK_MS: u64 = 500;
 
-/// The timers, and the turns, that one tick handles. Requests of clients are served in between.
+/// The limit on the timers, and on the queued partitions, that one tick handles. Client requests are served between
+/// ticks.
 const LEADERS_PER_TICK_MAX: usize = 64;
 
 /// The leaders of one shard's tiered partitions.
@@ -72,7 +73,7 @@ struct Led {
 struct Term {
     leader_epoch: LeaderEpoch,
     is_enabled: bool,
-    /// The replica serves, and its log is complete and intact enough to decide by.
+    /// The replica is serving as leader, and its log is complete and intact enough for upload and retention decisions.
     is_usable: bool,
 }
 

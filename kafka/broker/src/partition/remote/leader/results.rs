@@ -23,7 +23,7 @@ pub(crate) struct LeaderCall {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
-    /// With the log end offset that it has sent, and the time of that.
+    /// Has the log end offset in the request, and the time at which the request was sent.
     Resume {
         log_end: i64,
         wall_ms: i64,
@@ -176,7 +176,7 @@ impl<S: Storage> Partitions<S> {
         let known_set_aside_bytes = partition.tiered().and_then(RemoteLog::summary).map_or(0, |it| it.set_aside_bytes);
 
         // The service sets nothing aside for an empty log. Either the log continues the manifest from now on, or a
-        // producer was quicker, and the next resume finds the divergence.
+        // producer has appended first, and the next resume finds the divergence.
         if is_enabled && resumed.summary.offsets.end > log_end {
             let tiered_end = resumed.summary.offsets.end;
             if self.adopt_manifest(key, resumed) {

@@ -9,7 +9,7 @@ use crate::partition::PartitionKey;
 use crate::quota::Allowance;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The permits of a shard while the bucket works.
+/// The maximum number of concurrent operations per shard while there is no outage.
 const PERMITS_MAX: usize = 32;
 
 /// The pause after a first failure. It doubles with each further one.

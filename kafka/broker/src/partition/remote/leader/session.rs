@@ -63,7 +63,7 @@ pub(super) enum Progress {
     Read(ReadRange),
     /// Send this, and call [`Session::handle_appended`].
     Append(BuiltExtent),
-    /// The same, for an extent below the tiered end.
+    /// Like `Append`, for an extent below the tiered end.
     Rewrite(BuiltExtent),
 }
 
@@ -132,8 +132,8 @@ impl Session {
         self.next_trim(view, timer).filter(|_| timer.is_due(self.next_trim_ms))
     }
 
-    /// Objects leave the manifest only below a log start offset that no in-sync replica can fall back from. Otherwise
-    /// the next leader would offer records that are gone.
+    /// The manifest is trimmed only to a log start offset that is durable on all in-sync replicas. Otherwise the next
+    /// leader could have a lower one, and advertise deleted records.
     fn next_trim(&self, view: &LogView, timer: &mut Timer) -> Option<Step> {
         let is_early = marks::planted!("tiering: trim before the log start offset is replicated");
         let replicated_start = if is_early { view.log_start } else { view.replicated_start };
@@ -182,7 +182,8 @@ impl Session {
     /// Starts to read the extent that [`Session::next_work`] has chosen.
     pub(super) fn begin_extent(&mut self, plan: ExtentPlan, size_bytes_max: usize, wall_ms: i64, permit: Permit) {
         assert!(matches!(self.reading, Reading::Idle), "one extent is read at a time");
-        // The skipped records may have ended transactions and advanced sequences, so no state is better than the old.
+        // Skipped records may have ended transactions and advanced sequences, so after a gap the producer state is
+        // reset.
         let producers = if plan.read_start == self.submitted_end {
             self.producers.clone()
         } else if plan.start < self.submitted_end {

@@ -1,4 +1,5 @@
-//! What the leader's decisions know of its log. With it they are pure functions, which need no storage to be tested.
+//! The input to a leader's upload and retention decisions, which makes them pure functions that can be tested without
+//! storage.
 
 use super::backup::BackupView;
 use crate::config::remote::RemoteTopicConfig;
@@ -9,7 +10,7 @@ use std::ops::Range;
 /// The wall clock may jump, so a timer that is derived from it lasts no longer than this.
 const WALL_TIMER_MS_MAX: u64 = 300_000;
 
-/// A led partition at one moment.
+/// A snapshot of a partition that this shard leads.
 #[derive(Clone, Debug)]
 pub(super) struct LogView {
     pub(super) now: Now,
@@ -20,11 +21,11 @@ pub(super) struct LogView {
     pub(super) replicated_start: i64,
     pub(super) log_start: i64,
     pub(super) local_start: i64,
-    /// The offsets just below the local log that were given up, because neither tier has them.
+    /// The offsets just below the local log that were declared lost, because neither tier has them.
     pub(super) lost: Range<i64>,
     pub(super) last_stable_offset: i64,
     pub(super) high_watermark: i64,
-    /// The metadata and the clock are trusted enough to delete by.
+    /// The metadata and the clock are reliable enough for retention to delete records.
     pub(super) permits_expiry: bool,
     /// The partition is in a follower region, which applies no retention of its own.
     pub(super) is_read_only: bool,

@@ -43,7 +43,7 @@ pub(super) struct Selection<C> {
 pub(super) enum Taken {
     /// The next batch exceeds the fetch's limit.
     Nothing,
-    /// As `Nothing`, after some batches.
+    /// Some batches were taken, and the next one exceeds the fetch's limit.
     Part,
     /// All remaining batches, of which there may be none.
     Rest,

@@ -1,6 +1,7 @@
 //! One shard's cache of remote blocks. It decides what is downloaded, in which order, and what is evicted for it.
 //!
-//! Readers have no identity here. The state of a sequential reader, its read-ahead window, is passed on from block to block.
+//! The cache does not track individual readers. The state of a sequential reader, its read-ahead window, is passed on
+//! from block to block.
 
 use super::block::{CachedBlock, Selection, Taken};
 use super::slot::{Content, Eviction, Slot, Usage, charge};
@@ -13,7 +14,8 @@ use std::ops::Range;
 /// The largest read-ahead window, in blocks.
 pub(super) const WINDOW_MAX: usize = 128;
 
-/// How many adjacent blocks share a request. A store spends about three times the CPU per byte on single blocks.
+/// How many adjacent blocks share a request. An object store spends about three times the CPU per byte on single
+/// blocks.
 pub(super) const RUN_BLOCKS: usize = 16;
 
 /// The most downloads in flight. One reader's window leaves room for the misses of others.
@@ -240,7 +242,8 @@ impl<C: Chunk> BlockCache<C> {
         self.slots.insert((key, start), slot);
     }
 
-    /// A fetch needs the block at the start of `remote`, which are the offsets that it may read from the bucket.
+    /// Queues the block that a fetch has missed, at the start of `remote`: the offsets that it may read from the
+    /// bucket.
     fn record_miss(&mut self, key: PartitionKey, remote: Range<i64>, now_ms: u64) -> CacheRead<C> {
         let offset = remote.start;
         let previous = self.find(key, offset - 1).and_then(|(_, slot)| Some((slot.block()?, slot.window)));
@@ -282,7 +285,8 @@ impl<C: Chunk> BlockCache<C> {
             held_bytes <= share_bytes
         });
 
-        // The window is refilled a run at a time, or a quarter of it. Otherwise each consumed block would cause a request.
+        // The window is refilled only once `RUN_BLOCKS` blocks or a quarter of it are missing. Otherwise each consumed
+        // block would cause a request.
         let ahead_count = hints.iter().take_while(|hint| self.find(key, hint.offsets.start).is_some()).count();
         if hints.len() - ahead_count < RUN_BLOCKS.min(hints.len() / 4) {
             hints.truncate(ahead_count);

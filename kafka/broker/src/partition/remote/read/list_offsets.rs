@@ -43,8 +43,8 @@ pub(super) struct Lookup {
 
 /// Finds the largest timestamp, by searching for the first record at or after a series of timestamps.
 ///
-/// The summary's largest timestamp is only an upper bound, because its record may be deleted or local. It is usually exact, and if
-/// not, the local log usually wins. So both bounds are tried before bisecting.
+/// The summary's largest timestamp is only an upper bound, because its record may be deleted or local. It is usually
+/// exact, and if not, the largest timestamp is usually in the local log. So both bounds are tried before bisecting.
 #[derive(Debug)]
 struct LargestSearch {
     /// The result is `best`, unless a record has a timestamp in `low..=high`.
@@ -137,7 +137,8 @@ impl<S: Storage> Partitions<S> {
         let readable_end = partition.readable_end(params.read_committed);
         let offsets = from.max(partition.offsets.log_start()).0..remote_end.min(readable_end).0;
 
-        // For the largest timestamp, a remote record must only equal the local ones, since the first of them is the result.
+        // For the largest timestamp, a remote record also wins a tie with the local log, since the lowest offset is the
+        // result.
         let is_largest = params.timestamp == MAX_TIMESTAMP;
         let local_max = || self.store.max_timestamp(partition.log).map_or(0, |(timestamp, _)| timestamp.max(0));
         let low = if is_largest { local_max() } else { params.timestamp };

@@ -87,7 +87,7 @@ impl<S: Storage> Partitions<S> {
             CacheRead::Hit(chunks, aborted) => {
                 // Waiting for `min_bytes` would not help, because appends add nothing to this result.
                 result.is_urgent = !chunks.is_empty();
-                // Any release may have accepted these batches, on any replica.
+                // These batches may have been written by any release on any replica.
                 result.may_need_recompression = true;
                 result.chunks = chunks;
                 if marks::planted!("tiering: list the partition's aborted transactions for a remote read") {
@@ -146,7 +146,7 @@ impl<S: Storage> Partitions<S> {
         forgotten.into_iter().for_each(|key| self.wake_delayed_fetches(key));
     }
 
-    /// Every read needs its result, even if its replica is gone: it holds memory, or a client waits for it.
+    /// Completes a read even if its replica is gone, because the read holds memory or a client waits for it.
     pub(super) fn handle_read_result(&mut self, call: ReadCall, result: Result<Response, Failure>) {
         self.complete_remote_read(call.0, result);
         self.send_lookups();
@@ -211,7 +211,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get(&key).filter(|partition| partition.tiered().is_some()) else { return };
         let message = format!("{}-{}: cannot read from tiered storage: {failure}", partition.name, key.index);
 
-        // An outage must not hide the key of a corrupt object, at which consumers stay until the operator acts.
+        // An outage must not hide the key of a corrupt object, which blocks consumers until the operator acts.
         let reads = &mut self.remote_reads;
         if matches!(failure, Failure::Corrupt(_)) {
             if reads.corrupt_objects.admit(&message, self.now_ms) {

@@ -12,7 +12,7 @@ pub(super) const EXPIRY_MS: u64 = 30_000;
 /// How long a reader may keep a partly read block while other readers wait for memory.
 pub(super) const TURN_MS: u64 = 1_000;
 
-/// The least that a block with batches is charged, which limits the number of entries.
+/// The minimum size that a non-empty block counts against the capacity, which limits the number of entries.
 const CHARGE_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug)]
@@ -90,7 +90,8 @@ impl<C> Slot<C> {
         }
     }
 
-    /// `None` if the block must stay. A gap always does, because its reader needs the next block at the same time.
+    /// `None` if the block must stay. A block without batches (a gap) always stays, because its reader needs the next
+    /// block at the same time.
     pub(super) fn eviction(&self, now_ms: u64) -> Option<Eviction> {
         match self.usage {
             _ if self.block().is_none() || self.expected_bytes() == 0 => None,

@@ -170,7 +170,7 @@ fn downloads_keep_to_the_fetch_quota() {
     rig.fetch(0);
     assert_eq!(rig.reads_after(0).len(), 1);
 
-    // One block takes four seconds of the quota, of which one had been saved.
+    // One block takes four seconds of the quota, of which one was unused before.
     rig.fetch(2);
     assert_eq!((rig.reads_after(2_900).len(), rig.reads_after(1_200).len()), (0, 1));
 }

@@ -317,7 +317,7 @@ fn a_state_file_counts_although_a_later_one_is_always_pending() {
         partitions.raise_log_start(KEY, Offset(start));
         assert_eq!(partitions.table[&KEY].replicated_log_start(&partitions.store), Offset(start - 1));
 
-        // Storage reports no write that has a successor.
+        // Storage reports only the last of the pending writes as durable.
         partitions.store.flush_state();
         partitions.store.events.clear();
     }

@@ -99,7 +99,7 @@ impl InFlight {
     }
 
     /// Whether no op or cancellation is queued.
-    pub(super) fn is_started(&self) -> bool {
+    pub(super) fn is_queue_empty(&self) -> bool {
         self.queued.is_empty() && self.cancelled_fds.is_empty()
     }
 

@@ -218,7 +218,7 @@ impl KernelDriver for TokioUringDriver {
 
     fn collect(&mut self) {
         let has_just_run = std::mem::take(&mut self.has_just_run);
-        let has_work = !self.in_flight.is_empty() || !self.in_flight.is_started();
+        let has_work = !self.in_flight.is_empty() || !self.in_flight.is_queue_empty();
         if has_work && !has_just_run {
             self.run_once();
         }

@@ -49,8 +49,8 @@ impl Allowance {
                 parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect_map();
             let per_second = *quotas.get(&entity)?.get(kind.key())?;
             // Connections share a meter if their user, client id or both match, whichever the quota entity specifies.
-            let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
-            Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
+            let meter_key = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
+            Some(image.settings().security.meters.allowance(meter_key, per_second, now_ms))
         })
     }
 

@@ -8,7 +8,7 @@ use tiering::journal::JournalRequest;
 use tiering::request::{Failure, Operation, Request};
 
 /// An outage expires after this time without a failure. It exceeds a read's timeout plus the longest backoff.
-const QUIET_MS: u64 = 120_000;
+const OUTAGE_EXPIRY_MS: u64 = 120_000;
 
 /// A run of failed requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ struct Outage {
 #[derive(Debug, Default)]
 pub(super) struct BucketHealth {
     outage: Option<Outage>,
-    /// A large upload can take longer than [`QUIET_MS`] to time out, so an outage does not expire during one.
+    /// A large upload can take longer than [`OUTAGE_EXPIRY_MS`] to time out, so an outage does not expire during one.
     writes_in_flight: usize,
 }
 
@@ -115,7 +115,7 @@ impl BucketHealth {
     fn has_expired(&self, now_ms: u64) -> bool {
         self.outage.as_ref().is_some_and(|outage| {
             let awaits_write = self.writes_in_flight > 0 && outage.ended_by != EndedBy::Nothing;
-            now_ms >= outage.last_failed_ms + QUIET_MS && !awaits_write
+            now_ms >= outage.last_failed_ms + OUTAGE_EXPIRY_MS && !awaits_write
         })
     }
 }
@@ -145,19 +145,19 @@ mod tests {
                 health.handle_result(access, failure, now_ms);
             }
             assert_eq!(health.failure(9).map(|failure| failure.since_ms), expected, "{results:?}");
-            assert_eq!(health.failure(9 + QUIET_MS), None, "{results:?}");
+            assert_eq!(health.failure(9 + OUTAGE_EXPIRY_MS), None, "{results:?}");
         }
     }
 
     #[test]
     fn an_outage_outlasts_a_slow_write_but_no_later_write_revives_it() {
         let timeout = Failure::Unavailable("timeout".into());
-        for (retried_ms, expected) in [(1, Some(0)), (QUIET_MS, None)] {
+        for (retried_ms, expected) in [(1, Some(0)), (OUTAGE_EXPIRY_MS, None)] {
             let mut health = BucketHealth::default();
             health.handle_sent(Write, 0);
             health.handle_result(Write, Some(&timeout), 0);
             health.handle_sent(Write, retried_ms);
-            assert_eq!(health.failure(3 * QUIET_MS).map(|failure| failure.since_ms), expected);
+            assert_eq!(health.failure(3 * OUTAGE_EXPIRY_MS).map(|failure| failure.since_ms), expected);
         }
     }
 }

@@ -204,7 +204,7 @@ impl<S: Storage> Partitions<S> {
         };
         // Once tiering is disabled, the summary only describes what is left to delete.
         let verdict = if is_enabled {
-            judge(&summary, &own, |offset| partition.epoch_at(&self.store, offset))
+            check_summary(&summary, &own, |offset| partition.epoch_at(&self.store, offset))
         } else {
             Verdict::Accept { log_start: own.log_start, verified_end: Offset(0) }
         };
@@ -313,7 +313,7 @@ impl<C> Partition<C> {
 
 /// Checks a summary against the replica's log. Two logs that have the same leader epoch at one offset are equal up to
 /// there. So it is enough to compare the last offset that both have.
-fn judge(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offset) -> Option<i32>) -> Verdict {
+fn check_summary(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offset) -> Option<i32>) -> Verdict {
     // An older manifest is acceptable once the log no longer needs any record of the newer one.
     let (accepted_sequence, accepted_end) = own.accepted;
     if summary.sequence < accepted_sequence && accepted_end > own.log_start {
@@ -385,7 +385,7 @@ mod tests {
         ] {
             let epochs = vec![EpochStart { epoch, start: offsets.start }];
             let summary = Summary { sequence, offsets, epochs, ..Summary::default() };
-            assert_eq!(judge(&summary, &own, |offset| (offset.0 >= 50).then_some(3)), expected, "{summary:?}");
+            assert_eq!(check_summary(&summary, &own, |offset| (offset.0 >= 50).then_some(3)), expected, "{summary:?}");
         }
     }
 

@@ -8,7 +8,7 @@ use super::scheduler::Turn;
 use super::session::{Progress, Session, SessionId};
 use super::upload::{self, ExtentPlan, Upload};
 use super::view::LogView;
-use super::{Led, RECHECK_MS, Term, TierSizes};
+use super::{LeaderEntry, RECHECK_MS, Term, TierSizes};
 use crate::io::{Now, Offset, Timer};
 use crate::partition::fetch::disk::DiskRead;
 use crate::partition::remote::RemoteCall;
@@ -34,7 +34,7 @@ impl<S: Storage> Partitions<S> {
         let term = partition.remote_term(remote);
         let mut leader = match old {
             Some(old) if old.term == term => old.leader,
-            _ => TieringLeader::new(partition.quiet_start(remote)),
+            _ => TieringLeader::new(partition.resume_threshold(remote)),
         };
         let backup = self.backup_view(now, key, &mut leader);
 
@@ -74,7 +74,7 @@ impl<S: Storage> Partitions<S> {
         if backup.is_some() || sizes.pending_bytes == 0 {
             self.remote.leaders.update_hold(key, upload::is_held_by_backup(&view, tiered_end), now.mono_ms);
         }
-        self.remote.leaders.insert(key, Led { term, leader, sizes });
+        self.remote.leaders.insert(key, LeaderEntry { term, leader, sizes });
         self.remote.leaders.scheduler.wake_at(key, timer.wake_ms);
     }
 
@@ -293,7 +293,7 @@ impl<C> Partition<C> {
     }
 
     /// The log start offset up to which a new leader need not read the manifest. `None` if it must read it at once.
-    fn quiet_start(&self, remote: &RemoteLog) -> Option<i64> {
+    fn resume_threshold(&self, remote: &RemoteLog) -> Option<i64> {
         // After an unclean election of a new replica, the bucket may have the only records.
         let has_predecessor = self.metadata.leader_epoch().0 > 0;
         if !remote.config().is_enabled || (has_predecessor && self.offsets.log_end() == Offset(0)) {

@@ -53,9 +53,9 @@ pub(super) struct TieringLeader {
 #[derive(Debug)]
 enum State {
     /// The manifest may have extents that the stored summary lacks. So it must be read once the log start offset
-    /// exceeds `quiet_start`, or at once for `None`.
+    /// exceeds `resume_threshold`, or at once for `None`.
     Unresumed {
-        quiet_start: Option<i64>,
+        resume_threshold: Option<i64>,
     },
     Resuming(SessionId),
     Resumed(Box<Session>),
@@ -63,11 +63,11 @@ enum State {
 }
 
 impl TieringLeader {
-    /// A leader that makes no request until it has work, or its log start offset exceeds `quiet_start`. With `None` it
-    /// reads the manifest at once.
-    pub(super) fn new(quiet_start: Option<i64>) -> Self {
+    /// A leader that makes no request until it has work, or its log start offset exceeds `resume_threshold`. With
+    /// `None` it reads the manifest at once.
+    pub(super) fn new(resume_threshold: Option<i64>) -> Self {
         TieringLeader {
-            state: State::Unresumed { quiet_start },
+            state: State::Unresumed { resume_threshold },
             backoff: Backoff::default(),
             schedule: Schedule::default(),
         }
@@ -97,12 +97,13 @@ impl TieringLeader {
     /// `stored` is the replica's summary. `timer` gets the time at which the result may change by itself.
     pub(super) fn next_work(&self, view: &LogView, stored: &Summary, timer: &mut Timer) -> Work {
         let (summary, work) = match &self.state {
-            State::Unresumed { quiet_start } => {
+            State::Unresumed { resume_threshold } => {
                 // The journal needs the tiered end at once. An empty log makes no request, so the backup of an earlier
                 // log is kept.
                 let is_needed = (view.config.is_backed_up && view.high_watermark > 0)
                     || (!view.config.is_backup_only()
-                        && (quiet_start.is_none_or(|start| view.log_start > start) || has_work(view, stored, timer)));
+                        && (resume_threshold.is_none_or(|start| view.log_start > start)
+                            || has_work(view, stored, timer)));
                 let is_due = is_needed && timer.is_due(self.backoff.until_ms());
                 (stored, Work { step: is_due.then_some(Step::Resume), ..Work::NONE })
             }
@@ -134,7 +135,8 @@ impl TieringLeader {
 
     /// Ends the session, because a failed write may have taken effect. Returns true unless it is a repeated failure.
     pub(super) fn handle_failure(&mut self, failure: &Failure, now_ms: u64, pause_ms_max: u64) -> bool {
-        self.state = if *failure == Failure::Fenced { State::Fenced } else { State::Unresumed { quiet_start: None } };
+        self.state =
+            if *failure == Failure::Fenced { State::Fenced } else { State::Unresumed { resume_threshold: None } };
         self.backoff.record_failure(now_ms, pause_ms_max)
     }
 }

@@ -50,7 +50,7 @@ const LEADERS_PER_TICK_MAX: usize = 64;
 /// They are not stored in the partition table, where each step of an upload would count as a change of the partition.
 #[derive(Debug, Default)]
 pub(super) struct TieringLeaders {
-    by_key: BTreeMap<PartitionKey, Led>,
+    by_key: BTreeMap<PartitionKey, LeaderEntry>,
     scheduler: Scheduler,
     last_session: u64,
     /// When the changed partitions are woken next, in monotonic milliseconds.
@@ -62,7 +62,7 @@ pub(super) struct TieringLeaders {
 }
 
 #[derive(Debug)]
-struct Led {
+struct LeaderEntry {
     term: Term,
     leader: TieringLeader,
     sizes: TierSizes,
@@ -130,12 +130,12 @@ impl TieringLeaders {
     }
 
     /// The sizes come from manifests, so their sum may wrap.
-    fn insert(&mut self, key: PartitionKey, led: Led) {
+    fn insert(&mut self, key: PartitionKey, led: LeaderEntry) {
         self.sizes = self.sizes.combine(led.sizes, u64::wrapping_add);
         assert!(self.by_key.insert(key, led).is_none(), "a leader is removed while it is driven");
     }
 
-    fn remove(&mut self, key: PartitionKey) -> Option<Led> {
+    fn remove(&mut self, key: PartitionKey) -> Option<LeaderEntry> {
         self.scheduler.cancel_timer(key);
         let led = self.by_key.remove(&key)?;
         self.sizes = self.sizes.combine(led.sizes, u64::wrapping_sub);

@@ -3,7 +3,7 @@
 use super::machine::TieringLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
-use super::{Led, backup};
+use super::{LeaderEntry, backup};
 use crate::partition::producers::{Producers, snapshot};
 use crate::partition::remote::state::RemoteLog;
 use crate::partition::replay::concat_chunks;
@@ -113,7 +113,7 @@ impl<S: Storage> Partitions<S> {
         update: impl FnOnce(&mut Self, &mut TieringLeader),
     ) {
         let term = self.table.get(&key).and_then(|partition| Some(partition.remote_term(partition.remote.as_deref()?)));
-        let is_current = |led: &Led| Some(led.term) == term && led.leader.is_in_session(session);
+        let is_current = |led: &LeaderEntry| Some(led.term) == term && led.leader.is_in_session(session);
         if !self.remote.leaders.by_key.get(&key).is_some_and(is_current) {
             marks::reached!("tiering: a leader ignored a stale result");
             // The term may return before the next tick, and its session must not continue without this result.

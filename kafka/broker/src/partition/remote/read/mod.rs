@@ -31,7 +31,7 @@ pub(in crate::partition) struct RemoteReads<C> {
     lookups: Lookups,
     corrupt_objects: ErrorLog,
     /// Other failures are not logged before this time, in monotonic milliseconds.
-    quiet_until_ms: u64,
+    next_warning_ms: u64,
 }
 
 /// A read in flight.
@@ -55,7 +55,7 @@ pub(in crate::partition) enum RemoteRead<C> {
 impl<C> RemoteReads<C> {
     pub(in crate::partition) fn new() -> Self {
         let (lookups, corrupt_objects) = Default::default();
-        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, quiet_until_ms: 0 }
+        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, next_warning_ms: 0 }
     }
 
     /// When [`Partitions::drive_remote_reads`] is due, in monotonic milliseconds.
@@ -217,8 +217,8 @@ impl<S: Storage> Partitions<S> {
             if reads.corrupt_objects.admit(&message, self.now_ms) {
                 tracing::error!("{message}. Restore the object, or skip its records with DeleteRecords");
             }
-        } else if self.now_ms >= reads.quiet_until_ms {
-            reads.quiet_until_ms = self.now_ms + ERROR_INTERVAL_MS;
+        } else if self.now_ms >= reads.next_warning_ms {
+            reads.next_warning_ms = self.now_ms + ERROR_INTERVAL_MS;
             tracing::warn!("{message}");
         }
     }

@@ -3,7 +3,7 @@
 use super::machine::TieringLeader;
 use super::scheduler::Permit;
 use super::session::{Session, SessionId};
-use super::{Led, backup};
+use super::{LeaderEntry, backup};
 use crate::partition::producers::{Producers, snapshot};
 use crate::partition::remote::state::RemoteLog;
 use crate::partition::replay::concat_chunks;
@@ -23,7 +23,7 @@ pub(crate) struct LeaderCall {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
-    /// With the log end offset that it has sent, and the time of that.
+    /// Has the log end offset in the request, and the time at which the request was sent.
     Resume {
         log_end: i64,
         wall_ms: i64,
@@ -113,7 +113,7 @@ impl<S: Storage> Partitions<S> {
         update: impl FnOnce(&mut Self, &mut TieringLeader),
     ) {
         let term = self.table.get(&key).and_then(|partition| Some(partition.remote_term(partition.remote.as_deref()?)));
-        let is_current = |led: &Led| Some(led.term) == term && led.leader.is_in_session(session);
+        let is_current = |led: &LeaderEntry| Some(led.term) == term && led.leader.is_in_session(session);
         if !self.remote.leaders.by_key.get(&key).is_some_and(is_current) {
             marks::reached!("tiering: a leader ignored a stale result");
             // The term may return before the next tick, and its session must not continue without this result.
@@ -176,7 +176,7 @@ impl<S: Storage> Partitions<S> {
         let known_set_aside_bytes = partition.tiered().and_then(RemoteLog::summary).map_or(0, |it| it.set_aside_bytes);
 
         // The service sets nothing aside for an empty log. Either the log continues the manifest from now on, or a
-        // producer was quicker, and the next resume finds the divergence.
+        // producer has appended first, and the next resume finds the divergence.
         if is_enabled && resumed.summary.offsets.end > log_end {
             let tiered_end = resumed.summary.offsets.end;
             if self.adopt_manifest(key, resumed) {

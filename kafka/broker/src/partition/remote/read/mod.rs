@@ -31,7 +31,7 @@ pub(in crate::partition) struct RemoteReads<C> {
     lookups: Lookups,
     corrupt_objects: ErrorLog,
     /// Other failures are not logged before this time, in monotonic milliseconds.
-    quiet_until_ms: u64,
+    next_warning_ms: u64,
 }
 
 /// A read in flight.
@@ -55,7 +55,7 @@ pub(in crate::partition) enum RemoteRead<C> {
 impl<C> RemoteReads<C> {
     pub(in crate::partition) fn new() -> Self {
         let (lookups, corrupt_objects) = Default::default();
-        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, quiet_until_ms: 0 }
+        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, next_warning_ms: 0 }
     }
 
     /// When [`Partitions::drive_remote_reads`] is due, in monotonic milliseconds.
@@ -87,7 +87,7 @@ impl<S: Storage> Partitions<S> {
             CacheRead::Hit(chunks, aborted) => {
                 // Waiting for `min_bytes` would not help, because appends add nothing to this result.
                 result.is_urgent = !chunks.is_empty();
-                // Any release may have accepted these batches, on any replica.
+                // These batches may have been written by any release on any replica.
                 result.may_need_recompression = true;
                 result.chunks = chunks;
                 if marks::planted!("tiering: list the partition's aborted transactions for a remote read") {
@@ -146,7 +146,7 @@ impl<S: Storage> Partitions<S> {
         forgotten.into_iter().for_each(|key| self.wake_delayed_fetches(key));
     }
 
-    /// Every read needs its result, even if its replica is gone: it holds memory, or a client waits for it.
+    /// Completes a read even if its replica is gone, because the read holds memory or a client waits for it.
     pub(super) fn handle_read_result(&mut self, call: ReadCall, result: Result<Response, Failure>) {
         self.complete_remote_read(call.0, result);
         self.send_lookups();
@@ -211,14 +211,14 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get(&key).filter(|partition| partition.tiered().is_some()) else { return };
         let message = format!("{}-{}: cannot read from tiered storage: {failure}", partition.name, key.index);
 
-        // An outage must not hide the key of a corrupt object, at which consumers stay until the operator acts.
+        // An outage must not hide the key of a corrupt object, which blocks consumers until the operator acts.
         let reads = &mut self.remote_reads;
         if matches!(failure, Failure::Corrupt(_)) {
             if reads.corrupt_objects.admit(&message, self.now_ms) {
                 tracing::error!("{message}. Restore the object, or skip its records with DeleteRecords");
             }
-        } else if self.now_ms >= reads.quiet_until_ms {
-            reads.quiet_until_ms = self.now_ms + ERROR_INTERVAL_MS;
+        } else if self.now_ms >= reads.next_warning_ms {
+            reads.next_warning_ms = self.now_ms + ERROR_INTERVAL_MS;
             tracing::warn!("{message}");
         }
     }

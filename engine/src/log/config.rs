@@ -27,8 +27,9 @@ impl LogName {
 pub enum RetentionHold {
     /// Other replicas may still need the records.
     Replication,
-    /// The records are not yet copied to remote storage. While this hold is set, retention is local retention: it
-    /// rolls an expired active segment so that it can be uploaded, and no future timestamp keeps a sealed one.
+    /// The records are not yet copied to remote storage. While this hold is set, retention is local retention: it rolls
+    /// an expired active segment so that it can be uploaded, and a timestamp in the future does not keep a sealed
+    /// segment from expiring.
     Upload,
 }
 

@@ -6,7 +6,7 @@ use records::batch::layout::HEADER_LEN;
 /// The unit of direct writes, in bytes.
 pub(crate) const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// Most slices of one vectored write: the kernel's IOV_MAX.
+/// The maximum number of slices in one vectored write: the kernel's `IOV_MAX`.
 pub(crate) const WRITE_SLICES_MAX: usize = 1024;
 
 /// The smallest chunk of a tail cache, in bytes, which is what an idle partition holds.
@@ -27,8 +27,8 @@ pub(crate) const TAIL_SECONDS: u64 = 2;
 /// The bytes that each log adds to that budget.
 pub(crate) const TAIL_BYTES_PER_LOG: usize = 2 * CHUNK_MIN;
 
-/// The appends after a revoked lease before the log grants another. With two alternating producers, every lease would
-/// be revoked, and every revocation starts a new chunk.
+/// The number of appends after a revoked lease during which the log grants no other lease. With two alternating
+/// producers, every lease would be revoked, and every revocation starts a new chunk.
 pub(crate) const LEASE_PAUSE_APPENDS: u32 = 16;
 
 /// The bytes between two entries of a chunk's index, and so the most that a lookup scans.
@@ -43,8 +43,8 @@ pub(crate) const GROW_MAX: u64 = 64 << 20;
 /// A step covers this many seconds of a log's writes.
 pub(crate) const GROW_SECONDS: u64 = 10;
 
-/// A slow log still doubles, by up to this many bytes: a write costs one request per extent. It keeps as much when it
-/// is idle.
+/// Even at a low append rate, a step doubles the file, by up to this many bytes, because a write costs one disk request
+/// per extent. An idle log releases its preallocated space only if that exceeds twice this size.
 pub(crate) const GROW_SLOW_MAX: u64 = 1 << 20;
 
 /// A step takes at most the free space divided by this number.
@@ -60,7 +60,8 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 pub(crate) const READ_AHEAD_FETCHES: usize = 8;
 pub(crate) const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 
-/// The read cache gets a quarter of the tail caches' limit, up to this many bytes. Beyond that, the page cache serves.
+/// The read cache gets a quarter of the tail caches' limit, up to this many bytes. Repeated reads that miss it use the
+/// page cache.
 pub(crate) const READ_CACHE_BYTES_MAX: usize = 32 << 20;
 
 /// The granularity at which a segment's reads are remembered: one bit of a `u128` each.
@@ -71,11 +72,11 @@ pub(crate) const READ_HISTORY_BYTES: u64 = (SEGMENT_BYTES_MAX + 1) / u128::BITS 
 pub(crate) const RELOCATE_BYTES: usize = 1 << 20;
 
 /// The limit of the doubling backoff with which a read retries a missing file, in milliseconds. The pauses add up to
-/// about this long, which a move between log directories has for its renames.
+/// about this long, which gives a move between log directories time to finish its renames.
 pub(crate) const MISSING_MS_MAX: u64 = 1024;
 
-/// How many partition directories are created concurrently: over all shards, and at least on each. Each has three files
-/// open meanwhile.
+/// How many partition directories are created concurrently: the total for all shards, and the minimum per shard. Each
+/// creation keeps three files open.
 pub(crate) const CREATE_CONCURRENCY: usize = 32;
 pub(crate) const CREATE_CONCURRENCY_MIN: usize = 2;
 
@@ -83,7 +84,7 @@ pub(crate) const CREATE_CONCURRENCY_MIN: usize = 2;
 /// first batches. Group commits queue behind these flushes.
 pub(crate) const CREATE_FLUSH_CONCURRENCY: usize = 8;
 
-/// Bytes of one zero-write that prepares a journal.
+/// The size of one write that fills a new journal with zeros, in bytes.
 pub(crate) const ZERO_BYTES: usize = 1 << 20;
 
 /// The number of regions of a journal, which are reused one after the other.
@@ -110,7 +111,7 @@ const _: () =
 /// The bytes of a journal that a replay holds in memory at a time, by default.
 pub const REPLAY_WINDOW_BYTES: usize = 16 << 20;
 
-/// Most bytes of one block of a journal.
+/// The maximum size of a journal block, in bytes.
 pub(crate) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 
 /// The most journal blocks in flight.
@@ -119,11 +120,12 @@ pub(crate) const JOURNAL_IN_FLIGHT: usize = 3;
 /// How long group commits wait for a full journal before they bypass it, in milliseconds.
 pub(crate) const JOURNAL_FULL_MS: u64 = 1000;
 
-/// The limit of write-backs in flight on one device: from the number while they keep up, to the number when producers
-/// are about to wait for them. The maximum leaves some of a log directory's I/O threads to group commits.
+/// The range of the limit on write-backs in flight on one device. The minimum applies while write-back keeps up, and
+/// the maximum when it is about to block producers. The maximum leaves some of a log directory's I/O threads to group
+/// commits.
 pub(crate) const WRITE_BACKS: std::ops::RangeInclusive<usize> = 2..=32;
 
-/// With this many bytes overdue for a flush on one device, logs without durability wait.
+/// With this many bytes overdue for a flush on one device, writes to logs with `durability=none` wait.
 pub(crate) const OVERDUE_BYTES_MAX: u64 = 32 << 20;
 
 /// The backoff after a journal could not be created or grown for lack of space, in milliseconds.
@@ -132,10 +134,10 @@ pub(crate) const JOURNAL_RETRY_MS: u64 = 60_000;
 /// The largest sealed index that is loaded, in bytes. It allows for more than one entry per block of a 2 GiB segment.
 pub(crate) const INDEX_BYTES_MAX: u64 = 64 << 20;
 
-/// Memory for a shard's sealed indexes. Thinned out, they cover 128 GiB of segments.
+/// The memory for a shard's cached indexes of sealed segments. It covers 128 GiB of segments if all are thinned.
 pub(crate) const INDEX_CACHE_BYTES: usize = 16 << 20;
 
-/// Bytes between two entries of a thinned index.
+/// The bytes between two entries of a *thinned* index, which the cache has made sparser to save memory.
 pub(crate) const THIN_INDEX_INTERVAL_BYTES: u32 = 128 << 10;
 
 /// Largest producer snapshot or checkpoint that is loaded, in bytes.
@@ -150,8 +152,8 @@ pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// The backoff after a shortage, such as too many open files or a full disk, in milliseconds.
 pub(crate) const SHORTAGE_RETRY_MS: u64 = 1000;
 
-/// Pauses between attempts to rename a removed log's directory after an I/O error. After the last, its name is taken
-/// until a restart.
+/// Pauses between attempts to rename a removed log's directory after an I/O error. If the last attempt fails, the
+/// directory keeps its name until a restart.
 pub(crate) const RENAME_BACKOFF_MS: [u64; 4] = [10, 100, 1000, 10_000];
 
 /// How long appends and reads wait for a file descriptor before they fail, and the backoff between attempts, in
@@ -162,7 +164,7 @@ pub(crate) const OPEN_RETRY_MS: u64 = 20;
 /// How long one step of startup or shutdown waits for file descriptors in total, in milliseconds.
 pub(crate) const DESCRIPTOR_TIMEOUT_MS: u64 = 10_000;
 
-/// The free bytes that a log needs to resume after a full disk, beyond what its next step takes.
+/// The free bytes that a log needs to resume after a full disk, in addition to those of the write that failed.
 pub(crate) const FULL_RESERVE_BYTES: u64 = 1 << 20;
 
 /// The delay from startup to the first scrub, in milliseconds, which keeps it out of the way of recovery and catch-up.

@@ -1,13 +1,10 @@
 //! The state that the shards of a process share because they share its disks: the journal, the budgets for write-back
 //! and background I/O, and free space. Partition state is never here.
 //!
-//! ```text
-//!   shard 0 ── DeviceHandle ──┐                   ┌─ journal       the records for the next block
-//!   shard 1 ── DeviceHandle ──┼── Device ── lock ─┼─ write_backs   which shard may start a write-back
-//!   shard 2 ── DeviceHandle ──┘                   └─ release       which shard still has to free preallocated space
-//! ```
-//! A device has no thread of its own. A shard takes the lock at most a few times per turn, never across I/O, and does
-//! whatever is due on behalf of all shards. If that affects another shard, it wakes that shard through its doorbell.
+//! ```text   shard 0 ── DeviceHandle ──┐                   ┌─ journal       the records for the next block   shard 1 ── DeviceHandle ──┼── Device ── lock ─┼─ write_backs   which shard may start a write-back   shard 2 ── DeviceHandle ──┘                   └─ release       which shard still has to free preallocated space ```
+//! A device has no thread of its own. A shard takes the lock at most a few times per event loop iteration, never across
+//! I/O, and does whatever is due on behalf of all shards. If that affects another shard, it wakes that shard through
+//! its doorbell.
 
 mod allowances;
 mod release;
@@ -114,7 +111,7 @@ impl Devices {
         PendingRename { _count: Arc::clone(&self.0.pending_renames) }
     }
 
-    /// Whether a directory name that appears to be free could be taken again after a crash.
+    /// Whether a rename is not durable yet, so that a crash could bring back a directory whose name appears to be free.
     pub(crate) fn has_pending_rename(&self) -> bool {
         Arc::strong_count(&self.0.pending_renames) > 1
     }

@@ -24,7 +24,7 @@ struct Share {
     /// The write-backs that are reserved for the member until its next update.
     granted: usize,
     waiting: usize,
-    /// In thousandths.
+    /// From 0 to 1,000: see [`WriteBacks::update`].
     urgency: u64,
 }
 

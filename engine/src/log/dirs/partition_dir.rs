@@ -103,8 +103,8 @@ pub(crate) async fn claim_dir(io: &Io, dir: &Path, topic_id: &[u8; 16], partitio
     }
 }
 
-/// Writes a log's identity files, without a flush. A crash cannot leave them permanently torn: `partition.metadata` gets a
-/// temporary name, and recovery rewrites a torn `ringlog.origin`.
+/// Writes a log's identity files, without a flush. A crash cannot leave them permanently torn: `partition.metadata`
+/// gets a temporary name, and recovery rewrites a torn `ringlog.origin`.
 pub(crate) async fn write_identity(
     io: &Io,
     dir: &Path,

@@ -18,7 +18,7 @@ impl Descriptors {
         lock(&self.shards).push(shard);
     }
 
-    /// Makes every shard close its idle files in its next turn.
+    /// Makes every shard close its idle files in its next event loop iteration.
     pub(crate) fn request(&self) {
         self.requests.fetch_add(1, Ordering::Release);
         lock(&self.shards).iter().for_each(|shard| shard.wake());

@@ -64,11 +64,11 @@ pub(crate) const GAPS: &str = "ringlog.gaps";
 pub(crate) const REMOTE_STATE: &str = "ringlog.remote";
 /// Marks an adopted log that has been scanned in full.
 pub(crate) const CHECKED: &str = "ringlog.checked";
-/// An obsolete list of transactions, which are in the snapshots.
+/// An obsolete file that listed transactions. The snapshots hold them instead.
 const TRANSACTIONS: &str = "ringlog.transactions";
 /// Kafka's checkpoint of first dirty offsets, in the log directory.
 pub(crate) const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
-/// The node's list of all log directories, inside [`PRIVATE`]. It has the envelope of a copy.
+/// The node's list of all log directories, inside [`PRIVATE`]. It has the same file format as a [`COPY`].
 pub(crate) const LOG_DIRS: &str = "log-dirs";
 /// The suffix of a checksummed copy of one of Kafka's small files, inside `.ringlog`.
 pub const COPY: &str = ".rcpy";
@@ -275,7 +275,7 @@ pub(crate) fn private(log_dir: &Path) -> PathBuf {
     log_dir.join(PRIVATE)
 }
 
-/// Ballast that the owner of a log directory may keep, to be released on a full disk.
+/// A file that reserves disk space in a log directory. It is deleted to free that space when the disk is full.
 pub(crate) fn reserve(log_dir: &Path) -> PathBuf {
     log_dir.join(PRIVATE).join("reserve")
 }

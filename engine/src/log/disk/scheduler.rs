@@ -21,7 +21,7 @@ const IDLE_AFTER: Duration = Duration::from_millis(100);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 
-/// The longest wait behind the pauses of others, which is also all that a hanging write costs a read.
+/// The longest wait behind the pauses of other tasks. It also bounds how long a hung write can delay a read.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Credit per flushed byte: compaction reads each byte twice and writes it once.
@@ -30,8 +30,7 @@ const CREDIT_PER_BYTE: usize = 3;
 /// Bounds the burst of a task that starts after a long time without background work.
 const CREDIT_BYTES_MAX: usize = 2 << 20;
 
-/// A slice grows with the group commit latency: on an IOPS-bound disk, small slices would only cost more of
-/// them.
+/// A slice grows with the group commit latency: on an IOPS-bound disk, small slices would only use up more operations.
 const SLICE_BYTES_PER_US: usize = 128;
 
 /// Kinds of background work, each with its own credit.
@@ -88,8 +87,8 @@ impl DiskScheduler {
         lock(&self.0).flush_latency
     }
 
-    /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole
-    /// blocks.
+    /// Waits until one background operation may start, and returns how many of `wanted_bytes` it should read or write:
+    /// either all of them, or a multiple of the block size.
     pub(crate) async fn admit(&self, io: &Io, kind: Background, wanted_bytes: usize) -> usize {
         let turn = lock(&self.0).next_turn(io.now(), kind, wanted_bytes);
         if let Some(turn) = turn {
@@ -124,7 +123,7 @@ impl State {
     fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
         let yields =
             self.flushes_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
-        // A group commit in flight is half done on average. A small operation is less in its way, and pauses for less.
+        // A group commit in flight is half done on average. A small operation delays it less, so its pause is shorter.
         let share = wanted_bytes.min(kind.slice_bytes_min()) as f64 / kind.slice_bytes_min() as f64;
         if yields { (self.flush_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }
     }

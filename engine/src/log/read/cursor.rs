@@ -166,7 +166,7 @@ impl<'a> Cursor<'a> {
         if self.rule.next == self.segment.end {
             return Ok(());
         }
-        // Missing segments must not pass for a gap that compaction left.
+        // Missing segments must not be mistaken for a gap that compaction left.
         self.check_known_damage()?;
         if !self.rule.is_exact() {
             return Ok(());

@@ -1,7 +1,7 @@
 //! A cache of sealed segments' indexes, limited in bytes.
 //!
-//! Over the limit, the least recently used index is first thinned out instead of evicted. A read then scans up to 128
-//! KiB of batches, which is far cheaper than loading up to 4 MiB of index again.
+//! Over the limit, the least recently used index is first *thinned* (made sparser) instead of evicted. A read then
+//! scans up to 128 KiB of batches, which is far cheaper than loading up to 4 MiB of index again.
 
 use crate::log::config::LogId;
 use crate::log::format::index::{IndexEntry, SegmentIndex};

@@ -90,8 +90,8 @@ impl ReadCache {
     }
 
     /// Records that a fetch has read from `batch` to `position`. An extent counts as served only once a fetch has
-    /// passed its middle. Any earlier, the next read-ahead would evict its predecessor while slightly slower consumers
-    /// need it, and their reads would in turn evict this one.
+    /// passed its middle. If it counted sooner, the next read-ahead would evict its predecessor while slightly slower
+    /// consumers need it, and their reads would in turn evict this one.
     ///
     /// The lifetime is not extended, or a client that keeps polling would hide corruption on disk forever.
     pub(crate) fn note_fetched(&mut self, batch: Location, position: u64) {

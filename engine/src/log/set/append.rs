@@ -20,8 +20,8 @@ impl LogSet {
         Ok(self.append_checked(id, &summary, BatchBytes::Borrowed(batch.bytes)))
     }
 
-    /// Like [`LogSet::append_as_leader`], for a batch that was received into a [lease](LogSet::lease). Nothing is copied unless
-    /// the lease has been revoked. An error returns the batch.
+    /// Like [`LogSet::append_as_leader`], for a batch that was received into a [lease](LogSet::lease). Nothing is
+    /// copied unless the lease has been revoked. An error returns the batch.
     pub fn append_in_place(
         &mut self,
         id: LogId,

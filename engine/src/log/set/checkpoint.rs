@@ -78,7 +78,7 @@ impl LogSet {
         }
     }
 
-    /// Has the log's checkpoint written in the next pump.
+    /// Schedules the checkpoint that covers this log for the next pump.
     pub(super) fn schedule_checkpoint_now(&mut self, id: LogId) {
         if let Some(log) = self.logs.get_any(id) {
             self.dirs[log.dir.log_dir].checkpoint.schedule_now(self.now);

@@ -42,7 +42,7 @@ pub(super) struct Creations {
     /// New logs whose first batches are in the journal, and whose files wait to be flushed. Nothing else waits for
     /// these.
     background: VecDeque<LogId>,
-    /// Those that a write or a change of state waits for.
+    /// New logs whose flush blocks a write or a change of state.
     urgent: VecDeque<LogId>,
     running: usize,
     background_max: usize,
@@ -62,7 +62,8 @@ impl Creations {
         }
     }
 
-    /// The next log whose files may be flushed. That may have been done, or the log deleted, since it was queued.
+    /// The next log whose files may be flushed. Since it was queued, its files may have been flushed already, or it may
+    /// have been deleted.
     fn pop(&mut self) -> Option<LogId> {
         let urgent = self.urgent.pop_front_if(|_| self.running < self.running_max);
         urgent.or_else(|| self.background.pop_front_if(|_| self.running < self.background_max))
@@ -75,19 +76,19 @@ impl LogSet {
     pub(super) fn allocate_segment(&mut self, log: &mut Log) {
         let Some(at) = first_uncreated(log).filter(|at| log.writers[*at].wants_file()) else { return };
 
-        // That write is creating the directory.
+        // The write of the remote state file is creating the partition directory.
         if !log.dir.exists && log.remote_state.as_ref().is_some_and(|state| state.is_writing()) {
             return;
         }
 
-        // Recovery of an adopted log accepts any gap. It would take the lost end of the previous segment for one, and a
-        // follower would never fetch those records again.
+        // Recovery of an adopted log accepts any gap. If a crash lost the end of the previous segment, recovery would
+        // mistake that for a gap, and a follower would never fetch those records again.
         let may_hide_loss = log.dir.is_adopted && log.replication.has_followed;
         if self.deletions.occupies(&log.name.dir) || (may_hide_loss && at > 0 && !log.writers[at - 1].is_synced()) {
             return;
         }
 
-        // Where gaps are accepted, recovery could take a batch inside an old record's value for the next one, so a
+        // Where gaps are accepted, recovery could mistake a batch inside an old record's value for the next batch, so a
         // recycled file is unsafe.
         let (base, has_gap) = (log.writers[at].base, log.writers[at].needs_gaps_file);
         let path = names::segment(&log.name.dir, base);
@@ -177,8 +178,8 @@ impl LogSet {
         }
     }
 
-    /// The segment's first batches are in the journal. A rolled log's file is flushed at once. New logs come by the
-    /// thousand, so they queue, and hold no descriptor meanwhile.
+    /// The segment's first batches are in the journal. A rolled log's file is flushed at once. Thousands of new logs
+    /// may be created at once, so they are queued, and hold no file descriptor meanwhile.
     fn queue_creation(&mut self, log: &mut Log, at: usize) {
         let (Some(segment), writer) = (&mut log.new_segment, &log.writers[at]) else { return };
         (segment.file, segment.permit) = (None, None);

@@ -60,8 +60,8 @@ impl Deletions {
 }
 
 impl LogSet {
-    /// Deletes the log. [`StorageEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A new
-    /// log may take its name at once.
+    /// Deletes the log. [`StorageEvent::Deleted`] follows once its files are removed, after `file.delete.delay.ms`. A
+    /// new log may take its name at once.
     pub fn delete(&mut self, id: LogId) {
         self.start_deletion(id, Disposal::Remove);
     }
@@ -117,7 +117,7 @@ impl LogSet {
         };
         let pending_rename = self.devices.begin_rename();
         self.tasks.spawn_for(log, async move {
-            // The next startup removes whatever these leave.
+            // If these removals fail, the next startup removes the files.
             if let Some(future_dir) = future_dir {
                 let _ = file_ops::remove_dir_all(&io, &future_dir).await;
             }

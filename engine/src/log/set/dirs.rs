@@ -26,7 +26,8 @@ pub(super) struct DirState {
     pub(super) incarnation: u64,
     pub(super) checkpoint: DirCheckpoint,
     pub(super) markers: Vec<Marker>,
-    /// The tasks that check or shrink segment files use one descriptor at a time, and do not wait for another disk.
+    /// Runs the tasks that check or shrink segment files one at a time, to save file descriptors. Each log directory
+    /// has its own, so that a slow disk does not delay the others.
     pub(super) file_checks: Semaphore,
     /// The state that all shards share for this directory.
     pub(super) device: Rc<DeviceHandle>,

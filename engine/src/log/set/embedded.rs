@@ -21,7 +21,7 @@ impl LogSet {
     pub(crate) fn apply_retention_to_unwritable(&mut self, id: LogId) {
         let Some(log) = self.logs.get(id).filter(|log| log.status.is_unwritable()) else { return };
 
-        // Damage may hide a segment's timestamps. It is no newer than the next segment.
+        // The timestamps of a corrupt segment may be unknown. The next segment's largest timestamp is then used.
         let mut candidates = Vec::new();
         let mut max_timestamp = -1;
         for segment in log.segments.iter().rev() {

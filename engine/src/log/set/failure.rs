@@ -46,7 +46,8 @@ impl IoFailure {
     }
 }
 
-/// A shard's resource shortages. The operator gets one warning and one all-clear, however many logs are affected.
+/// A shard's resource shortages. One message is logged when they begin and one when they end, however many logs are
+/// affected.
 pub(super) struct Shortages {
     /// The logs that refuse appends.
     logs: BTreeSet<LogId>,
@@ -140,7 +141,7 @@ impl LogSet {
     /// Closes idle files if any shard has run out of descriptors.
     pub(super) fn serve_descriptor_requests(&mut self) {
         let requests = self.devices.descriptors().requests();
-        // A shutdown keeps its descriptors, because it restores a lost file from them.
+        // Files stay open during a shutdown, which restores a lost segment file from its open descriptor.
         if std::mem::replace(&mut self.shortages.descriptor_requests, requests) != requests && !self.is_closing.get() {
             self.close_idle_files();
         }

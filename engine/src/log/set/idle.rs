@@ -8,8 +8,8 @@ use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::mem;
 
 impl LogSet {
-    /// Expires the read cache. Once the idle check is due, releases what the logs hold that had no append for
-    /// `idle_ms`.
+    /// Expires the read cache. Once the idle check is due, releases the resources of the logs that have had no append
+    /// for `idle_ms`.
     pub(super) fn release_idle_resources(&mut self) {
         if self.reads.expire_cache(self.now) {
             self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms));
@@ -29,7 +29,7 @@ impl LogSet {
                 to_flush.push(log.id);
             }
 
-            // A shutdown keeps its descriptors, because it restores a lost file from them.
+            // Files stay open during a shutdown, which restores a lost segment file from its open descriptor.
             let is_written = log.writers.iter().all(|writer| writer.is_written() && writer.has_no_io_in_flight());
             if !is_idle || !is_written || needs_write_back || self.is_closing.get() {
                 needs_next_check |= !log.tail.is_empty();

@@ -13,7 +13,8 @@ use std::path::Path;
 
 impl LogSet {
     /// Compacts the log in the background, as far as `terms` allow. This is the response to
-    /// [`StorageEvent::CompactionDue`](crate::log::StorageEvent::CompactionDue). It does nothing if nothing is left to clean.
+    /// [`StorageEvent::CompactionDue`](crate::log::StorageEvent::CompactionDue). It does nothing if nothing is left to
+    /// clean.
     pub fn compact(&mut self, id: LogId, terms: CompactionTerms) {
         let (jobs, logs, cx) = self.split_for_jobs();
         if let Some(log) = logs.get_mut(id) {
@@ -34,8 +35,8 @@ impl LogSet {
         }
     }
 
-    /// Sets the lowest [`LogSet::first_dirty_offset`] of the other replicas. New passes keep the tombstones and markers whose
-    /// records one of those may still have, so that a repair can combine the batches of any two replicas.
+    /// Sets the lowest [`LogSet::first_dirty_offset`] of the other replicas. New passes keep the tombstones and markers
+    /// whose records one of those may still have, so that a repair can combine the batches of any two replicas.
     pub fn set_peers_first_dirty(&mut self, id: LogId, offset: i64) {
         if let Some(log) = self.logs.get_mut(id) {
             log.replication.peers_first_dirty = offset;
@@ -63,7 +64,8 @@ impl LogSet {
         self.jobs.read_backs.is_finished(self.logs.get(id)?.id)
     }
 
-    /// Moves the log to another of the set's log directories, in the background. `Relocated` or `RelocationFailed` follows.
+    /// Moves the log to another of the set's log directories, in the background. `Relocated` or `RelocationFailed`
+    /// follows.
     ///
     /// It cancels a move to any other directory. If `to` is the log's current directory, it does only that.
     pub fn relocate(&mut self, id: LogId, to: &Path) -> Result<(), RelocateError> {

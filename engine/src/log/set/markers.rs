@@ -1,9 +1,9 @@
 //! Detects the loss of a replicated log's newest segments, which no checkpoint covers yet.
 //!
-//! Recovery notices a lost segment by the checkpoint, which is seconds old. A log that has lost a newer segment looks
-//! complete, and as the leader it would make the other replicas truncate. So an empty *marker* file names each new
-//! segment before anything but the journal acknowledges its records. The marker is outside the partition directory,
-//! which may be lost as a whole, and is removed once a checkpoint covers the segment.
+//! Recovery detects a lost segment by comparing the log with the checkpoint, which may be several seconds old. A log
+//! that has lost a newer segment looks complete, and as the leader it would make the other replicas truncate. So an
+//! empty *marker* file names each new segment before anything but the journal acknowledges its records. The marker is
+//! outside the partition directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
 
 use super::LogSet;
 use super::dirs::DirState;

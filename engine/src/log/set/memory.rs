@@ -24,7 +24,7 @@ pub(super) struct WriteMemory {
     unwritten_bytes: u64,
     /// The append rate of all logs together.
     rate: Rate,
-    /// One entry for each chunk, oldest first.
+    /// The log of each new chunk, oldest first. An entry remains if its chunk is freed in another way.
     eviction_order: VecDeque<LogId>,
     /// When to look for logs that have become idle; `None` if there is nothing to release.
     idle_check_at: Option<Mono>,

@@ -77,9 +77,9 @@ pub struct ShardDir {
 
 /// The partition logs of one shard.
 ///
-/// Calling order, in each turn of the shard's event loop: [`LogSet::handle`] for each completion of `Owner::Log`, any
-/// commands and getters, [`LogSet::pump`], then [`LogSet::poll_storage_event`] until it returns `None`. Park no longer than
-/// [`LogSet::next_deadline`].
+/// Calling order, in each iteration of the shard's event loop: [`LogSet::handle`] for each completion of `Owner::Log`,
+/// any commands and getters, [`LogSet::pump`], then [`LogSet::poll_storage_event`] until it returns `None`. Park no
+/// longer than [`LogSet::next_deadline`].
 pub struct LogSet {
     io: Io,
     limits: LogLimits,
@@ -312,7 +312,7 @@ impl LogSet {
     }
 }
 
-/// Draws a log's part of `segment.jitter.ms`.
+/// Chooses a log's random roll jitter, below `segment.jitter.ms`.
 fn roll_jitter_ms(io: &Io, config: &LogConfig) -> i64 {
     let bound = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
     if bound == 0 { 0 } else { (io.random() % bound) as i64 }

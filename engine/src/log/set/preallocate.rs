@@ -76,7 +76,7 @@ impl LogSet {
         }
     }
 
-    /// What decides how much the log's writer with the index `at` preallocates.
+    /// The inputs that decide how much space the log's writer with the index `at` preallocates.
     pub(super) fn growth(&self, log: &Log, at: usize) -> Growth {
         let needs_exact_size = log.writers[at].skips_preallocation || log.writers[at].is_rolled;
         let measured = self.dirs[log.dir.log_dir].space.free_bytes;
@@ -115,8 +115,8 @@ impl LogSet {
             // From now on the file is only lengthened, which guarantees no space.
             Err(error) if used_fallocate && file_ops::is_unsupported(&error) => log.dir.lacks_fallocate = true,
 
-            // After a shortage, allocate only the space that is needed, then wait for all shards to release theirs, then
-            // give up.
+            // After a shortage, allocate only the space that is needed, then wait for all shards to release theirs,
+            // then give up.
             Err(error) if Shortage::of(&error).is_some() && !writer.skips_preallocation => {
                 writer.skips_preallocation = true;
             }
@@ -126,8 +126,8 @@ impl LogSet {
         }
     }
 
-    /// If `error` is the writer's first to report a full disk, has it try again after all shards have released their
-    /// space. Returns whether it does.
+    /// If `error` is the writer's first disk-full error, schedules a retry for when all shards have released their
+    /// preallocated space. Returns whether a retry was scheduled.
     pub(super) fn wait_for_space_release(&mut self, id: LogId, base: i64, error: &io::Error) -> bool {
         let is_disk_full = Shortage::of(error) == Some(Shortage::DiskSpace);
         let Some(log) = self.logs.get_mut(id).filter(|_| is_disk_full) else { return false };
@@ -143,7 +143,7 @@ impl LogSet {
 
     /// The log directory `index` is full. This shard removes its spare files there, and shrinks every active segment.
     pub(super) fn begin_space_release(&mut self, index: usize) {
-        // A shutdown does both anyway.
+        // A shutdown removes the spare files and shrinks the segments anyway.
         let (is_closing, mut spares, mut shrinking) = (self.is_closing.get(), Vec::new(), Vec::new());
         for log in self.logs.iter_mut().filter(|log| !is_closing && log.dir.log_dir == index) {
             spares.extend(log.spares.take_all());

@@ -98,8 +98,8 @@ impl LogSet {
 
         let reader = self.disk_reader(id);
         async move {
-            // The segment that is being truncated is in no plan, so "not found" could be wrong. The pause paces the
-            // retries.
+            // The segment that is being truncated is in no plan, so "not found" could be wrong. The pause is a backoff
+            // for the caller's retry.
             if is_truncating {
                 reader.io.sleep_until(reader.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
                 return Err(ReadError::STALE_PLAN);

@@ -38,7 +38,7 @@ impl LogSet {
         let was_tiered = log.retention.holds.is_tiered();
         log.retention.holds.set(hold, Offset(offset));
 
-        // The snapshots so far were written without a flush of their records.
+        // A tiered log's snapshots must cover only flushed records, and the existing ones did not wait for a flush.
         if !was_tiered && log.retention.holds.is_tiered() && !log.are_durable_batches_flushed() {
             log.writers.iter_mut().for_each(SegmentWriter::request_flush);
             self.run_queue.push(log);
@@ -70,7 +70,8 @@ impl LogSet {
         let holds = log.retention.holds;
         let mut choice = choose_below(log, holds.lowest(), self.wall);
 
-        // Only sealed segments are uploaded, and the owner checks on an upload only once it holds retention up.
+        // An expired active segment is rolled, because only sealed segments are uploaded. The owner is notified when a
+        // pending upload blocks retention, because it does not check the upload before then.
         if holds.is_tiered() {
             let due = choose_below(log, holds.replication(), self.wall);
             if due.remove > choice.remove {
@@ -81,7 +82,8 @@ impl LogSet {
                 self.run_queue.push(log);
             }
 
-            // These records stay in the partition, so their producers must survive a crash.
+            // The deleted records stay in remote storage, so their producer state must survive a crash. Keep the
+            // segments that recovery would replay until the pending snapshot is written.
             if let Some(start) = log.snapshots.replay_start().filter(|_| log.status.is_online()) {
                 choice = choose_below(log, Offset(holds.lowest().0.min(start)), self.wall);
             }

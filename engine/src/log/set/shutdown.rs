@@ -39,13 +39,13 @@ pub enum ShutdownError {
 
 /// A set that is shutting down. It takes as long as it keeps making progress.
 ///
-/// Calling order: [`Shutdown::handle`] for each completion of `Owner::Log`, and [`Shutdown::poll`] once per turn until
-/// it returns the result. Park no longer than [`Shutdown::next_deadline`].
+/// Calling order: [`Shutdown::handle`] for each completion of `Owner::Log`, and [`Shutdown::poll`] once per event loop
+/// iteration until it returns the result. Park no longer than [`Shutdown::next_deadline`].
 pub struct Shutdown {
     set: LogSet,
     /// Without further progress by then, the disk counts as stuck.
     deadline: Mono,
-    /// The time that each step allows for the next, in nanoseconds.
+    /// The longest time between two steps of progress, in nanoseconds.
     timeout_ns: u64,
     /// The steps that `deadline` takes into account.
     counted_steps: usize,
@@ -141,8 +141,8 @@ impl Shutdown {
 }
 
 impl LogSet {
-    /// Begins a clean shutdown. Its first step must complete by `deadline`, and each step allows the same time for the
-    /// next.
+    /// Begins a clean shutdown. It fails unless it makes progress by `deadline`, and each step of progress restarts
+    /// that timeout.
     pub fn begin_shutdown(mut self, deadline: Mono) -> Shutdown {
         self.is_closing.set(true);
         self.logs.iter_mut().for_each(|log| self.run_queue.push(log));

@@ -58,8 +58,9 @@ impl LogSet {
 
     /// Returns whether the next snapshot may be written, and otherwise requests the flush that it waits for.
     ///
-    /// Local retention deletes the segments below a tiered log's snapshot, although their producers stay in the
-    /// partition. Recovery discards a snapshot of records that a power failure has dropped, so those are flushed first.
+    /// Local retention deletes the segments below a tiered log's snapshot, although their records stay in remote
+    /// storage and their producer state is still needed. Recovery discards a snapshot of records that a power failure
+    /// has dropped, so those are flushed first.
     fn flush_for_snapshot(&mut self, log: &mut Log) -> bool {
         if log.snapshots.awaited_flush().is_none()
             && log.retention.holds.is_tiered()

@@ -70,8 +70,8 @@ impl LogSet {
 
     /// The start offset that a crash would bring back, until a durable checkpoint has the log's current one.
     ///
-    /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the
-    /// sealed segments.
+    /// Without [`Durability::Fsync`](crate::log::Durability::Fsync), a checkpoint's start offset never exceeds the end
+    /// offset of the last sealed segment.
     pub fn checkpointed_log_start(&self, id: LogId) -> Option<i64> {
         self.starts.previous.get(&id).copied()
     }
@@ -87,7 +87,7 @@ impl LogSet {
     }
 
     /// Declares that the log starts at `start`, although its oldest segments are missing. Checkpoints keep that offset,
-    /// so that the next recovery misses them too. `None` accepts their loss.
+    /// so that the next recovery also reports them as missing. `None` accepts their loss.
     pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
         let Some(log) = self.logs.get(id) else { return };
         let local_start = log.offsets.local_start();

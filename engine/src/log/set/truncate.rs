@@ -85,8 +85,8 @@ impl LogSet {
             next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
-        // The first segment may have batches of the divergent epoch below the local log start offset, from which recovery
-        // would rebuild that epoch's entry.
+        // The first segment may have batches of the divergent epoch below the local log start offset, from which
+        // recovery would rebuild that epoch's entry.
         let start = log.offsets.local_start();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);
@@ -98,8 +98,8 @@ impl LogSet {
     /// Durably removes every batch that contains `to_offset` or a later offset (Kafka's `truncateTo`), but nothing
     /// below the local log start offset. Meanwhile, appends fail with [`AppendError::Busy`].
     ///
-    /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if `to_offset` is
-    /// inside a batch or in a gap.
+    /// [`StorageEvent::Truncated`] reports the end of the last remaining batch. That is below `to_offset` if
+    /// `to_offset` is inside a batch or in a gap.
     ///
     /// A log that is unwritable, being deleted, already truncating, or draining after a shortage ignores the call, and
     /// reports no event for it.

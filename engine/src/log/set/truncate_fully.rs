@@ -62,8 +62,8 @@ impl LogSet {
     pub(super) fn start_full_truncation(&mut self, log: &mut Log) {
         self.memory.discard_tail(log);
         self.reads.segments.invalidate_log(log.id);
-        // The old batches in a recycled file may be above the new start offset, where recovery would mistake them for new
-        // ones.
+        // The old batches in a recycled file may be above the new start offset, where recovery would mistake them for
+        // new ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
             self.tasks.unlink_spares(log.spares.take_all());
         }

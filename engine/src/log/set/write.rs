@@ -81,7 +81,7 @@ impl LogSet {
         while let Some(plan) = log.writers[index].next_write(&options) {
             let group_commit = self.begin_group_commit(log, index);
 
-            // A vectored write takes only so many buffers, so it may end before the plan does.
+            // The number of buffers in a vectored write is limited, so it may end before the plan does.
             let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
             let plan = WritePlan { zero_terminator: plan.zero_terminator && end == plan.range.end, ..plan };
             if plan.zero_terminator {

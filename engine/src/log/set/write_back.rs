@@ -49,7 +49,7 @@ impl ShardWriteBacks {
         }
     }
 
-    /// Has the log queued again when the page cache accepts more writes.
+    /// Makes the log wait. It is queued again when the page cache accepts more writes.
     pub(super) fn block(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_blocked, true) {
             self.blocked.push(log.id);

@@ -66,7 +66,8 @@ pub(crate) struct Log {
     pub(crate) writers: VecDeque<SegmentWriter>,
     /// The newest batches. They are written to disk, and served to consumers that keep up, from here.
     pub(crate) tail: TailCache,
-    /// The file of the oldest segment whose name is not durable yet, between the tasks that allocate and name it.
+    /// The file of the oldest segment whose directory entry is not durable yet. It is kept here between the task that
+    /// preallocates it and the task that makes it durable.
     pub(crate) new_segment: Option<Box<NewSegment>>,
     pub(crate) spares: SpareFiles,
     pub(crate) seal_retries: SealRetries,

@@ -77,7 +77,7 @@ impl Offsets {
         self.end = Offset(end);
     }
 
-    /// Lowers every position to at most `end`.
+    /// Lowers every offset to at most `end`.
     pub(super) fn truncate_to(&mut self, end: i64) {
         for position in [&mut self.log_start, &mut self.local_start, &mut self.durable, &mut self.end] {
             *position = Offset(end).min(*position);

@@ -34,7 +34,7 @@ pub(crate) struct PartitionDir {
 /// What recovery found. A log that is not intact is unwritable.
 pub(crate) enum Integrity {
     Intact,
-    /// Appending would be unsafe, and no other replica can change that.
+    /// Appending would be unsafe, and a repair from other replicas cannot fix that.
     ReadOnly,
     /// Durable batches are corrupt or missing. After a repair, the log is recovered again with these hints.
     Repairable(Box<RecoverHints>),

@@ -95,7 +95,7 @@ impl Snapshots {
         (self.writing, self.has_shortage) = (None, false);
     }
 
-    /// Queues a snapshot again that could not be written, unless a newer one is queued.
+    /// Requeues a snapshot that could not be written, unless a newer one is queued.
     pub(crate) fn retry(&mut self, failed: FailedSnapshot, at: Mono) {
         let FailedSnapshot { snapshot, is_shortage } = failed;
         self.offsets.retain(|&offset| offset != snapshot.offset);

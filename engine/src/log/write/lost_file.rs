@@ -54,7 +54,7 @@ impl ExpectedFile {
 
 /// Copies the file that `written` has open to `path`, if it contains all batches of `index`. Returns whether it did.
 pub(crate) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &SegmentIndex) -> io::Result<bool> {
-    // A descriptor that was opened for writing knows only its first length, so the copy is what gets verified.
+    // `written.len` is the length from when the file was opened, so the copy is verified instead of the original.
     let temporary = names::temporary(path);
     let restored = async {
         stray_segments::copy(io, written, 0..index.bytes, &temporary).await?;

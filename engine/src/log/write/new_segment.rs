@@ -67,8 +67,8 @@ impl NewSegment {
                 Ok(NewSegment { lacks_fallocate, ..NewSegment::new(path, Some(temporary), source, file, reserved) })
             }
             Err(error) => {
-                // The directory never had a record, so it is removed. Without identity files, it would outlive its
-                // topic.
+                // The directory never held a record, so it is removed. It has no topic id yet, so deleting the topic
+                // would leave it behind.
                 let _ = file_ops::unlink(io, &partition_dir::temporary_metadata(dir)).await;
                 if matches!(topic_file::read_topic_id(io, dir, partition).await, Ok((None, _))) {
                     let _ = file_ops::unlink(io, &dir.join(names::ORIGIN)).await;
@@ -112,7 +112,8 @@ impl NewSegment {
         matches!(self.source, Source::NewLog { .. })
     }
 
-    /// Makes the file durable under its final name. It may be called again after a [shortage](crate::log::shortage::Shortage).
+    /// Makes the file durable under its final name. It may be called again after a
+    /// [shortage](crate::log::shortage::Shortage).
     ///
     /// A new log takes two rounds of concurrent flushes, which the file system can merge with those of other logs.
     pub(crate) async fn make_durable(&mut self, io: &Io) -> io::Result<()> {

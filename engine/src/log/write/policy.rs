@@ -177,9 +177,9 @@ impl Linger {
 /// The minimum interval between small journal blocks. It is zero on a disk that does not stall.
 ///
 /// A token bucket, as in a hypervisor or a control group, serves requests at full speed and then none until its next
-/// period. Blocks would stay small, and use up the period's operations for few bytes. Spacing them by a multiple of the
-/// time that stalls cost each of them makes them grow until the stalls are a small part of the time. A disk that simply
-/// gets slower needs no help.
+/// period. Blocks would stay small, and use up the period's operations for few bytes. An interval of a multiple of the
+/// average stall time per block makes the blocks grow until stalls take only a small part of the time. On a disk that
+/// is uniformly slow, they grow without it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Spacing {
     /// The lowest recent latency.

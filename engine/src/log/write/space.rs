@@ -29,8 +29,8 @@ impl Growth {
         (is_due && length > reserved).then_some(length)
     }
 
-    /// The bytes to preallocate: a few seconds of appends. A young segment at most doubles, because its rate may come
-    /// from a single burst.
+    /// The bytes to preallocate: a few seconds of appends. One step at most doubles a small segment, because the rate
+    /// may come from a single burst.
     fn step(self, appended: u64) -> u64 {
         let wanted = self.bytes_per_s.saturating_mul(GROW_SECONDS).max(GROW_SLOW_MAX);
         wanted.min(appended).clamp(GROW_MIN, GROW_MAX).min(self.free_bytes / GROW_FREE_SHARE)

@@ -429,8 +429,8 @@ impl SegmentWriter {
         Some(WritePlan { range: start..whole_blocks_end.min(end_max), zero_terminator: false, synced })
     }
 
-    /// Records that `plan` was submitted up to `end`, which is before the end of its range if it had too many slices for one
-    /// write.
+    /// Records that `plan` was submitted up to `end`, which is before the end of its range if it had too many slices
+    /// for one write.
     pub(crate) fn record_write_submitted(&mut self, plan: &WritePlan, end: u64) {
         debug_assert!(end <= plan.range.end, "a write stays within its plan");
         let range = plan.range.start..end;

@@ -12,8 +12,7 @@ use std::rc::Rc;
 pub(crate) struct CheckpointJob {
     /// Serializes the shard's checkpoints, so that they reach the disk in the order in which they were taken.
     pub(crate) lock: Semaphore,
-    /// The log directory.
-    pub(crate) data: PathBuf,
+    pub(crate) log_dir: PathBuf,
     pub(crate) path: PathBuf,
     pub(crate) bytes: Vec<u8>,
 }
@@ -25,7 +24,7 @@ impl CheckpointJob {
     }
 
     async fn write(self, io: &Io) -> io::Result<()> {
-        file_ops::create_private_dirs(io, &self.data).await?;
+        file_ops::create_private_dirs(io, &self.log_dir).await?;
         file_ops::replace(io, &self.path, self.bytes).await
     }
 }

@@ -112,7 +112,7 @@ impl LogSet {
         dir.checkpoint.due_at = None;
         dir.checkpoint.periodic.is_running.set(true);
 
-        let (state, data) = (Rc::clone(&dir.checkpoint.periodic), dir.path.clone());
+        let (state, log_dir) = (Rc::clone(&dir.checkpoint.periodic), dir.path.clone());
         let starts = self.capture_pending_starts(index);
         let (io, descriptors) = (self.io.clone(), Arc::clone(self.devices.descriptors()));
         self.io.spawn(async move {
@@ -132,7 +132,7 @@ impl LogSet {
             if let Err(error) = written
                 && !had_failed
             {
-                tracing::warn!(data = %data.display(), %error, "checkpoint not written, will retry: until then, log recovery after a crash takes longer");
+                tracing::warn!(data = %log_dir.display(), %error, "checkpoint not written, will retry: until then, log recovery after a crash takes longer");
             }
             state.is_running.set(false);
         });
@@ -171,7 +171,7 @@ impl LogSet {
         let entries = logs.map(|log| log.checkpoint_entry(is_clean)).collect();
         CheckpointJob {
             lock: dir.checkpoint.lock.clone(),
-            data: dir.path.clone(),
+            log_dir: dir.path.clone(),
             path: names::checkpoint(&dir.path, self.shard),
             bytes: CheckpointFile { incarnation: dir.incarnation, clean: is_clean, entries }.to_file(),
         }

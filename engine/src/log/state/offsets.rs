@@ -79,8 +79,8 @@ impl Offsets {
 
     /// Lowers every offset to at most `end`.
     pub(super) fn truncate_to(&mut self, end: i64) {
-        for position in [&mut self.log_start, &mut self.local_start, &mut self.durable, &mut self.end] {
-            *position = Offset(end).min(*position);
+        for offset in [&mut self.log_start, &mut self.local_start, &mut self.durable, &mut self.end] {
+            *offset = Offset(end).min(*offset);
         }
     }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_lowers_every_position_above_the_new_end() {
+    fn truncation_lowers_every_offset_above_the_new_end() {
         let mut offsets = Offsets::new(10, 20);
         offsets.advance_end(30);
         offsets.truncate_to(25);

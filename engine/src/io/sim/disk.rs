@@ -26,7 +26,7 @@ pub(super) struct Disk {
     sweep_at: usize,
 }
 
-/// The slack that keeps those collections rare.
+/// How many files are added to that threshold, so that collections are rare.
 const SWEEP_FILES: usize = 64;
 
 impl Disk {
@@ -306,12 +306,12 @@ impl Disk {
         self.sweep_at = 2 * self.files.len() + SWEEP_FILES;
     }
 
-    /// Counts an open handle of `node`.
+    /// Increments the handle count of `node`.
     pub(super) fn open_handle(&mut self, node: NodeId) {
         *self.open.entry(node).or_default() += 1;
     }
 
-    /// Counts a closed handle of `node`.
+    /// Decrements the handle count of `node`.
     pub(super) fn close_handle(&mut self, node: NodeId) {
         self.used.set(None);
         let left = self.open.remove(&node).unwrap_or_default().saturating_sub(1);

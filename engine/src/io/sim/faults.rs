@@ -79,7 +79,7 @@ pub enum Chance {
     BitFlip,
     /// A write lands in another block of its file.
     Misdirected,
-    /// A write is reported as complete, and never happens.
+    /// A lost write: it is reported as complete, but never reaches the disk.
     Phantom,
     /// A packet is lost or reordered, which delays a TCP stream by a retransmission timeout.
     PacketLoss,
@@ -97,7 +97,7 @@ impl Chance {
 /// A machine's fault plan. Change it at any time with [`SimWorld::faults`](super::SimWorld::faults).
 #[derive(Clone, Debug)]
 pub struct SimFaults {
-    /// The latency of a disk op, in nanoseconds. Each op draws its own, so ops complete out of order.
+    /// The latency of a disk op, in nanoseconds. It is drawn at random for each op, so ops complete out of order.
     pub disk_latency_ns: Range<u64>,
     /// A multiplier for the disk's latency.
     pub disk_slowness: u64,
@@ -171,7 +171,8 @@ impl SimFaults {
         (self.short_of, self.flush_delay_ms) = (0, 0);
     }
 
-    /// Draws whether `chance` occurs now. A disabled fault uses no random number, so it does not affect other runs.
+    /// Draws whether `chance` occurs now. A disabled fault uses no random number, so runs without it keep their random
+    /// sequence.
     pub(super) fn draw(&mut self, chance: Chance, rng: &mut Rng) -> bool {
         let Some(&odds) = self.odds.get(&chance) else { return false };
         let occurs = rng.below(MILLION) < odds;

@@ -42,8 +42,8 @@ struct LengthChange {
 #[derive(Default)]
 pub(super) struct FileData {
     durable: BTreeMap<u64, Sector>,
-    /// The change that a synchronous write made durable, by sector. A sync that was submitted earlier must not
-    /// overwrite it.
+    /// The sequence number of the change that a synchronous write made durable, by sector. A sync that was submitted
+    /// earlier must not overwrite it.
     synced_by_write: BTreeMap<u64, u64>,
     /// Versions since the last sync of each sector that has some, oldest first; the last is what readers see.
     volatile: BTreeMap<u64, Vec<Version>>,
@@ -187,7 +187,8 @@ impl FileData {
         }
     }
 
-    /// The last version of the sectors in `at..at + len` is durable, and the length if it is needed to read them.
+    /// Makes the last version of the sectors in `at..at + len` durable, and the file length too if that is needed to
+    /// read them.
     pub(super) fn sync_range(&mut self, at: u64, len: u64) {
         let end = at + len;
         for index in at / SECTOR as u64..end.div_ceil(SECTOR as u64) {
@@ -200,7 +201,7 @@ impl FileData {
             }
         }
 
-        // The last synced length may be enough, and an unsynced truncation since then still removed these sectors.
+        // Even if the durable length covers these sectors, an unsynced truncation since then would remove them.
         if end > self.durable_len || self.lengths.iter().any(|change| end > change.bytes) {
             self.durable_len = self.len;
             self.lengths.clear();
@@ -448,7 +449,7 @@ mod tests {
         assert_eq!(got, BTreeSet::from([long.to_vec(), long[..BLOCK].to_vec()]));
     }
 
-    /// Found on xfs (agreement, seed 162, power cut after 17 steps).
+    /// XFS behaves like this after a real power failure.
     #[test]
     fn a_lost_truncation_may_leave_zeros_up_to_its_block() {
         let long = [b'x'; 2 * BLOCK];

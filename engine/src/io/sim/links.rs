@@ -12,8 +12,8 @@ const MILLION: u64 = 1_000_000;
 /// One direction of the link between two machines.
 #[derive(Clone, Debug)]
 pub struct SimLink {
-    /// A packet's latency, in nanoseconds. Each draws its own, so datagrams are reordered, and TCP waits for earlier
-    /// segments.
+    /// A packet's latency, in nanoseconds. It is drawn at random for each packet, so datagrams are reordered, and TCP
+    /// waits for earlier segments.
     pub latency_ns: Range<u64>,
     /// The packet loss rate, per million. TCP retransmits; a datagram is lost.
     pub lost_ppm: u64,
@@ -51,8 +51,8 @@ impl SimLink {
         self.lost_ppm > 0 && rng.below(MILLION) < self.lost_ppm
     }
 
-    /// Changes one byte slightly, or overwrites a possible integer with an extreme value, so that the frame usually
-    /// still parses.
+    /// Changes one byte slightly, or overwrites four or eight bytes with an extreme integer value, so that the frame
+    /// usually still parses.
     pub(super) fn garble(&self, bytes: &mut [u8], rng: &mut Rng) {
         if self.garbled_ppm == 0 || rng.below(MILLION) >= self.garbled_ppm {
             return;

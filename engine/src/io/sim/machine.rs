@@ -34,7 +34,7 @@ pub(super) struct Machine {
     pub(super) is_up: bool,
     pub(super) faults: SimFaults,
     pub(super) disk: Disk,
-    /// Completions so far.
+    /// The number of operations that have completed.
     pub(super) completions: u64,
     /// The completion count at which the process ends, if that is scheduled.
     pub(super) ends_at: Option<(u64, End)>,
@@ -49,7 +49,7 @@ pub(super) struct Machine {
     pub(super) damaged: BTreeSet<NodeId>,
     /// Files whose flush has failed.
     pub(super) unflushed: Vec<PathBuf>,
-    /// Paths that contain one of these are never damaged.
+    /// Files whose path contains one of these strings are never corrupted.
     pub(super) spared: Vec<&'static str>,
     handles: BTreeMap<u32, Handle>,
     next_handle: u32,
@@ -83,7 +83,7 @@ impl Machine {
         }
     }
 
-    /// The wall clock, in milliseconds beyond its start.
+    /// The wall clock, in milliseconds since the start of the simulation.
     pub(super) fn wall_ms(&self, now: Mono) -> i64 {
         let ms = (now.0 / 1_000_000) as i64;
         ms + self.wall_ahead_ms + (i128::from(ms) * i128::from(self.wall_drift_ppm) / 1_000_000) as i64

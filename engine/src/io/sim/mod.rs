@@ -195,15 +195,15 @@ impl SimWorld {
         self.this_machine_mut().ends_at_name = Some((nth, end));
     }
 
-    /// Cancels what [`SimWorld::end_after`] and [`SimWorld::end_after_names`] scheduled. Returns false if it has
-    /// already happened.
+    /// Cancels what [`SimWorld::end_after`] and [`SimWorld::end_after_names`] scheduled. Returns false if nothing is
+    /// scheduled, for example because the process has already ended.
     pub fn end_not(&self) -> bool {
         let mut this_machine = self.this_machine_mut();
         let planned = (this_machine.ends_at.take(), this_machine.ends_at_name.take());
         planned.0.is_some() || planned.1.is_some()
     }
 
-    /// Completions so far.
+    /// The number of operations that have completed on this machine.
     pub fn completions(&self) -> u64 {
         self.this_machine().completions
     }
@@ -249,7 +249,8 @@ impl SimWorld {
         self.this_machine_mut().disk.wipe();
     }
 
-    /// The connections whose peers have something new to see since the last call, by [`SimPeer::id`].
+    /// The connections that have had new data for their peer, or were closed or reset, since the last call, by
+    /// [`SimPeer::id`].
     pub fn take_touched(&self) -> Vec<ConnId> {
         self.world.borrow_mut().net.take_touched()
     }

@@ -268,7 +268,6 @@ mod tests {
     }
 
     fn names_after_crash(names: &mut Names) -> Vec<Vec<String>> {
-        // Many seeds, so that every prefix of pending changes is seen.
         names.crash(&mut Rng::new(1));
         ["/", "/a", "/b"]
             .iter()

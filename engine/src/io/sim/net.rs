@@ -65,7 +65,7 @@ pub(super) struct Conn {
     pub(super) peer_gone: bool,
     /// The node has closed the socket.
     pub(super) released: bool,
-    /// The other end, if a node of this world has it.
+    /// The other end, if that is on a simulated node.
     pub(super) remote: Option<RemoteEnd>,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Net {
     pub(super) conns: BTreeMap<u32, Conn>,
     pub(super) datagrams: DatagramSockets,
     pub(super) next: u32,
-    /// The connections whose peers have something new to see.
+    /// The connections that have new data for their peer, or were closed or reset.
     touched: Vec<ConnId>,
 }
 
@@ -258,7 +258,7 @@ impl Net {
         self.conns.get_mut(&conn.0).expect("the connection is open")
     }
 
-    /// The connection for its peer, even if the node has closed it.
+    /// The connection's state, which its peer can access even after the node has closed it.
     pub(super) fn peer_conn(&mut self, conn: ConnId) -> Option<&mut Conn> {
         self.conns.get_mut(&conn.0)
     }
@@ -298,7 +298,7 @@ impl Net {
         (received.into_iter().chain(sent).collect(), conn.is_busy())
     }
 
-    /// The connections whose peers have something new to see since the last call.
+    /// The connections that have had new data for their peer, or were closed or reset, since the last call.
     pub(super) fn take_touched(&mut self) -> Vec<ConnId> {
         std::mem::take(&mut self.touched)
     }
@@ -312,7 +312,7 @@ impl Net {
         }
     }
 
-    /// A connection changes its driver only when nothing is pending on it.
+    /// Asserts that no operation is pending on a connection that moves to another driver.
     pub(super) fn assert_idle(&mut self, conn: ConnId) {
         let conn = self.conn(conn);
         assert!(conn.recv.is_none() && conn.send.is_none(), "cannot release a connection with pending operations");

@@ -75,12 +75,12 @@ impl Net {
         Ok((client, local))
     }
 
-    /// The other end of `conn`, if a node has it.
+    /// The other end of `conn`, if that is on a simulated node.
     pub(super) fn remote_end(&self, conn: ConnId) -> Option<ConnId> {
         self.conns.get(&conn.0)?.remote.as_ref().map(|remote| remote.conn)
     }
 
-    /// The sending and the receiving machine, if a node has the other end of `conn`.
+    /// The sending and the receiving machine, if the other end of `conn` is on a simulated node.
     pub(super) fn machines_of(&self, conn: ConnId) -> Option<(usize, usize)> {
         let conn = self.conns.get(&conn.0)?;
         conn.remote.as_ref().map(|remote| (conn.machine, remote.machine))

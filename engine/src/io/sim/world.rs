@@ -41,7 +41,7 @@ impl Waker for SimWaker {
     }
 }
 
-/// What the world knows of one driver.
+/// The state of one simulated driver.
 #[derive(Default)]
 pub(super) struct DriverState {
     pub(super) machine: usize,
@@ -187,8 +187,8 @@ impl World {
             Op::Shutdown { conn } => {
                 let state = self.net.conn(conn);
                 state.node_closed = true;
-                // A shutdown ends waiting operations locally: it must not wait for a step planned for the end of a
-                // partition.
+                // A shutdown completes pending operations locally, so it must not wait for a step that is scheduled for
+                // the end of a network partition.
                 if state.to_node_held.max(state.to_peer_held) > self.now {
                     state.planned = false;
                 }
@@ -338,7 +338,7 @@ impl World {
         self.schedule(at, Event::Packet(to, packet));
     }
 
-    /// Transmits the pending segments of `conn`, if a node has its other end.
+    /// Transmits the pending TCP segments of `conn`, if its other end is on a simulated node.
     fn transmit(&mut self, conn: ConnId) {
         let Some((from, to)) = self.net.machines_of(conn) else { return };
         while let Some(mut segment) = self.net.next_segment(conn) {

@@ -18,7 +18,7 @@ const NONE: i64 = -1;
 /// A checkpoint file's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointFile {
-    /// The number of the log directory's startup during which it was written.
+    /// The log directory's startup counter at the time when the checkpoint was written.
     pub incarnation: u64,
     /// Whether it was written at the end of a clean shutdown.
     pub clean: bool,

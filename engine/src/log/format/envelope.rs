@@ -29,9 +29,9 @@ pub(crate) enum Kind {
     Snapshot = 2,
     /// A shard's durable-offset checkpoint, `.rckp`.
     Checkpoint = 3,
-    /// The topic id and partition of a partition directory. Kind 4 is the journal's.
+    /// The topic id and partition of a partition directory. Kind 4 is reserved for the journal.
     Topic = 5,
-    /// A copy of a small file of Kafka's.
+    /// A checksummed copy of a small file.
     Copy = 6,
     /// A log's cleaner checkpoint.
     Compaction = 7,

@@ -11,8 +11,8 @@ impl Epochs {
         &self.0
     }
 
-    /// Records that a batch of `epoch` starts at `offset`. It is ignored if it has no epoch (-1), or none above the
-    /// latest.
+    /// Records that a batch of `epoch` starts at `offset`. It is ignored if `epoch` is -1 or not above the latest
+    /// epoch, or if `offset` is below that epoch's start offset.
     pub fn assign(&mut self, epoch: i32, offset: i64) {
         if epoch >= 0 && self.0.last().is_none_or(|&(last, start)| epoch > last && offset >= start) {
             self.0.push((epoch, offset));

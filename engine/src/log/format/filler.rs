@@ -1,4 +1,4 @@
-//! Batches without records, which take the place of lost offsets so that no offset is assigned twice.
+//! Filler batches: empty batches that take the place of lost offsets so that no offset is assigned twice.
 
 use crate::io::OpenMode;
 use crate::log::disk::open_file::OpenFile;
@@ -12,9 +12,9 @@ use std::path::Path;
 
 /// Durably writes a segment of empty batches that covers `offsets`.
 ///
-/// The batches have the current time, because retention never gets past a segment without a timestamp. No record has
-/// that timestamp, so the next segment is created too: the filler must not [hide the timestamps](is_filler) of later
-/// records.
+/// The batches have the current time, because time-based retention stops at a segment without a timestamp. No record
+/// has that timestamp, so the next segment is created too: the filler must not [hide the timestamps](is_filler) of
+/// later records.
 pub(crate) async fn write_filler(io: &Io, dir: &Path, offsets: &Range<i64>, leader_epoch: i32) -> io::Result<()> {
     let now_ms = io.wall().0;
     let template = BatchHeader { leader_epoch, base_timestamp: now_ms, max_timestamp: now_ms, ..BatchHeader::EMPTY };

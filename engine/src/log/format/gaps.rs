@@ -1,6 +1,6 @@
-//! The rules for a follower's batch that starts above the log end offset, as those of a compacted leader do, and the
-//! `ringlog.gaps` file that makes recovery expect such gaps. `engine/design/storage.md` has the reasons, and `scan`
-//! checks the same rules.
+//! Offset gaps on a follower: a batch that is fetched from a compacted log may start above the log end offset. This
+//! module has the rules for appending it, and creates the `ringlog.gaps` file that makes recovery expect such gaps.
+//! `engine/design/storage.md` has the reasons, and `scan` checks the same rules.
 
 use super::index::SegmentIndex;
 use crate::io::OpenMode;

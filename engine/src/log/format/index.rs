@@ -191,7 +191,7 @@ impl SegmentIndex {
     pub(crate) fn start_before_time(&self, timestamp: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| entry.max_timestamp_before < timestamp);
         let known = self.entries.get(after.saturating_sub(1)).map_or(-1, |entry| entry.max_timestamp_before);
-        // Some producers claim 0, which says nothing.
+        // Some producers set the max timestamp to 0 whatever their records have, so 0 counts as unknown.
         let known = if known > 0 { known } else { -1 };
         let reached = self.entries.partition_point(|entry| entry.max_timestamp_before < known);
         self.start_at(self.entries.get(reached.saturating_sub(1)))
@@ -321,7 +321,7 @@ impl HeaderRule {
         Err(format!("leader epoch {leader_epoch}, expected {expected}"))
     }
 
-    /// Moves on to the batch after the one that ends at `next_offset`.
+    /// Advances the rule past a batch whose end offset is `next_offset`.
     pub(crate) fn advance_to(&mut self, next_offset: i64) {
         self.next = next_offset;
     }

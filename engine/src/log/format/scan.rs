@@ -16,7 +16,7 @@ use std::io;
 /// How far to scan, and what to accept.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScanLimits {
-    /// The bytes between the entries of the resulting index.
+    /// The `index.interval.bytes` of the resulting index.
     pub(crate) interval_bytes: u32,
     /// Stop before the first batch whose last offset is at or above this one.
     pub(crate) upto: i64,
@@ -237,7 +237,7 @@ struct Scan<'a> {
     limits: &'a ScanLimits,
     /// The position and offset at which the scan began.
     from: (u64, i64),
-    /// The header checksum has not been compared with the checkpoint's yet, and no corrupt batch explains why.
+    /// The header checksum has yet to be compared with the checkpoint's. A batch with a bad CRC cancels the comparison.
     is_header_crc_pending: bool,
     damage: Vec<Damage>,
     /// After a corrupt batch: its end offset according to its record count, in case its last offset delta is the

@@ -9,7 +9,7 @@ use records::crc::crc32c;
 /// The length of a [`TopicSeal`]'s payload: topic id, partition and checksum.
 const TOPIC_LEN: usize = 24;
 
-/// The checksummed identity of a log, as stored in `ringlog.origin` or `ringlog.adopted`.
+/// A log's topic id and partition with a checksum (its *seal*), as stored in `ringlog.origin` or `ringlog.adopted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSeal {
     pub(crate) uid: [u8; 16],
@@ -54,7 +54,7 @@ impl TopicSeal {
         Ok(Some(TopicSeal { uid: *uid, partition, crc }))
     }
 
-    /// Whether `text` is the `partition.metadata` that was sealed.
+    /// Whether `text` matches the stored checksum of `partition.metadata`.
     pub(crate) fn matches(&self, text: &[u8]) -> bool {
         crc32c(text) == self.crc
     }

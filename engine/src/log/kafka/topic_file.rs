@@ -1,5 +1,5 @@
 //! Reads the topic id of a partition directory. It is stored twice: in Kafka's `partition.metadata`, and in Ringlog's
-//! [`TopicSeal`]. Either is enough. If they disagree, the seal is right, because only it has a checksum.
+//! [`TopicSeal`]. Either is enough. If they disagree, the seal takes precedence, because only it has a checksum.
 
 use super::checksum_files::TopicSeal;
 use super::text_files;
@@ -10,8 +10,9 @@ use crate::shard::Io;
 use std::io;
 use std::path::Path;
 
-/// Reads the topic id from the seal, or else from `partition.metadata`. It fails only if neither can be read, and
-/// changes nothing. For a native log it also returns the seal, so that recovery need not read it again.
+/// Reads the topic id from the seal, or else from `partition.metadata`. It fails only on a resource shortage or if
+/// neither can be read, and changes nothing. For a native log (one that Ringlog created) it also returns the seal, so
+/// that recovery need not read it again.
 pub(crate) async fn read_topic_id(
     io: &Io,
     dir: &Path,

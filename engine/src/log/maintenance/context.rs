@@ -1,4 +1,4 @@
-//! What the log set lends to a job, and how a job's tasks report back.
+//! The resources that the `LogSet` passes to a background job, and the outcomes that the job's tasks return.
 
 use super::compact::throttle::Throttle;
 use super::{compact, relocate, repair, scrub};

@@ -50,7 +50,7 @@ enum Step {
 }
 
 impl Conversion {
-    /// Converts the `bytes` at the position, and passes each resulting batch to `put`.
+    /// Converts `bytes`, which start at the current position, and passes each resulting batch to `put`.
     fn convert_next(&mut self, mut bytes: &[u8], put: &mut dyn FnMut(&[u8])) -> Result<Step, String> {
         loop {
             let remaining = self.len - self.position;

@@ -35,7 +35,8 @@ pub(crate) struct Removed {
     pub(crate) recycled: Vec<PathBuf>,
     /// The segments that still have their files, because of a resource shortage.
     pub(crate) remaining: Vec<ObsoleteSegment>,
-    /// The log directory's reserve file was deleted, so the retry must come before another program takes its space.
+    /// The log directory's reserve file was deleted to free space. The retry must run before another program uses that
+    /// space.
     pub(crate) has_released_reserve: bool,
 }
 
@@ -57,12 +58,13 @@ impl SegmentRemoval {
         }
     }
 
-    /// Also returns the `.deleted` files, which are to be unlinked after `file.delete.delay.ms`.
+    /// Removes the segments. Also returns the `.deleted` files, which are to be unlinked after `file.delete.delay.ms`.
     pub(crate) async fn run(&self, io: &Io) -> (Removed, Vec<PathBuf>) {
         let (mut removed, mut deleted) = (Removed::default(), Vec::new());
         let checkpointed = self.checkpoint.run(io).await;
 
-        // The disk may be too full even for a checkpoint. Removals that become durable oldest first need none.
+        // The disk may be too full even for a checkpoint. None is needed if the segments are removed oldest first, with
+        // a directory sync after each.
         let syncs_each = checkpointed.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace));
         if let Err(error) = checkpointed
             && !syncs_each
@@ -74,8 +76,8 @@ impl SegmentRemoval {
         let mut recycle_paths = if self.has_space_to_recycle(io).await { self.recycle_paths.iter() } else { [].iter() };
         for (at, segment) in self.segments.iter().enumerate() {
             if syncs_each && self.leaves_no_file && at + 1 == self.segments.len() {
-                // The last file waits for a checkpoint of the log end offset. The retry has the reserve's blocks for
-                // that.
+                // The last file must stay until a checkpoint records the log end offset. Delete the reserve file, so
+                // that the retry has space for that checkpoint.
                 removed.has_released_reserve =
                     io.call(Op::Unlink { path: names::reserve(&self.log_dir) }).await.result.is_ok()
                         && file_ops::sync_dir(io, &names::private(&self.log_dir)).await.is_ok();
@@ -122,7 +124,8 @@ impl SegmentRemoval {
         file_ops::free_bytes(io, &self.log_dir).await.is_ok_and(|free| free / RECYCLE_FREE_SPACE_FACTOR >= largest)
     }
 
-    /// Leaves `segments` to a retry after a shortage, and to the next startup after any other error.
+    /// Postpones the removal of `segments`: until a retry after a resource shortage, and until the next startup after
+    /// any other error.
     fn postpone(&self, segments: &[ObsoleteSegment], error: &io::Error, removed: &mut Removed) {
         let log = self.dir.display();
         if Shortage::of(error).is_some() {

@@ -149,8 +149,8 @@ async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Resul
     Ok((is_complete && scanned.damage.is_empty()).then_some(scanned.index))
 }
 
-/// Replaces the damaged segment. The cleaner checkpoint goes first, because recovery must expect gaps before it can
-/// find the new files.
+/// Replaces the damaged segment. The cleaner checkpoint is written first, because recovery must expect gaps before it
+/// can find the new files.
 async fn install(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
     let known = cleaner_checkpoint::load(io, &rebuilt.dir)
         .await?

@@ -41,7 +41,7 @@ pub async fn preview_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) ->
     Ok(missing(io, dir, &load_hints(io, dir, uid, partition).await?, &[]).await?.0)
 }
 
-/// What the checkpoints say of a log. Fails if the journal has records that its segments may lack.
+/// Loads the recovery hints of a log from the checkpoints. Fails if the journal has records that its segments may lack.
 pub(crate) async fn load_hints(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<RecoverHints> {
     let checkpoints = CheckpointState::load(io, names::parent(dir)).await?;
     if checkpoints.is_in_journal(uid, partition) {

@@ -60,9 +60,9 @@ pub fn dump(path: &Path, records: bool, out: &mut dyn Write) -> Result<DumpEnd, 
         FileKind::Snapshot(_) => dump_snapshot(&std::fs::read(path)?, &mut out)?,
         FileKind::Segment(base) => dump_segment(path, base, records, &mut out)?,
         _ if name.ends_with(names::CHECKPOINT) => dump_checkpoint(&std::fs::read(path)?, &mut out)?,
-        // A copy under another name, or a segment that waits for its removal.
         FileKind::Swap(_) | FileKind::Cleaned(_) => dump_segment(path, i64::MIN, records, &mut out)?,
         FileKind::Compacted => dump_cleaner_checkpoint(&std::fs::read(path)?, &mut out)?,
+        // A renamed copy of a segment, or a segment that is scheduled for deletion.
         _ if name.ends_with(".log") || name.ends_with(".log.deleted") => {
             dump_segment(path, i64::MIN, records, &mut out)?
         }

@@ -30,7 +30,7 @@ const READ_CONCURRENCY: usize = 32;
 pub struct DataDir {
     /// The log directory.
     pub path: PathBuf,
-    /// The number of this startup of the directory, for [`ShardDir`](crate::log::ShardDir).
+    /// The directory's startup counter, which includes this startup, for [`ShardDir`](crate::log::ShardDir).
     pub incarnation: u64,
     /// Its logs, ordered by directory name.
     pub logs: Vec<FoundLog>,
@@ -74,7 +74,7 @@ pub struct FoundLog {
     pub topic: String,
     /// The partition, from the directory's name.
     pub partition: i32,
-    /// Topic id from `partition.metadata`, where there is one.
+    /// The topic id from the seal or from `partition.metadata`, if either has one.
     pub uid: Option<[u8; 16]>,
     /// The error, if its identity files could not be read.
     pub unreadable: Option<String>,
@@ -144,7 +144,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
 }
 
 /// As [`scan_data_dir`], holding `window_bytes` of a journal at a time. The replay needs up to three times that much
-/// memory, and flushes less with more.
+/// memory, and a larger window needs fewer flushes.
 pub async fn scan_data_dir_within(io: &Io, path: &Path, window_bytes: usize) -> Result<DataDir, DataDirError> {
     scan_data_dir_keeping(io, path, window_bytes, async |_| Vec::new()).await
 }
@@ -326,7 +326,7 @@ struct Checkpoints {
     report: Vec<Repair>,
 }
 
-/// Orders as the bytes do, with one integer comparison.
+/// A key that sorts like the bytes of the topic id, but with one integer comparison.
 fn sort_key(uid: [u8; 16], partition: i32) -> (u128, i32) {
     (u128::from_be_bytes(uid), partition)
 }

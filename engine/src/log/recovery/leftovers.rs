@@ -19,7 +19,7 @@ pub(crate) async fn finish(
     last: Range<i64>,
 ) -> io::Result<Option<CleanerCheckpoint>> {
     let end = last.end;
-    // Journal replay would skip records that are appended below the gap limit.
+    // Journal replay would skip records that are appended below `gaps_below`.
     if let Some(checkpoint) = checkpoint.filter(|checkpoint| checkpoint.gaps_below > end) {
         let lowered = CleanerCheckpoint { gaps_below: end, first_dirty: checkpoint.first_dirty.min(end) };
         return lowered.write(io, dir).await.map(|()| Some(lowered));

@@ -49,8 +49,8 @@ impl Listing {
         !self.is_written_by_ringlog || base < self.gaps_below()
     }
 
-    /// Whether this is an adopted log that was never scanned in full, or that no checkpoint has, because it may have
-    /// been on another broker again.
+    /// Whether this is an adopted log that was never scanned in full, or that has no checkpoint entry, in which case
+    /// another broker may have written to it since.
     pub(super) fn needs_full_scan(&self, hints: &RecoverHints) -> bool {
         !self.is_written_by_ringlog && (hints.recovery_point.is_none() || !self.is_checked)
     }

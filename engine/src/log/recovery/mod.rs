@@ -140,7 +140,8 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     attempt_recovery(io, name, hints, &Cell::default()).await
 }
 
-/// `repairs` carries the report from one attempt to the next, which could not detect that the log was already truncated.
+/// Makes one attempt at recovery. `repairs` carries the report over to a retry, which could not otherwise tell that an
+/// earlier attempt has truncated the log.
 async fn attempt_recovery(
     io: &Io,
     name: LogName,
@@ -152,8 +153,8 @@ async fn attempt_recovery(
     let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
     let mut listing = Listing::read(io, &name, partition, hints.origin).await.map_err(failed)?;
 
-    // The snapshots of an adopted log are outdated: an older release's lack the other broker's transactions, and none
-    // reflects what that broker has compacted since.
+    // The snapshots of an adopted log are outdated: those of an older release lack the other broker's transactions, and
+    // none reflects what that broker has compacted since.
     let outdated = if listing.needs_full_scan(&hints) { std::mem::take(&mut listing.snapshots) } else { Vec::new() };
 
     let mut opened = segments::RecoveredSegments::default();
@@ -187,7 +188,7 @@ async fn attempt_recovery(
     let upto = snapshot.as_ref().map_or(start, |(upto, _)| *upto);
     let batches_after_snapshot = opened.producer_batches_from(io, upto, &hints, &listing).await?;
 
-    // Only a log that takes appends needs its directory brought into a consistent, durable state.
+    // Only a writable log needs its directory brought into a consistent, durable state.
     let read_only = opened.read_only || listing.has_corrupt_swap || !opened.damage.is_empty();
     let last = opened.found.last().map_or(end, |last| last.index.base_offset);
     let mark = match read_only {

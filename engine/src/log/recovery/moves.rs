@@ -20,7 +20,7 @@ pub async fn settle_moves(io: &Io, dirs: &mut [DataDir]) -> Result<(), DataDirEr
     let mut paths_by_log: BTreeMap<Key, Vec<(usize, PathBuf)>> = BTreeMap::new();
     for (at, dir) in dirs.iter().enumerate() {
         for log in &dir.logs {
-            // An unused metadata log of Kafka's has the same id as Ringlog's.
+            // A metadata log that Kafka has left behind has the same topic id as Ringlog's.
             let is_kafka_metadata = log.name.dir.ends_with(KAFKA_METADATA);
             if let Some(uid) = log.uid.filter(|_| !is_kafka_metadata) {
                 paths_by_log.entry((uid, log.partition)).or_default().push((at, log.name.dir.clone()));

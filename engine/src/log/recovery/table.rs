@@ -126,7 +126,7 @@ fn classify(stop: &Stop) -> End {
     }
 }
 
-/// The first table of the module's comment.
+/// Decides what to do with a segment, by the first table in the module documentation.
 pub(crate) fn decide(observed: Observed) -> Action {
     match decide_by_neighbor(observed) {
         Action::Cut if observed.is_damaged => Action::Keep,
@@ -165,7 +165,8 @@ pub(super) struct ObservedSwap {
     pub(super) is_of_unfinished_split: bool,
 }
 
-/// The second table of the module's comment. `Keep` completes the swap, and `Cut` removes the file.
+/// Decides what to do with a `.log.swap` file, by the second table in the module documentation. `Keep` completes the
+/// swap, and `Cut` removes the file.
 pub(super) fn decide_swap(observed: ObservedSwap) -> Action {
     match (observed.is_of_unfinished_split, observed.is_complete) {
         (true, _) => Action::Cut,

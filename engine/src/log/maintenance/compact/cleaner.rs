@@ -1,11 +1,11 @@
 //! The log cleaner of one shard: it chooses the next log to compact, runs one pass at a time, and swaps the cleaned
 //! segments into the log (Kafka's `LogCleanerManager` and `CleanerThread`).
 //!
-//! Only the set's caller knows the last stable offset and the producers' state, so each pass begins with a request to
-//! it:
+//! Only the caller of the `LogSet` knows the last stable offset and the producers' state, so each pass begins with a
+//! request to it:
 //!
 //! ```text
-//!   poll ── Uncompacted ──▶ caller ── start ──▶ build the offset map
+//!   poll ─ CompactionDue ─▶ caller ── start ──▶ build the offset map
 //!                                                 └─▶ clean a group ─▶ commit ─▶ swap in memory ─▶ rename ─┐
 //!                                                       ▲──────────────── the next group ──────────────────┘
 //! ```
@@ -45,15 +45,15 @@ pub struct CompactionPace {
     pub bytes_per_s: Option<u64>,
 }
 
-/// Calling order: [`Cleaner::poll`] in every pump, [`Cleaner::start`] when the caller responds, and [`Cleaner::handle`]
-/// for each [`Step`].
+/// Calling order: [`Cleaner::poll`] in every `LogSet::pump`, [`Cleaner::start`] when the caller responds, and
+/// [`Cleaner::handle`] for each [`Step`].
 pub(crate) struct Cleaner {
     /// When to choose the next log; `None` if the cleaner is disabled.
     poll_at: Option<Mono>,
     running: Option<RunningPass>,
     /// The other logs that were due at the last scan, dirtiest last.
     due: Vec<LogId>,
-    /// The caller allowed no work on the last log, so the next of `due` is offered without a new scan.
+    /// The caller's terms left nothing to clean in the last log, so the next of `due` is offered without a new scan.
     was_declined: bool,
     backoffs: BTreeMap<LogId, Backoff>,
 
@@ -77,7 +77,7 @@ struct Backoff {
     consecutive_failures: u32,
 }
 
-/// What the set must do after a step.
+/// What the `LogSet` must do after a step.
 pub(crate) enum Action {
     /// Segments were replaced in memory. Account for the freed tail cache, and restart any move of the log.
     SegmentsReplaced { freed_bytes: usize },
@@ -181,7 +181,7 @@ impl Cleaner {
         let stop = Rc::new(Cell::new(false));
         let throttle = cx.throttle(log, Rc::clone(&self.bytes_per_s), Rc::clone(&stop));
 
-        // Raise the bound before the first gap exists, so that a truncation sees it and lowers it again.
+        // Raise `gaps_below` before the first gap exists, so that a truncation sees it and lowers it again.
         log.cleaner_checkpoint.gaps_below = log.cleaner_checkpoint.gaps_below.max(dirty.upto);
         let pass = Box::new(Pass::new(log, &dirty, filter, throttle, cx.now));
         self.running = Some(RunningPass { id: log.id, stop });
@@ -313,8 +313,8 @@ fn new_filter(log: &Log, map: OffsetMap, first_dirty: i64, terms: CompactionTerm
     let replication = &log.replication;
     filter.keep_tombstones_from(if replication.keeps_tombstones { i64::MIN } else { replication.peers_first_dirty });
     if replication.is_replicated {
-        // A new replica builds its leader epoch cache from the batches alone, and as a leader it truncates followers by
-        // that.
+        // A new replica builds its leader epoch cache from the batches alone, and once it is the leader, its followers
+        // truncate according to that cache.
         filter.keep_batches_at(log.epochs.entries().iter().map(|(_, offset)| *offset));
     }
     filter

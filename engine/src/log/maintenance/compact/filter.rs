@@ -111,7 +111,7 @@ impl Filter {
             let from = self.from;
             let has_more = self.hash_next(&opened, &mut walk, |offset| offset >= from)?;
             for &(key, offset) in self.hashes.iter().flatten() {
-                // The first keys touch every chunk, and the kernel has to zero each one's pages.
+                // The first few keys allocate every chunk, which is slow because the kernel has to zero the pages.
                 if self.keys.needs_chunk(key) {
                     throttle.yield_if_due(io, CHUNK_BYTES).await?;
                 }
@@ -147,7 +147,7 @@ impl Filter {
         self.keys.free_memory(io).await;
     }
 
-    /// Decides how much of a batch is retained. If it is a part, [`Filter::rebuilt`] has the new batch.
+    /// Decides how much of a batch is retained. If the batch is rewritten, [`Filter::rebuilt`] returns the result.
     pub(super) async fn clean_batch(
         &mut self,
         io: &Io,
@@ -193,8 +193,8 @@ impl Filter {
             return Ok(Thinned::All);
         }
         if let Some(horizon) = batch.delete_horizon_ms() {
-            // Another replica keeps the transaction's records until it has also compacted those that superseded them
-            // here.
+            // Another replica may still have the transaction's records, until its own cleaner reaches the records that
+            // superseded them. It needs the marker until then.
             let is_needed = offset >= self.keeps_tombstones_from || self.from > self.keeps_tombstones_from;
             return Ok(if horizon <= self.wall.0 && !is_needed { Thinned::Nothing } else { Thinned::All });
         }

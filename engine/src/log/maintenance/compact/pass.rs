@@ -53,7 +53,7 @@ pub(super) struct Source {
     pub(super) created: Wall,
 }
 
-/// For the log message at the end of a pass.
+/// The statistics that are logged at the end of a pass.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PassStats {
     pub(super) bytes_before: u64,

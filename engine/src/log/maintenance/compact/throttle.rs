@@ -14,7 +14,7 @@ use std::rc::Rc;
 pub(crate) struct Throttle {
     semaphore: Semaphore,
     scheduler: DiskScheduler,
-    /// It may change at any time.
+    /// The rate limit, which may change at any time.
     bytes_per_s: Rc<Cell<u64>>,
     is_closing: Rc<Cell<bool>>,
     /// Set when the log needs its files for something else.
@@ -83,7 +83,7 @@ impl Throttle {
         (cost_ns > 0).then(|| Mono(at.0.saturating_add(cost_ns)))
     }
 
-    /// The task has just waited, so the shard's other work has run.
+    /// Starts a new time slice. Call it after a wait, during which the shard's other work has run.
     pub(super) fn reset_time_slice(&mut self, io: &Io) {
         self.time_slice = (io.now(), 0);
     }

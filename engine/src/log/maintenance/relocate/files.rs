@@ -54,7 +54,7 @@ async fn copy_small(io: &Io, from: &Path, to: &Path, max: u64) -> io::Result<()>
     file_ops::sync_data(io, &file).await
 }
 
-/// The copy of the next batches of a segment.
+/// A job that copies the next batches of a segment.
 pub(super) struct CopyJob {
     pub(super) from: PathBuf,
     pub(super) to: PathBuf,

@@ -60,7 +60,7 @@ pub(crate) struct Relocator {
     pacer: Arc<Pacer>,
 }
 
-/// What the set must do to prepare a log for the switch to its copy.
+/// What the `LogSet` must do to prepare a log for the switch to its copy.
 pub(crate) enum PollAction {
     /// Appends have paused. A compaction pass would delay the switch for long, so stop it.
     StopCompaction,
@@ -69,7 +69,7 @@ pub(crate) enum PollAction {
     LeaveJournal,
 }
 
-/// What the set must do during that switch.
+/// What the `LogSet` must do during that switch.
 pub(crate) enum SwitchAction {
     /// The copy is complete and durable. Call [`Relocator::rename_dirs`] with a checkpoint of this log directory.
     Checkpoint(PathBuf),
@@ -84,7 +84,7 @@ impl Relocator {
         Relocator { moves: BTreeMap::new(), semaphore: Semaphore::new(io, 1), bytes_per_s: bytes_per_s.max(1), pacer }
     }
 
-    /// Every write calls this, so the usual case is decided without a lookup.
+    /// Whether the log is being moved. Every write calls this, so the usual case is decided without a lookup.
     #[inline]
     pub(crate) fn is_moving(&self, id: LogId) -> bool {
         !self.moves.is_empty() && self.moves.contains_key(&id)
@@ -114,7 +114,7 @@ impl Relocator {
         let is_there = log.name.data_dir() == to;
         match self.moves.get_mut(&log.id) {
             Some(relocation) if relocation.destination() == to && !is_there => relocation.resume(),
-            // A request for the current directory is remembered too, because the switch may be past cancelling.
+            // A request for the current directory is remembered too, because it may be too late to cancel the switch.
             Some(relocation) => relocation.redirect(to),
             None if is_there => {}
             None => _ = self.moves.insert(log.id, Relocation::new(log, to, self.semaphore.clone())),

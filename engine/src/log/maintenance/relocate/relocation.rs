@@ -39,7 +39,7 @@ pub(super) struct Relocation {
     copies: BTreeMap<i64, SegmentCopy>,
     semaphore: Semaphore,
     is_busy: bool,
-    /// The move is cancelled, and this follows once the future log is discarded.
+    /// If the move is cancelled, what to do once the future log is discarded.
     cancelled: Option<AfterCancel>,
     /// The log has changed in a copied range, or the future log is being discarded, so a cancellation cannot be taken
     /// back.
@@ -267,8 +267,8 @@ impl Relocation {
             let _permit = semaphore.acquire().await;
             let mut bytes = RELOCATE_BYTES;
             if yields {
-                // The source sets the size: there the log's own group commits earn the credit that lets the copy catch
-                // up.
+                // The source's scheduler sets the size. Its budget for background I/O grows with the log's own group
+                // commits, which lets the copy catch up.
                 bytes = source.admit(&io, Background::Maintenance, bytes).await;
                 target.admit(&io, Background::Maintenance, bytes).await;
             }

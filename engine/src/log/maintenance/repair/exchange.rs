@@ -1,4 +1,4 @@
-//! Passes a repair task's requests for batches to the set's caller, and its responses back.
+//! Passes a repair task's requests for batches to the caller of the `LogSet`, and its responses back.
 
 use super::fetch::{Accepted, RepairFetch};
 use super::{RepairError, RepairEvent};
@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// A set's events, which its repair tasks add to.
+/// The queue of repair events, which the repair tasks of a `LogSet` share.
 pub(crate) type Events = Rc<RefCell<VecDeque<(LogId, RepairEvent)>>>;
 
 /// Shared by a repair pass and its task.
@@ -65,7 +65,7 @@ impl Exchange {
         self.is_cancelled.get()
     }
 
-    /// For the task's throttle, which checks it between reads and writes.
+    /// The cancellation flag, which the task's throttle checks between reads and writes.
     pub(super) fn cancel_flag(&self) -> Rc<Cell<bool>> {
         Rc::clone(&self.is_cancelled)
     }

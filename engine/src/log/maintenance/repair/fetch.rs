@@ -13,7 +13,7 @@
 use super::survey::{DamagedRange, Expected};
 use records::batch::{BatchView, iter_batches};
 
-/// The unfilled rest of a damaged range.
+/// A request for the part of a damaged range that has not been fetched yet.
 #[derive(Clone, Debug)]
 pub(crate) struct RepairFetch {
     /// The first offset to fetch. The batch that contains it may begin lower, within the damaged range.
@@ -64,7 +64,7 @@ impl RepairFetch {
         if accepted.end > self.from { Ok(accepted) } else { Err(refusal) }
     }
 
-    /// `Ok(false)` accepts provisionally.
+    /// Validates one fetched batch. `Ok(false)` means that it is accepted provisionally.
     fn check(
         &self,
         damaged_range: &DamagedRange,

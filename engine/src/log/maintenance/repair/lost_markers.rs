@@ -19,7 +19,7 @@ pub use log_types::KnownTransactions;
 
 const ABORT: Marker = Marker { is_commit: false, coordinator_epoch: 0 };
 
-/// Follows a log's batches in order.
+/// Tracks the open transactions while a log's batches are read in order.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
     /// The producer epoch and the latest offset, by producer id.
@@ -47,7 +47,7 @@ struct UncertainTransaction {
     producer_id: i64,
     epoch: i16,
     is_committed: bool,
-    /// Where its producer's next transaction begins that is known not to be committed.
+    /// The first offset of its producer's next transaction that is known to be aborted or still open.
     ends_before: i64,
     likelihood: Likelihood,
 }
@@ -70,7 +70,7 @@ pub(super) struct LostMarkers {
     /// By offset.
     batches: BTreeMap<i64, Vec<u8>>,
     undecided: Vec<UncertainTransaction>,
-    /// Those that need a marker.
+    /// The transactions that need a marker.
     needing_marker: Vec<UncertainTransaction>,
 }
 
@@ -114,7 +114,7 @@ impl LostMarkers {
         self.undecided.is_empty()
     }
 
-    /// Breaks once it is decided.
+    /// Takes a batch after the damaged range. Returns `Break` once all transactions are decided.
     pub(super) fn note_later(&mut self, batch: &BatchView<'_>) -> ControlFlow<()> {
         if let Some(at) = self.undecided.iter().position(|it| it.producer_id == batch.header().producer_id) {
             let txn = self.undecided[at];
@@ -136,7 +136,8 @@ impl LostMarkers {
         if self.is_decided() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// The markers by offset, which is not in their headers yet. Guesses are logged under the log's directory `dir`.
+    /// The markers by offset. Their headers do not have that offset yet. Each guessed outcome is logged with the
+    /// partition directory `dir`.
     pub(super) fn into_batches(mut self, dir: &Path) -> BTreeMap<i64, Vec<u8>> {
         let (dir, start) = (dir.display(), self.offsets.start);
         let mut needing_marker = std::mem::take(&mut self.needing_marker);

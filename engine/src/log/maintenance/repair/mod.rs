@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The damaged file is untouched until its replacement is complete and verified. The `repairer` decides when a segment
-//! is rebuilt, and installs the result. The set's caller fetches the batches from the other replicas, through the
-//! `exchange`.
+//! is rebuilt, and installs the result. The caller of the `LogSet` fetches the batches from the other replicas, through
+//! the `exchange`.
 
 pub(crate) mod exchange;
 pub(crate) mod fetch;

@@ -39,13 +39,13 @@ pub(crate) struct SegmentRepair {
     pub(crate) target: Target,
     pub(crate) dir: PathBuf,
     pub(crate) expected: Expected,
-    /// Records below are deleted, and other replicas do not serve them.
+    /// The log start offset. Other replicas do not serve the records below it.
     pub(crate) log_start: i64,
     /// This log's own compaction may have removed records from the segment.
     pub(crate) is_compacted: bool,
     pub(crate) config: LogConfig,
     pub(crate) policy: RepairPolicy,
-    /// If present, the batches that no replica supplies are given up.
+    /// If present, batches that no replica has are skipped, and their records are lost.
     pub(crate) salvage: Option<Salvage>,
     /// Makes the temporary names unique.
     pub(crate) serial: u64,
@@ -230,7 +230,7 @@ impl Rebuild<'_> {
         Ok(())
     }
 
-    /// The next batches that any replica has. Those before them are given up.
+    /// Fetches the next batches that any replica has, and writes filler batches for the lost offsets before them.
     async fn fetch_or_give_up(&mut self, salvage: &Salvage, request: &RepairFetch) -> Result<Accepted, RepairError> {
         let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, request).await?;
         if !lost.is_empty() {
@@ -246,7 +246,7 @@ impl Rebuild<'_> {
         Ok(accepted)
     }
 
-    /// The fetched batches below `end` may differ from the lost ones.
+    /// Records that the fetched batches below `end` may differ from the lost ones.
     fn note_may_differ(&mut self, end: i64) -> Result<(), RepairError> {
         self.may_differ = true;
         if !self.files.job.expected.has_proof_of(end - 1) {
@@ -340,8 +340,8 @@ impl TemporaryFiles<'_> {
 }
 
 impl Rebuilt {
-    /// Gives the files their names, newest first, so that a crash never leaves a new damaged range. Indexes are
-    /// removed, not written.
+    /// Renames the files to their final names, newest first, so that a crash never leaves a new damaged range. It
+    /// removes outdated indexes, but does not write new ones.
     pub(crate) async fn install(&mut self) -> io::Result<()> {
         let (io, dir) = (&self.io, &self.dir);
         while let Some(temporary) = self.temporary.last() {

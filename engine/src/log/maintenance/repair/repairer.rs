@@ -53,7 +53,7 @@ struct RepairPass {
 struct CurrentSegment {
     target: Target,
     base: i64,
-    /// The flag of the damaged segment. For missing oldest segments, that of the log's first segment.
+    /// The `is_live` flag of the damaged segment, or of the log's first segment if the oldest segments are missing.
     is_live: Rc<Cell<bool>>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) enum Step {
     Installed(Rebuilt, io::Result<bool>),
 }
 
-/// What the set must do for a repair.
+/// What the `LogSet` must do for a repair.
 pub(crate) enum Action {
     /// A segment was replaced in memory. Account for the freed tail cache.
     SegmentReplaced { freed_bytes: usize },
@@ -91,7 +91,7 @@ impl Drop for RepairPass {
 }
 
 impl Repairer {
-    /// Every write calls this, so the usual case is decided without a lookup.
+    /// Whether the log has a repair pass. Every write calls this, so the usual case is decided without a lookup.
     #[inline]
     pub(crate) fn is_repairing(&self, id: LogId) -> bool {
         !self.passes.is_empty() && self.passes.contains_key(&id)

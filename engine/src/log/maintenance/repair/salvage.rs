@@ -1,5 +1,6 @@
-//! Gives up the batches that no replica supplies, so that a damaged last copy can serve. Their offsets become gaps, as
-//! after compaction, apart from the [transaction markers](super::lost_markers) that are written in their place.
+//! Gives up the batches that no replica supplies, so that a partition whose last replica is damaged can come back
+//! online. Their offsets become gaps, as after compaction, apart from the [transaction markers](super::lost_markers)
+//! that are written in their place.
 
 use super::RepairError;
 use super::exchange::Exchange;
@@ -53,7 +54,8 @@ impl Salvage {
         Ok(open)
     }
 
-    /// The batches that stand for the offsets `lost` of a damaged range. `supplied` follows them.
+    /// The filler batches that replace the offsets `lost` of a damaged range. `supplied` has the fetched batches that
+    /// follow them.
     pub(super) async fn filler(
         &self,
         window: &mut Window,
@@ -101,8 +103,8 @@ impl Salvage {
             }
         };
 
-        // A snapshot from within a damaged range need not agree with the new markers, from which the other replicas
-        // learn.
+        // A producer snapshot within a lost range may contradict the new markers, from which the other replicas derive
+        // their producer state.
         for upto in
             self.snapshots.iter().filter(|upto| given_up.iter().any(|lost| (lost.start + 1..lost.end).contains(upto)))
         {

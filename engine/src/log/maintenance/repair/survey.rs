@@ -1,4 +1,4 @@
-//! Finds the damaged ranges in a damaged segment. Unlike recovery's scan, it continues past a destroyed header by
+//! Finds the corrupt or missing ranges of a segment. Unlike recovery's scan, it continues past a destroyed header by
 //! searching for the next batch.
 
 use super::RepairError;
@@ -9,7 +9,7 @@ use records::batch::BatchHeader;
 use records::batch::layout::HEADER_LEN;
 use std::ops::Range;
 
-/// What is known of a segment, apart from its file.
+/// The expected properties of a segment, which are known without reading its file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expected {
     pub(crate) offsets: Range<i64>,
@@ -18,7 +18,7 @@ pub(crate) struct Expected {
     pub(crate) may_have_gaps: bool,
     /// An offset, and the chained checksum of all batch headers below it. Headers include each batch's checksum.
     pub(crate) proof: Option<(i64, u32)>,
-    /// The leader epochs up to the proof's offset, if it comes from an index.
+    /// The leader epochs up to the offset of that checksum, if it comes from an index.
     pub(crate) epochs: Option<Vec<(i32, i64)>>,
     /// The leader epochs of the nearest readable batches on either side of the segment.
     pub(crate) epoch_before: Option<i32>,
@@ -49,7 +49,7 @@ impl Expected {
     }
 }
 
-/// Everything between two intact batches.
+/// A corrupt or missing range of a segment, which extends from one intact batch to the next.
 #[derive(Clone, Debug)]
 pub(crate) struct DamagedRange {
     pub(super) positions: Range<u64>,
@@ -114,7 +114,7 @@ impl Survey {
             && expected.proof.is_some()
             && !survey.is_proven
         {
-            // No batch ends where the proof does, so any base offset may be wrong.
+            // No batch ends at the offset of the expected header checksum, so any base offset may be wrong.
             survey = Survey::new(expected);
         }
         if survey.index.end_offset < end {
@@ -123,7 +123,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// The damaged ranges, as readers have to avoid them.
+    /// The damaged ranges, in the form in which reads check for them.
     pub(crate) fn damage(&self) -> Vec<Damage> {
         let damage = |damaged_range: &DamagedRange| Damage {
             position: damaged_range.positions.start,
@@ -182,7 +182,8 @@ impl Survey {
     }
 }
 
-/// A batch that was converted from an old message format has epoch -1.
+/// Whether the header agrees with the expected offsets and leader epochs. A batch that was converted from an old
+/// message format has epoch -1.
 fn is_possible(header: &BatchHeader, expected: &Expected) -> bool {
     (expected.is_open_ended || header.next_offset() <= expected.offsets.end)
         && expected.epoch_at(header.base_offset).is_none_or(|epoch| [epoch, -1].contains(&header.leader_epoch))

@@ -1,4 +1,5 @@
-//! Reads off a log's state what needs repair and what the result must look like, and records what a repair has learned.
+//! Determines from a log's state which segments need repair and what they must contain, and records the results of a
+//! repair.
 
 use super::rebuild::{Rebuilt, Target};
 use super::survey::{Expected, Survey};

@@ -74,7 +74,7 @@ impl ReadBacks {
         scrub
     }
 
-    /// Records that a segment was read. Its findings are the [`Scrubber`](super::Scrubber)'s to report.
+    /// Records that a segment was read. The [`Scrubber`](super::Scrubber) reports its findings.
     pub(crate) fn handle_report(&mut self, logs: &Logs, report: &ScrubReport) {
         self.is_reading = false;
         let Some(log) = logs.get(report.id) else { return };

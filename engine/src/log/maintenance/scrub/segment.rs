@@ -151,7 +151,7 @@ impl SegmentScrub {
         let (damage, is_partial) = match read_segment(io, &segment, check, &mut throttle).await {
             Ok(Some(damage)) => (damage, false),
             Ok(None) => (Vec::new(), true),
-            // A shortage says nothing about the file. The next pass reads it again.
+            // A resource shortage does not mean that the file is bad. The next pass reads it again.
             Err(error) if Shortage::of(&error).is_some() => (Vec::new(), true),
             Err(error) => {
                 bad_files.push((segment.path.clone(), error.to_string()));
@@ -174,7 +174,7 @@ async fn read_segment(
     check_segment(io, &file, check, throttle).await
 }
 
-/// Waits out a shortage, which would otherwise be reported as a bad file.
+/// Reads a file, and retries after a resource shortage, which would otherwise be reported as a bad file.
 async fn read_with_retry(io: &Io, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     retry_on_shortage(io, SHORTAGE_RETRY_MS, async || read_whole(io, path, bytes_max).await).await
 }

@@ -93,8 +93,8 @@ pub async fn read_remote_state(io: &Io, dir: &Path) -> io::Result<Option<Vec<u8>
     Ok(file.map(|file| envelope::decode(Kind::RemoteState, &file).map(<[u8]>::to_vec).unwrap_or_default()))
 }
 
-/// Removes Ringlog's files from a partition directory. The identity file goes first, because a native log without
-/// `ringlog.compacted` must have no gaps.
+/// Removes Ringlog's files from a partition directory. `ringlog.origin` or `ringlog.adopted` is removed first, because
+/// a native log without `ringlog.compacted` must have no gaps.
 pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     let entries = file_ops::list(io, dir).await?;
     let removal_round = |name: &str| match FileKind::of(name) {
@@ -121,8 +121,8 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes `.ringlog` from a log directory, which makes it Kafka's, in one atomic rename. The new name is that of a
-/// deleted partition, so either broker finishes an interrupted removal at startup.
+/// Removes `.ringlog` from a log directory, in one atomic rename, which hands the directory back to Kafka. The new name
+/// is that of a deleted partition, so either broker finishes an interrupted removal at startup.
 pub async fn remove_private_dir(io: &Io, log_dir: &Path) -> io::Result<()> {
     remove_at_once(io, log_dir, names::PRIVATE).await
 }

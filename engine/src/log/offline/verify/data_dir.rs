@@ -25,7 +25,8 @@ pub(crate) struct CheckpointState {
     /// The logs that have records in a journal. Their segments may end below the checkpoint until the next startup
     /// replays it.
     in_journal: BTreeSet<([u8; 16], i32)>,
-    /// The directories that the next startup creates from a journal, whatever a crash has left of them.
+    /// The partition directories that the next startup recreates from a journal, in whatever state a crash has left
+    /// them.
     pending_creations: BTreeSet<OsString>,
 }
 

@@ -92,7 +92,7 @@ async fn topic(
     verified: &mut Verified,
 ) -> Option<[u8; 16]> {
     let path = dir.join(names::PARTITION_METADATA);
-    // A crash while a log is created can leave the seal alone. The next start restores the file from it.
+    // A crash while a log is created can leave only the seal. The next startup restores `partition.metadata` from it.
     let text = if exists || sealed.is_none() {
         read_or_report(io, &path, STATE_BYTES_MAX, verified).await?
     } else {

@@ -123,7 +123,7 @@ impl Disk {
     }
 
     /// A random block position other than `at`, for a misdirected write of `len` bytes.
-    pub(super) fn elsewhere(&mut self, node: NodeId, at: u64, len: u64, rng: &mut Rng) -> Option<u64> {
+    pub(super) fn misdirected_position(&mut self, node: NodeId, at: u64, len: u64, rng: &mut Rng) -> Option<u64> {
         let blocks = self.file(node).len.saturating_sub(len) / BLOCK as u64 + 1;
         let other = rng.below(blocks) * BLOCK as u64;
         (other != at).then_some(other)
@@ -295,8 +295,8 @@ impl Disk {
     }
 
     /// Makes the entries of `dir` durable. It also collects unreachable files from time to time.
-    pub(super) fn sync_names(&mut self, dir: NodeId, moment: u64) {
-        self.names.sync(dir, moment);
+    pub(super) fn sync_names(&mut self, dir: NodeId, upto_seq: u64) {
+        self.names.sync(dir, upto_seq);
         if self.files.len() < self.sweep_at {
             return;
         }
@@ -342,8 +342,8 @@ impl Disk {
         let seq = self.next_seq();
         self.resize(node, |file| file.write(0, bytes, seq, || true));
         let file = self.file(node);
-        let moment = file.moment();
-        file.sync(moment);
+        let snapshot = file.sync_snapshot();
+        file.sync(snapshot);
         self.names.sync_all();
         Ok(())
     }

@@ -125,7 +125,7 @@ pub struct SimFaults {
 struct Failure {
     kind: OpKind,
     /// Ops of that kind still to succeed before the one that fails.
-    spare: u64,
+    successes_left: u64,
     errno: i32,
 }
 
@@ -151,7 +151,7 @@ impl SimFaults {
     /// Makes the `nth` op of `kind` from now on (1 is the next) fail once with `errno`.
     pub fn fail_nth(&mut self, kind: OpKind, nth: u64, errno: i32) {
         assert!(nth > 0, "the first op is number 1");
-        self.failures.push(Failure { kind, spare: nth - 1, errno });
+        self.failures.push(Failure { kind, successes_left: nth - 1, errno });
     }
 
     /// Sets the probability of `chance`, in parts per million. 0 disables it.
@@ -183,7 +183,7 @@ impl SimFaults {
     }
 
     /// The errno of `op` if it needs an exhausted resource or an unsupported call.
-    fn lacks(&self, op: &Op) -> Option<i32> {
+    fn shortage_errno(&self, op: &Op) -> Option<i32> {
         let is_full = matches!(self.short_of, libc::ENOSPC | libc::EDQUOT);
         let wants = match op {
             Op::Allocate { .. } if self.is_without_allocate => return Some(libc::EOPNOTSUPP),
@@ -208,16 +208,16 @@ impl SimFaults {
             OpKind::SyncData => self.draw(Chance::SyncError, rng),
             _ => false,
         };
-        let mut struck = by_chance.then_some(libc::EIO).or_else(|| self.lacks(op));
+        let mut struck = by_chance.then_some(libc::EIO).or_else(|| self.shortage_errno(op));
         self.failures.retain_mut(|failure| {
             if failure.kind != kind {
                 return true;
             }
-            if failure.spare == 0 && struck.is_none() {
+            if failure.successes_left == 0 && struck.is_none() {
                 struck = Some(failure.errno);
                 return false;
             }
-            failure.spare = failure.spare.saturating_sub(1);
+            failure.successes_left = failure.successes_left.saturating_sub(1);
             true
         });
         struck

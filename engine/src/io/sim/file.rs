@@ -159,7 +159,7 @@ impl FileData {
         self.lengths.push(LengthChange { seq, bytes: len, is_truncation: true });
     }
 
-    pub(super) fn moment(&self) -> SyncSnapshot {
+    pub(super) fn sync_snapshot(&self) -> SyncSnapshot {
         let last = self.volatile.iter().filter_map(|(index, versions)| Some((*index, versions.last()?)));
         let live = last.filter(|(_, version)| !version.abandoned);
         let sectors = live.map(|(index, version)| (index, version.seq, version.data.clone())).collect();
@@ -167,8 +167,8 @@ impl FileData {
         SyncSnapshot { sectors, len: self.len, lengths_upto }
     }
 
-    pub(super) fn sync(&mut self, moment: SyncSnapshot) {
-        for (index, seq, data) in moment.sectors {
+    pub(super) fn sync(&mut self, snapshot: SyncSnapshot) {
+        for (index, seq, data) in snapshot.sectors {
             if self.synced_by_write.get(&index).is_some_and(|newer| *newer > seq) {
                 continue;
             }
@@ -181,9 +181,9 @@ impl FileData {
         self.volatile.retain(|_, versions| !versions.is_empty());
 
         // A sync that completed meanwhile may have made a later length durable.
-        if self.lengths.first().is_some_and(|change| change.seq <= moment.lengths_upto) {
-            self.lengths.retain(|change| change.seq > moment.lengths_upto);
-            self.durable_len = moment.len;
+        if self.lengths.first().is_some_and(|change| change.seq <= snapshot.lengths_upto) {
+            self.lengths.retain(|change| change.seq > snapshot.lengths_upto);
+            self.durable_len = snapshot.len;
         }
     }
 
@@ -210,8 +210,8 @@ impl FileData {
 
     /// A sync of a direct file failed. There are no dirty pages: some of the writes are lost from the device at once,
     /// as reads then show, and the others stay unsynced.
-    pub(super) fn sync_failed_direct(&mut self, moment: &SyncSnapshot, rng: &mut Rng) {
-        for (index, seq, _) in &moment.sectors {
+    pub(super) fn sync_failed_direct(&mut self, snapshot: &SyncSnapshot, rng: &mut Rng) {
+        for (index, seq, _) in &snapshot.sectors {
             if rng.coin()
                 && let Some(versions) = self.volatile.get_mut(index)
             {
@@ -222,8 +222,8 @@ impl FileData {
     }
 
     /// A sync of a buffered file failed.
-    pub(super) fn sync_failed(&mut self, moment: &SyncSnapshot) {
-        for (index, seq, _) in &moment.sectors {
+    pub(super) fn sync_failed(&mut self, snapshot: &SyncSnapshot) {
+        for (index, seq, _) in &snapshot.sectors {
             let versions = self.volatile.get_mut(index).into_iter().flatten();
             versions.filter(|version| version.seq <= *seq).for_each(|version| version.abandoned = true);
         }
@@ -338,8 +338,8 @@ mod tests {
     fn file_with(durable: &[u8], then: impl Fn(&mut FileData)) -> FileData {
         let mut file = FileData::default();
         file.write(0, durable, 1, || true);
-        let moment = file.moment();
-        file.sync(moment);
+        let snapshot = file.sync_snapshot();
+        file.sync(snapshot);
         then(&mut file);
         file
     }
@@ -379,10 +379,10 @@ mod tests {
     fn a_sync_that_was_submitted_before_does_not_undo_a_synced_write() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             file.write(0, b"c", 3, || true);
             file.sync_range(0, 1);
-            file.sync(moment);
+            file.sync(snapshot);
             assert_eq!(file.read(0, 1), b"c");
         });
         assert_eq!(got, BTreeSet::from([b"c".to_vec()]));
@@ -403,9 +403,9 @@ mod tests {
         assert_eq!(after_truncation, expected);
 
         let during_sync = outcomes(&[b'o'; BLOCK], |file| {
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             write(file);
-            file.sync(moment);
+            file.sync(snapshot);
         });
         assert_eq!(during_sync, expected);
     }
@@ -422,9 +422,9 @@ mod tests {
     fn a_write_after_the_sync_was_submitted_is_not_covered() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             file.write(0, b"c", 3, || true);
-            file.sync(moment);
+            file.sync(snapshot);
         });
         assert_eq!(got, BTreeSet::from([b"b".to_vec(), b"c".to_vec()]));
     }
@@ -433,11 +433,11 @@ mod tests {
     fn a_sync_after_a_failed_one_covers_nothing_old() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let failed = file.moment();
+            let failed = file.sync_snapshot();
             file.sync_failed(&failed);
             assert_eq!(file.read(0, 1), b"b", "still readable");
-            let moment = file.moment();
-            file.sync(moment);
+            let snapshot = file.sync_snapshot();
+            file.sync(snapshot);
         });
         assert_eq!(got, BTreeSet::from([b"a".to_vec(), b"b".to_vec()]));
     }

@@ -69,7 +69,7 @@ impl SimLink {
         }
     }
 
-    pub(super) fn doubles(&self, rng: &mut Rng) -> bool {
+    pub(super) fn duplicates(&self, rng: &mut Rng) -> bool {
         self.doubled_ppm > 0 && rng.below(MILLION) < self.doubled_ppm
     }
 }

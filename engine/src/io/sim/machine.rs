@@ -39,7 +39,7 @@ pub(super) struct Machine {
     /// The completion count at which the process ends, if that is scheduled.
     pub(super) ends_at: Option<(u64, End)>,
     /// The number of renames and removals until the process ends, if that is scheduled.
-    pub(super) ends_at_name: Option<(u64, End)>,
+    pub(super) ends_after_dir_changes: Option<(u64, End)>,
     /// How the last process ended.
     pub(super) last_end: Option<End>,
     /// The wall clock's offset from virtual time in milliseconds, and its drift in parts per million.
@@ -71,7 +71,7 @@ impl Machine {
             disk: Disk::new(),
             completions: 0,
             ends_at: None,
-            ends_at_name: None,
+            ends_after_dir_changes: None,
             last_end: None,
             wall_ahead_ms: 0,
             wall_drift_ppm: 0,
@@ -94,7 +94,7 @@ impl Machine {
         let changes_names =
             matches!(op, Op::Rename { .. } | Op::RenameNew { .. } | Op::Unlink { .. } | Op::RemoveDir { .. });
         self.completions += 1;
-        let by_names = self.ends_at_name.take_if(|(left, _)| {
+        let by_names = self.ends_after_dir_changes.take_if(|(left, _)| {
             *left -= u64::from(changes_names && *left > 0);
             *left == 0
         });
@@ -112,9 +112,9 @@ impl Machine {
         match op {
             Op::SyncData { file } => {
                 let node = self.handle(*file).node;
-                Covered::Data(self.disk.file(node).moment())
+                Covered::Data(self.disk.file(node).sync_snapshot())
             }
-            Op::SyncDir { .. } => Covered::Names(self.disk.names.moment()),
+            Op::SyncDir { .. } => Covered::Names(self.disk.names.last_seq()),
             _ => Covered::Nothing,
         }
     }
@@ -143,12 +143,12 @@ impl Machine {
     /// Fails `op` with errno `code`, and applies its partial effects.
     pub(super) fn fail(&mut self, op: &Op, covered: &Covered, code: i32, rng: &mut Rng) -> io::Result<u32> {
         match (op, covered) {
-            (Op::SyncData { file }, Covered::Data(moment)) => {
+            (Op::SyncData { file }, Covered::Data(snapshot)) => {
                 let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
                 let is_direct = matches!(mode, OpenMode::WriteDirect | OpenMode::CreateDirect);
                 self.unflushed.extend(self.disk.paths_of(&BTreeSet::from([node])));
                 let data = self.disk.file(node);
-                if is_direct { data.sync_failed_direct(moment, rng) } else { data.sync_failed(moment) }
+                if is_direct { data.sync_failed_direct(snapshot, rng) } else { data.sync_failed(snapshot) }
             }
             (Op::WriteV { .. } | Op::WriteSynced { .. }, _) if code == libc::EIO => self.tear(op, rng),
             _ => {}
@@ -220,8 +220,8 @@ impl Machine {
             }
             Op::SyncData { file } => {
                 let node = self.handle(*file).node;
-                let Covered::Data(moment) = covered else { unreachable!("taken when it was submitted") };
-                self.disk.file(node).sync(moment);
+                let Covered::Data(snapshot) = covered else { unreachable!("taken when it was submitted") };
+                self.disk.file(node).sync(snapshot);
             }
             Op::Allocate { file, at, len } => {
                 let node = self.handle(*file).node;
@@ -241,8 +241,8 @@ impl Machine {
             Op::RemoveDir { path } => self.disk.remove_dir(path)?,
             Op::SyncDir { path } => {
                 let dir = self.disk.names.find(path)?;
-                let Covered::Names(moment) = covered else { unreachable!("taken when it was submitted") };
-                self.disk.sync_names(dir, moment);
+                let Covered::Names(upto_seq) = covered else { unreachable!("taken when it was submitted") };
+                self.disk.sync_names(dir, upto_seq);
             }
             Op::List { path, entries } => *entries = self.disk.list(path)?,
             Op::FreeSpace { path, free, total } => {
@@ -261,7 +261,7 @@ impl Machine {
         let (capacity, len) = (self.faults.capacity, bytes.len() as u64);
         match self.damage(node, rng) {
             Some(Chance::Phantom) => {}
-            Some(Chance::Misdirected) => match self.disk.elsewhere(node, at, len, rng) {
+            Some(Chance::Misdirected) => match self.disk.misdirected_position(node, at, len, rng) {
                 Some(other) => self.disk.write(node, other, bytes, capacity)?,
                 None => self.disk.write(node, at, bytes, capacity)?,
             },

@@ -192,14 +192,14 @@ impl SimWorld {
     /// Schedules the process to end at the `nth` rename or removal from now, such as in the middle of replacing a
     /// segment.
     pub fn end_after_names(&self, nth: u64, end: End) {
-        self.this_machine_mut().ends_at_name = Some((nth, end));
+        self.this_machine_mut().ends_after_dir_changes = Some((nth, end));
     }
 
     /// Cancels what [`SimWorld::end_after`] and [`SimWorld::end_after_names`] scheduled. Returns false if nothing is
     /// scheduled, for example because the process has already ended.
     pub fn end_not(&self) -> bool {
         let mut this_machine = self.this_machine_mut();
-        let planned = (this_machine.ends_at.take(), this_machine.ends_at_name.take());
+        let planned = (this_machine.ends_at.take(), this_machine.ends_after_dir_changes.take());
         planned.0.is_some() || planned.1.is_some()
     }
 
@@ -342,7 +342,7 @@ impl SimPeer {
         self.change(|conn| {
             (conn.to_node_held, conn.to_peer_held) = (to_node, to_peer);
             // The step that is already scheduled may now be too late.
-            conn.planned = false;
+            conn.is_step_scheduled = false;
         });
     }
 

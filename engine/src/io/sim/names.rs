@@ -151,15 +151,15 @@ impl Names {
     }
 
     /// The sequence number up to which a sync submitted now covers changes.
-    pub(super) fn moment(&self) -> u64 {
+    pub(super) fn last_seq(&self) -> u64 {
         self.last_seq
     }
 
-    /// Makes the changes in `dir` up to `moment` durable.
-    pub(super) fn sync(&mut self, dir: NodeId, moment: u64) {
+    /// Makes the changes in `dir` up to `upto_seq` durable.
+    pub(super) fn sync(&mut self, dir: NodeId, upto_seq: u64) {
         let mut keys: BTreeSet<Key> = BTreeSet::new();
         let mut covered: BTreeSet<u64> = BTreeSet::new();
-        for change in self.pending.iter().rev().filter(|change| change.seq <= moment) {
+        for change in self.pending.iter().rev().filter(|change| change.seq <= upto_seq) {
             if change.keys().any(|key| key.0 == dir || keys.contains(key)) {
                 keys.extend(change.keys().cloned());
                 covered.insert(change.seq);
@@ -280,10 +280,10 @@ mod tests {
         let mut names = Names::new();
         names.add_dir(key(&names, "/a"), 1);
         names.add_dir(key(&names, "/b"), 2);
-        names.sync(ROOT, names.moment());
+        names.sync(ROOT, names.last_seq());
         names.put(key(&names, "/a/x"), 3);
         names.rename(key(&names, "/a/x"), key(&names, "/b/x"), 3);
-        names.sync(2, names.moment());
+        names.sync(2, names.last_seq());
         assert!(names.pending.is_empty(), "the creation of a/x went along with its rename");
         assert_eq!(names_after_crash(&mut names), [vec!["a", "b"], vec![], vec!["x"]]);
     }
@@ -294,7 +294,7 @@ mod tests {
             let mut names = Names::new();
             names.add_dir(key(&names, "/a"), 1);
             names.put(key(&names, "/a/x"), 3);
-            names.sync(1, names.moment());
+            names.sync(1, names.last_seq());
             !names.crash(&mut Rng::new(seed)).contains(&3)
         };
         assert!((0..20).any(is_lost));

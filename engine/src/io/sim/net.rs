@@ -57,7 +57,7 @@ pub(super) struct Conn {
     /// The node shut it down or closed it.
     pub(super) node_closed: bool,
     /// A step is already scheduled.
-    pub(super) planned: bool,
+    pub(super) is_step_scheduled: bool,
     /// Traffic in each direction is held back until these times.
     pub(super) to_node_held: Mono,
     pub(super) to_peer_held: Mono,
@@ -282,7 +282,7 @@ impl Net {
     pub(super) fn step(&mut self, conn: ConnId, now: Mono, rng: &mut Rng) -> (Vec<(usize, OpCompletion)>, bool) {
         let id = conn;
         let Some(conn) = self.conns.get_mut(&id.0) else { return (Vec::new(), false) };
-        conn.planned = false;
+        conn.is_step_scheduled = false;
 
         let broken = conn.reset || conn.node_closed;
         if conn.to_node_held <= now {

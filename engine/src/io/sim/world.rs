@@ -89,7 +89,7 @@ pub(super) struct World {
     pub(super) is_manual: bool,
     /// Scheduled events, by time and then by scheduling order.
     events: BTreeMap<(Mono, u64), Event>,
-    planned: u64,
+    last_event_seq: u64,
 }
 
 /// How a process can end.
@@ -113,7 +113,7 @@ impl World {
             trace: 0xCBF2_9CE4_8422_2325,
             is_manual: false,
             events: BTreeMap::new(),
-            planned: 0,
+            last_event_seq: 0,
         }
     }
 
@@ -138,8 +138,8 @@ impl World {
     }
 
     fn schedule(&mut self, at: Mono, event: Event) {
-        self.planned += 1;
-        self.events.insert((at, self.planned), event);
+        self.last_event_seq += 1;
+        self.events.insert((at, self.last_event_seq), event);
     }
 
     fn later(&mut self, range: Range<u64>) -> Mono {
@@ -190,7 +190,7 @@ impl World {
                 // A shutdown completes pending operations locally, so it must not wait for a step that is scheduled for
                 // the end of a network partition.
                 if state.to_node_held.max(state.to_peer_held) > self.now {
-                    state.planned = false;
+                    state.is_step_scheduled = false;
                 }
                 self.schedule_step(conn);
                 self.transmit(conn);
@@ -320,8 +320,8 @@ impl World {
         let Some(to) = self.machine_at(from, packet.to.ip()) else { return };
         let link = self.links.link(from, to).clone();
         let is_lost = self.machines[from].faults.draw(Chance::PacketLoss, &mut self.rng) || link.loses(&mut self.rng);
-        let (caller, called) = if packet.is_reply() { (to, from) } else { (from, to) };
-        if is_lost || link.is_cut || self.links.link(caller, called).blocks_calls {
+        let (client, server) = if packet.is_reply() { (to, from) } else { (from, to) };
+        if is_lost || link.is_cut || self.links.link(client, server).blocks_calls {
             return;
         }
 
@@ -330,7 +330,7 @@ impl World {
             Some(bottleneck) => bottleneck.enqueue(packet.bytes.len(), self.now),
             None => Duration::ZERO,
         };
-        if link.doubles(&mut self.rng) {
+        if link.duplicates(&mut self.rng) {
             let at = self.later(link.latency_ns.clone()) + queued;
             self.schedule(at, Event::Packet(to, packet.clone()));
         }
@@ -359,9 +359,9 @@ impl World {
         let Some((from, to)) = self.net.machines_of(conn) else { return };
 
         // The client's end has the lower id.
-        let (caller, called) =
+        let (client, server) =
             if self.net.remote_end(conn).is_some_and(|remote| conn.0 < remote.0) { (from, to) } else { (to, from) };
-        if !self.is_reachable(from, to) || self.links.link(caller, called).blocks_calls {
+        if !self.is_reachable(from, to) || self.links.link(client, server).blocks_calls {
             let again = self.now + Duration::from_nanos(RETRANSMIT_NS);
             return self.schedule(again, Event::Arrival(conn));
         }
@@ -372,7 +372,7 @@ impl World {
 
     /// Schedules a step of `conn`, unless one is scheduled.
     pub(super) fn schedule_step(&mut self, conn: ConnId) {
-        if self.net.peer_conn(conn).is_none_or(|state| std::mem::replace(&mut state.planned, true)) {
+        if self.net.peer_conn(conn).is_none_or(|state| std::mem::replace(&mut state.is_step_scheduled, true)) {
             return;
         }
         let Some(machine) = self.net.machine_of(conn) else { return };

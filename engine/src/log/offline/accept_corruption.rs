@@ -156,11 +156,11 @@ async fn install(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
         .await?
         .and_then(Result::ok)
         .map_or_else(CleanerCheckpoint::default, |found| found.checkpoint);
-    let mark = rebuilt.indexes.iter().fold(known, |mark, index| CleanerCheckpoint {
-        gaps_below: mark.gaps_below.max(index.end_offset),
-        first_dirty: mark.first_dirty.min(index.base_offset),
+    let checkpoint = rebuilt.indexes.iter().fold(known, |checkpoint, index| CleanerCheckpoint {
+        gaps_below: checkpoint.gaps_below.max(index.end_offset),
+        first_dirty: checkpoint.first_dirty.min(index.base_offset),
     });
-    mark.write(io, &rebuilt.dir).await?;
+    checkpoint.write(io, &rebuilt.dir).await?;
     rebuilt.install().await
 }
 

@@ -104,7 +104,7 @@ pub struct RecoveredLog {
     is_written_by_ringlog: bool,
     unreadable: bool,
     is_linked: bool,
-    mark: CleanerCheckpoint,
+    cleaner_checkpoint: CleanerCheckpoint,
 }
 
 /// Why a log could not be recovered.
@@ -191,7 +191,7 @@ async fn attempt_recovery(
     // Only a writable log needs its directory brought into a consistent, durable state.
     let read_only = opened.read_only || listing.has_corrupt_swap || !opened.damage.is_empty();
     let last = opened.found.last().map_or(end, |last| last.index.base_offset);
-    let mark = match read_only {
+    let cleaner_checkpoint = match read_only {
         true => listing.cleaner_checkpoint,
         false => {
             leftovers::finish(io, &name.dir, &hints, listing.cleaner_checkpoint, last..end).await.map_err(failed)?
@@ -230,7 +230,7 @@ async fn attempt_recovery(
         is_written_by_ringlog: listing.is_written_by_ringlog && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
-        mark: mark.unwrap_or(CleanerCheckpoint { gaps_below: 0, first_dirty }),
+        cleaner_checkpoint: cleaner_checkpoint.unwrap_or(CleanerCheckpoint { gaps_below: 0, first_dirty }),
         name,
     })
 }
@@ -330,7 +330,7 @@ impl RecoveredLog {
             is_written_by_ringlog: false,
             unreadable: true,
             is_linked: false,
-            mark: CleanerCheckpoint::default(),
+            cleaner_checkpoint: CleanerCheckpoint::default(),
         }
     }
 
@@ -361,7 +361,7 @@ impl RecoveredLog {
 
     /// The first offset that has never been compacted.
     pub fn first_dirty(&self) -> i64 {
-        self.mark.first_dirty.min(self.end)
+        self.cleaner_checkpoint.first_dirty.min(self.end)
     }
 
     pub(crate) fn into_log(self, id: LogId, config: LogConfig) -> Log {
@@ -371,7 +371,10 @@ impl RecoveredLog {
         (log.dir.exists, log.dir.is_adopted, log.dir.is_symlink) = (true, !self.is_written_by_ringlog, self.is_linked);
         log.snapshots = Snapshots::recovered(self.snapshots);
         log.remote_state = self.remote_state.map(|bytes| Box::new(RemoteState::recovered(bytes)));
-        log.cleaner_checkpoint = CleanerCheckpoint { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
+        log.cleaner_checkpoint = CleanerCheckpoint {
+            first_dirty: self.cleaner_checkpoint.first_dirty.min(self.end),
+            ..self.cleaner_checkpoint
+        };
         if self.read_only {
             log.status = LogStatus::Unwritable;
             log.integrity = match self.hints {

@@ -86,7 +86,7 @@ impl RepairFetch {
         }
 
         let is_certain = highest == Some(epoch) || damaged_range.epoch_after == Some(peer_epoch);
-        if is_certain || self.expected.has_proof_of(offset) {
+        if is_certain || self.expected.header_checksum_covers(offset) {
             Ok(is_certain)
         } else {
             Err("may be from a diverged log")
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 3), None);
         assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 4), Some((20, false)));
 
-        let checkpointed = Expected { proof: Some((30, 0)), ..Expected::default() };
+        let checkpointed = Expected { header_checksum: Some((30, 0)), ..Expected::default() };
         assert_eq!(filled(&damaged_range_between(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));
         let indexed = Expected { epochs: Some(vec![(3, 0), (4, 15)]), ..checkpointed };
         assert_eq!(filled(&damaged_range_between(3, 4, indexed), &tail, 99), Some((15, false)));

@@ -96,7 +96,7 @@ impl SegmentRepair {
             intact_end: survey.index.end_offset,
             end: base,
             last_epoch: -1,
-            is_proven: false,
+            matches_header_checksum: false,
         };
         let rebuild =
             Rebuild { window, files, open, position: 0, has_skipped: false, is_provisional: false, may_differ: false };
@@ -119,7 +119,7 @@ impl SegmentRepair {
             read => read.ok().and_then(|file| SegmentIndex::from_file(&file).ok()),
         };
         // The checkpoint may cover more than an index from an earlier clean shutdown.
-        if let Some(index) = index.filter(|index| !self.expected.has_proof_of(index.end_offset)) {
+        if let Some(index) = index.filter(|index| !self.expected.header_checksum_covers(index.end_offset)) {
             self.expected.trust(&index);
         }
         Ok(())
@@ -167,11 +167,11 @@ impl Rebuild<'_> {
             self.append_all(&empty_batches(&(end - 1..end), epoch)).await?;
         }
 
-        if !self.files.is_proven {
+        if !self.files.matches_header_checksum {
             if self.is_provisional {
                 return Err(job.failed("the other replica's batches do not match the checkpoint"));
             }
-            if self.may_differ || (job.expected.proof.is_some() && !self.has_skipped) {
+            if self.may_differ || (job.expected.header_checksum.is_some() && !self.has_skipped) {
                 job.check_may_differ()?;
                 self.files.rebuilt.is_changed = true;
             }
@@ -249,7 +249,7 @@ impl Rebuild<'_> {
     /// Records that the fetched batches below `end` may differ from the lost ones.
     fn note_may_differ(&mut self, end: i64) -> Result<(), RepairError> {
         self.may_differ = true;
-        if !self.files.job.expected.has_proof_of(end - 1) {
+        if !self.files.job.expected.header_checksum_covers(end - 1) {
             self.files.job.check_may_differ()?;
             self.files.rebuilt.is_changed = true;
         }
@@ -287,8 +287,8 @@ struct TemporaryFiles<'a> {
     intact_end: i64,
     end: i64,
     last_epoch: i32,
-    /// The batch headers match [`Expected::proof`].
-    is_proven: bool,
+    /// The batch headers match [`Expected::header_checksum`].
+    matches_header_checksum: bool,
 }
 
 impl TemporaryFiles<'_> {
@@ -298,8 +298,9 @@ impl TemporaryFiles<'_> {
         // A damaged range can span many missing segments. Files for those get new names, and must not overlap the
         // damaged file.
         let size = self.output.as_ref().map_or(0, Output::bytes);
-        let is_beyond_original =
-            job.target != Target::Sealed && self.end >= self.intact_end && !job.expected.has_proof_of(self.end);
+        let is_beyond_original = job.target != Target::Sealed
+            && self.end >= self.intact_end
+            && !job.expected.header_checksum_covers(self.end);
         if is_beyond_original && size + batch.size_bytes() as u64 > job.config.segment_bytes {
             self.close(throttle).await?;
         } else if size + batch.size_bytes() as u64 > SEGMENT_BYTES_MAX {
@@ -317,7 +318,7 @@ impl TemporaryFiles<'_> {
         };
         output.append(batch.bytes());
         (self.end, self.last_epoch) = (batch.next_offset(), batch.leader_epoch());
-        self.is_proven |= job.expected.proof == Some((self.end, output.header_crc()));
+        self.matches_header_checksum |= job.expected.header_checksum == Some((self.end, output.header_crc()));
         Ok(output.flush(&io, throttle).await?)
     }
 

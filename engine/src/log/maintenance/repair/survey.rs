@@ -17,7 +17,7 @@ pub(crate) struct Expected {
     pub(crate) is_open_ended: bool,
     pub(crate) may_have_gaps: bool,
     /// An offset, and the chained checksum of all batch headers below it. Headers include each batch's checksum.
-    pub(crate) proof: Option<(i64, u32)>,
+    pub(crate) header_checksum: Option<(i64, u32)>,
     /// The leader epochs up to the offset of that checksum, if it comes from an index.
     pub(crate) epochs: Option<Vec<(i32, i64)>>,
     /// The leader epochs of the nearest readable batches on either side of the segment.
@@ -28,18 +28,18 @@ pub(crate) struct Expected {
 impl Expected {
     pub(crate) fn trust(&mut self, index: &SegmentIndex) {
         if index.base_offset == self.offsets.start && index.batches > 0 && index.end_offset <= self.offsets.end {
-            self.proof = Some((index.end_offset, index.header_crc));
+            self.header_checksum = Some((index.end_offset, index.header_crc));
             self.epochs = Some(index.epochs.clone());
             self.may_have_gaps |= !index.plain;
         }
     }
 
-    pub(super) fn has_proof_of(&self, offset: i64) -> bool {
-        self.proof.is_some_and(|(end, _)| offset < end)
+    pub(super) fn header_checksum_covers(&self, offset: i64) -> bool {
+        self.header_checksum.is_some_and(|(end, _)| offset < end)
     }
 
     pub(super) fn epoch_at(&self, offset: i64) -> Option<i32> {
-        self.epochs.as_ref().filter(|_| self.has_proof_of(offset)).map(|epochs| epoch_at(epochs, offset))
+        self.epochs.as_ref().filter(|_| self.header_checksum_covers(offset)).map(|epochs| epoch_at(epochs, offset))
     }
 
     /// The base offsets that its batches can have.
@@ -65,7 +65,7 @@ pub(crate) struct Survey {
     pub(crate) index: SegmentIndex,
     pub(crate) damaged_ranges: Vec<DamagedRange>,
     last_epoch: Option<i32>,
-    is_proven: bool,
+    matches_header_checksum: bool,
 }
 
 /// A batch whose checksum matches. That does not cover its base offset and leader epoch, so the next batch may
@@ -111,8 +111,8 @@ impl Survey {
         let end = expected.offsets.end;
         if survey.damaged_ranges.is_empty()
             && survey.index.end_offset >= end
-            && expected.proof.is_some()
-            && !survey.is_proven
+            && expected.header_checksum.is_some()
+            && !survey.matches_header_checksum
         {
             // No batch ends at the offset of the expected header checksum, so any base offset may be wrong.
             survey = Survey::new(expected);
@@ -137,7 +137,7 @@ impl Survey {
 
     fn new(expected: &Expected) -> Survey {
         let index = SegmentIndex::new(expected.offsets.start);
-        Survey { index, damaged_ranges: Vec::new(), last_epoch: expected.epoch_before, is_proven: false }
+        Survey { index, damaged_ranges: Vec::new(), last_epoch: expected.epoch_before, matches_header_checksum: false }
     }
 
     fn is_followed_by(&self, pending: Option<&Candidate>, found: &Candidate, expected: &Expected) -> bool {
@@ -161,9 +161,11 @@ impl Survey {
         self.index.add_batch(&indexed, INDEX_INTERVAL_BYTES);
         self.last_epoch = Some(header.leader_epoch);
 
-        let Some((end, header_crc)) = expected.proof.filter(|(end, _)| *end == self.index.end_offset) else { return };
-        self.is_proven = header_crc == self.index.header_crc;
-        if !self.is_proven && self.damaged_ranges.is_empty() {
+        let Some((end, header_crc)) = expected.header_checksum.filter(|(end, _)| *end == self.index.end_offset) else {
+            return;
+        };
+        self.matches_header_checksum = header_crc == self.index.header_crc;
+        if !self.matches_header_checksum && self.damaged_ranges.is_empty() {
             // A header is corrupt, and nothing shows which.
             let (positions, offsets) = (0..self.index.bytes, expected.offsets.start..end);
             self.damaged_ranges.push(DamagedRange {

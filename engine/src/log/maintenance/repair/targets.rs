@@ -77,7 +77,10 @@ pub(super) fn expected(log: &Log, target: Target, at: usize) -> Expected {
         offsets: segment.base..segment.end,
         is_open_ended: at + 1 == log.segments.len(),
         may_have_gaps: log.dir.is_adopted || log.config.compact_policy || segment.base < gaps_below,
-        proof: log.integrity.recovery_hints().and_then(|hints| hints.expected_header_crc(segment.base, gaps_below)),
+        header_checksum: log
+            .integrity
+            .recovery_hints()
+            .and_then(|hints| hints.expected_header_crc(segment.base, gaps_below)),
         epochs: None,
         epoch_before: known_epoch_at(log, segment.base - 1),
         epoch_after: first_epoch_from(log, at + 1),

@@ -79,7 +79,7 @@ pub enum Chance {
     BitFlip,
     /// A write lands in another block of its file.
     Misdirected,
-    /// A write is reported as complete, and never happens.
+    /// A lost write: it is reported as complete, but never reaches the disk.
     Phantom,
     /// A packet is lost or reordered, which delays a TCP stream by a retransmission timeout.
     PacketLoss,
@@ -97,7 +97,7 @@ impl Chance {
 /// A machine's fault plan. Change it at any time with [`SimWorld::faults`](super::SimWorld::faults).
 #[derive(Clone, Debug)]
 pub struct SimFaults {
-    /// The latency of a disk op, in nanoseconds. Each op draws its own, so ops complete out of order.
+    /// The latency of a disk op, in nanoseconds. It is drawn at random for each op, so ops complete out of order.
     pub disk_latency_ns: Range<u64>,
     /// A multiplier for the disk's latency.
     pub disk_slowness: u64,
@@ -125,7 +125,7 @@ pub struct SimFaults {
 struct Failure {
     kind: OpKind,
     /// Ops of that kind still to succeed before the one that fails.
-    spare: u64,
+    successes_left: u64,
     errno: i32,
 }
 
@@ -151,7 +151,7 @@ impl SimFaults {
     /// Makes the `nth` op of `kind` from now on (1 is the next) fail once with `errno`.
     pub fn fail_nth(&mut self, kind: OpKind, nth: u64, errno: i32) {
         assert!(nth > 0, "the first op is number 1");
-        self.failures.push(Failure { kind, spare: nth - 1, errno });
+        self.failures.push(Failure { kind, successes_left: nth - 1, errno });
     }
 
     /// Sets the probability of `chance`, in parts per million. 0 disables it.
@@ -171,7 +171,8 @@ impl SimFaults {
         (self.short_of, self.flush_delay_ms) = (0, 0);
     }
 
-    /// Draws whether `chance` occurs now. A disabled fault uses no random number, so it does not affect other runs.
+    /// Draws whether `chance` occurs now. A disabled fault uses no random number, so runs without it keep their random
+    /// sequence.
     pub(super) fn draw(&mut self, chance: Chance, rng: &mut Rng) -> bool {
         let Some(&odds) = self.odds.get(&chance) else { return false };
         let occurs = rng.below(MILLION) < odds;
@@ -182,7 +183,7 @@ impl SimFaults {
     }
 
     /// The errno of `op` if it needs an exhausted resource or an unsupported call.
-    fn lacks(&self, op: &Op) -> Option<i32> {
+    fn shortage_errno(&self, op: &Op) -> Option<i32> {
         let is_full = matches!(self.short_of, libc::ENOSPC | libc::EDQUOT);
         let wants = match op {
             Op::Allocate { .. } if self.is_without_allocate => return Some(libc::EOPNOTSUPP),
@@ -207,16 +208,16 @@ impl SimFaults {
             OpKind::SyncData => self.draw(Chance::SyncError, rng),
             _ => false,
         };
-        let mut struck = by_chance.then_some(libc::EIO).or_else(|| self.lacks(op));
+        let mut struck = by_chance.then_some(libc::EIO).or_else(|| self.shortage_errno(op));
         self.failures.retain_mut(|failure| {
             if failure.kind != kind {
                 return true;
             }
-            if failure.spare == 0 && struck.is_none() {
+            if failure.successes_left == 0 && struck.is_none() {
                 struck = Some(failure.errno);
                 return false;
             }
-            failure.spare = failure.spare.saturating_sub(1);
+            failure.successes_left = failure.successes_left.saturating_sub(1);
             true
         });
         struck

@@ -42,8 +42,8 @@ struct LengthChange {
 #[derive(Default)]
 pub(super) struct FileData {
     durable: BTreeMap<u64, Sector>,
-    /// The change that a synchronous write made durable, by sector. A sync that was submitted earlier must not
-    /// overwrite it.
+    /// The sequence number of the change that a synchronous write made durable, by sector. A sync that was submitted
+    /// earlier must not overwrite it.
     synced_by_write: BTreeMap<u64, u64>,
     /// Versions since the last sync of each sector that has some, oldest first; the last is what readers see.
     volatile: BTreeMap<u64, Vec<Version>>,
@@ -159,7 +159,7 @@ impl FileData {
         self.lengths.push(LengthChange { seq, bytes: len, is_truncation: true });
     }
 
-    pub(super) fn moment(&self) -> SyncSnapshot {
+    pub(super) fn sync_snapshot(&self) -> SyncSnapshot {
         let last = self.volatile.iter().filter_map(|(index, versions)| Some((*index, versions.last()?)));
         let live = last.filter(|(_, version)| !version.abandoned);
         let sectors = live.map(|(index, version)| (index, version.seq, version.data.clone())).collect();
@@ -167,8 +167,8 @@ impl FileData {
         SyncSnapshot { sectors, len: self.len, lengths_upto }
     }
 
-    pub(super) fn sync(&mut self, moment: SyncSnapshot) {
-        for (index, seq, data) in moment.sectors {
+    pub(super) fn sync(&mut self, snapshot: SyncSnapshot) {
+        for (index, seq, data) in snapshot.sectors {
             if self.synced_by_write.get(&index).is_some_and(|newer| *newer > seq) {
                 continue;
             }
@@ -181,13 +181,14 @@ impl FileData {
         self.volatile.retain(|_, versions| !versions.is_empty());
 
         // A sync that completed meanwhile may have made a later length durable.
-        if self.lengths.first().is_some_and(|change| change.seq <= moment.lengths_upto) {
-            self.lengths.retain(|change| change.seq > moment.lengths_upto);
-            self.durable_len = moment.len;
+        if self.lengths.first().is_some_and(|change| change.seq <= snapshot.lengths_upto) {
+            self.lengths.retain(|change| change.seq > snapshot.lengths_upto);
+            self.durable_len = snapshot.len;
         }
     }
 
-    /// The last version of the sectors in `at..at + len` is durable, and the length if it is needed to read them.
+    /// Makes the last version of the sectors in `at..at + len` durable, and the file length too if that is needed to
+    /// read them.
     pub(super) fn sync_range(&mut self, at: u64, len: u64) {
         let end = at + len;
         for index in at / SECTOR as u64..end.div_ceil(SECTOR as u64) {
@@ -200,7 +201,7 @@ impl FileData {
             }
         }
 
-        // The last synced length may be enough, and an unsynced truncation since then still removed these sectors.
+        // Even if the durable length covers these sectors, an unsynced truncation since then would remove them.
         if end > self.durable_len || self.lengths.iter().any(|change| end > change.bytes) {
             self.durable_len = self.len;
             self.lengths.clear();
@@ -209,8 +210,8 @@ impl FileData {
 
     /// A sync of a direct file failed. There are no dirty pages: some of the writes are lost from the device at once,
     /// as reads then show, and the others stay unsynced.
-    pub(super) fn sync_failed_direct(&mut self, moment: &SyncSnapshot, rng: &mut Rng) {
-        for (index, seq, _) in &moment.sectors {
+    pub(super) fn sync_failed_direct(&mut self, snapshot: &SyncSnapshot, rng: &mut Rng) {
+        for (index, seq, _) in &snapshot.sectors {
             if rng.coin()
                 && let Some(versions) = self.volatile.get_mut(index)
             {
@@ -221,8 +222,8 @@ impl FileData {
     }
 
     /// A sync of a buffered file failed.
-    pub(super) fn sync_failed(&mut self, moment: &SyncSnapshot) {
-        for (index, seq, _) in &moment.sectors {
+    pub(super) fn sync_failed(&mut self, snapshot: &SyncSnapshot) {
+        for (index, seq, _) in &snapshot.sectors {
             let versions = self.volatile.get_mut(index).into_iter().flatten();
             versions.filter(|version| version.seq <= *seq).for_each(|version| version.abandoned = true);
         }
@@ -337,8 +338,8 @@ mod tests {
     fn file_with(durable: &[u8], then: impl Fn(&mut FileData)) -> FileData {
         let mut file = FileData::default();
         file.write(0, durable, 1, || true);
-        let moment = file.moment();
-        file.sync(moment);
+        let snapshot = file.sync_snapshot();
+        file.sync(snapshot);
         then(&mut file);
         file
     }
@@ -378,10 +379,10 @@ mod tests {
     fn a_sync_that_was_submitted_before_does_not_undo_a_synced_write() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             file.write(0, b"c", 3, || true);
             file.sync_range(0, 1);
-            file.sync(moment);
+            file.sync(snapshot);
             assert_eq!(file.read(0, 1), b"c");
         });
         assert_eq!(got, BTreeSet::from([b"c".to_vec()]));
@@ -402,9 +403,9 @@ mod tests {
         assert_eq!(after_truncation, expected);
 
         let during_sync = outcomes(&[b'o'; BLOCK], |file| {
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             write(file);
-            file.sync(moment);
+            file.sync(snapshot);
         });
         assert_eq!(during_sync, expected);
     }
@@ -421,9 +422,9 @@ mod tests {
     fn a_write_after_the_sync_was_submitted_is_not_covered() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let moment = file.moment();
+            let snapshot = file.sync_snapshot();
             file.write(0, b"c", 3, || true);
-            file.sync(moment);
+            file.sync(snapshot);
         });
         assert_eq!(got, BTreeSet::from([b"b".to_vec(), b"c".to_vec()]));
     }
@@ -432,11 +433,11 @@ mod tests {
     fn a_sync_after_a_failed_one_covers_nothing_old() {
         let got = outcomes(b"a", |file| {
             file.write(0, b"b", 2, || true);
-            let failed = file.moment();
+            let failed = file.sync_snapshot();
             file.sync_failed(&failed);
             assert_eq!(file.read(0, 1), b"b", "still readable");
-            let moment = file.moment();
-            file.sync(moment);
+            let snapshot = file.sync_snapshot();
+            file.sync(snapshot);
         });
         assert_eq!(got, BTreeSet::from([b"a".to_vec(), b"b".to_vec()]));
     }
@@ -448,7 +449,7 @@ mod tests {
         assert_eq!(got, BTreeSet::from([long.to_vec(), long[..BLOCK].to_vec()]));
     }
 
-    /// Found on xfs (agreement, seed 162, power cut after 17 steps).
+    /// XFS behaves like this after a real power failure.
     #[test]
     fn a_lost_truncation_may_leave_zeros_up_to_its_block() {
         let long = [b'x'; 2 * BLOCK];

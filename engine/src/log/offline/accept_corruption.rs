@@ -149,18 +149,18 @@ async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Resul
     Ok((is_complete && scanned.damage.is_empty()).then_some(scanned.index))
 }
 
-/// Replaces the damaged segment. The cleaner checkpoint goes first, because recovery must expect gaps before it can
-/// find the new files.
+/// Replaces the damaged segment. The cleaner checkpoint is written first, because recovery must expect gaps before it
+/// can find the new files.
 async fn install(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
     let known = cleaner_checkpoint::load(io, &rebuilt.dir)
         .await?
         .and_then(Result::ok)
         .map_or_else(CleanerCheckpoint::default, |found| found.checkpoint);
-    let mark = rebuilt.indexes.iter().fold(known, |mark, index| CleanerCheckpoint {
-        gaps_below: mark.gaps_below.max(index.end_offset),
-        first_dirty: mark.first_dirty.min(index.base_offset),
+    let checkpoint = rebuilt.indexes.iter().fold(known, |checkpoint, index| CleanerCheckpoint {
+        gaps_below: checkpoint.gaps_below.max(index.end_offset),
+        first_dirty: checkpoint.first_dirty.min(index.base_offset),
     });
-    mark.write(io, &rebuilt.dir).await?;
+    checkpoint.write(io, &rebuilt.dir).await?;
     rebuilt.install().await
 }
 

@@ -78,11 +78,10 @@ impl LogSet {
 
     pub(super) fn handle_snapshot_written(&mut self, id: LogId, failed: Option<FailedSnapshot>) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
-        log.snapshots.end_write();
-        if let Some(failed) = failed {
-            let retry_at = self.now.plus_millis(if failed.is_shortage { SHORTAGE_RETRY_MS } else { ERROR_RETRY_MS });
-            log.snapshots.retry(failed, retry_at);
-            self.run_queue.push_at(retry_at, id);
-        }
+        let Some(failed) = failed else { return log.snapshots.end_write() };
+
+        let retry_at = self.now.plus_millis(if failed.is_shortage { SHORTAGE_RETRY_MS } else { ERROR_RETRY_MS });
+        log.snapshots.retry(failed, retry_at);
+        self.run_queue.push_at(retry_at, id);
     }
 }

@@ -22,6 +22,9 @@ type LogPosition = (i64, u64);
 pub(crate) struct Snapshots {
     /// The offsets of the snapshots that are on disk or being written, ascending.
     offsets: Vec<i64>,
+    /// The offsets of other files that may exist: replaced snapshots, and those whose write failed. Recovery would load
+    /// them, so a truncation must delete them too.
+    obsolete: Vec<i64>,
     pending: Option<Snapshot>,
     /// A snapshot that waits for the log to be flushed up to this position. No newer one replaces it, or a busy log
     /// would never write any.
@@ -88,31 +91,38 @@ impl Snapshots {
         self.offsets.sort_unstable();
 
         let excess = self.offsets.len().saturating_sub(SNAPSHOTS_KEPT);
-        Some((snapshot, self.offsets.drain(..excess).collect()))
+        self.obsolete.retain(|&offset| offset != snapshot.offset);
+        self.obsolete.extend(self.offsets.drain(..excess));
+        Some((snapshot, self.obsolete.clone()))
     }
 
+    /// The snapshot is on disk, and the obsolete ones are deleted.
     pub(crate) fn end_write(&mut self) {
+        self.obsolete.clear();
         (self.writing, self.has_shortage) = (None, false);
     }
 
-    /// Requeues a snapshot that could not be written, unless a newer one is queued.
+    /// Ends a failed write. Its snapshot is queued again, unless a newer one is queued.
     pub(crate) fn retry(&mut self, failed: FailedSnapshot, at: Mono) {
         let FailedSnapshot { snapshot, is_shortage } = failed;
         self.offsets.retain(|&offset| offset != snapshot.offset);
+        self.obsolete.push(snapshot.offset);
         self.pending.get_or_insert(snapshot);
-        (self.retry_at, self.has_shortage) = (at, is_shortage);
+        (self.writing, self.retry_at, self.has_shortage) = (None, at, is_shortage);
     }
 
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
     pub(crate) fn truncate_to(&mut self, end: i64) -> Vec<i64> {
         self.pending.take_if(|snapshot| snapshot.offset > end);
         self.awaiting_flush.take_if(|awaiting| awaiting.0.offset > end);
-        self.offsets.extract_if(.., |offset| *offset > end).collect()
+        let is_above = |offset: &mut i64| *offset > end;
+        self.obsolete.extract_if(.., is_above).chain(self.offsets.extract_if(.., is_above)).collect()
     }
 
     /// All snapshot files are about to be deleted.
     pub(crate) fn forget_files(&mut self) {
         self.offsets.clear();
+        self.obsolete.clear();
     }
 
     pub(crate) fn discard_pending(&mut self) {
@@ -151,7 +161,6 @@ mod tests {
         assert_eq!(snapshots.replay_start(), Some(30));
 
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.end_write();
         snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
         assert_eq!(snapshots.replay_start(), None);
     }
@@ -161,9 +170,23 @@ mod tests {
         let mut snapshots = Snapshots::recovered(vec![10]);
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.end_write();
         snapshots.retry(FailedSnapshot { snapshot, is_shortage: false }, Mono(5));
         assert_eq!((snapshots.replay_start(), snapshots.offsets()), (Some(10), &[10][..]));
+    }
+
+    #[test]
+    fn files_that_a_failed_write_left_are_deleted_by_a_truncation_or_the_next_write() {
+        let mut snapshots = Snapshots::recovered(vec![10, 20]);
+        snapshots.queue(at(30));
+        let (snapshot, _) = snapshots.begin_write().unwrap();
+        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        assert_eq!(snapshots.truncate_to(25), [30]);
+
+        snapshots.queue(at(25));
+        let (snapshot, obsolete) = snapshots.begin_write().unwrap();
+        assert_eq!(obsolete, [10]);
+        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        assert_eq!(snapshots.truncate_to(5), [10, 25, 20]);
     }
 
     #[test]
@@ -184,11 +207,10 @@ mod tests {
         let mut snapshots = Snapshots::recovered(vec![10]);
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.end_write();
         snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
         assert_eq!([Mono(4), Mono(5)].map(|now| snapshots.is_write_due(now)), [false, true]);
 
-        assert_eq!(snapshots.truncate_to(5), [10]);
+        assert_eq!(snapshots.truncate_to(5), [30, 10]);
         assert!(!snapshots.is_write_due(Mono(5)));
     }
 }

@@ -47,6 +47,7 @@ impl LogSet {
             spares.extend(log.spares.take_all());
         }
 
+        self.prune_eviction_order();
         self.tasks.unlink_spares(spares);
         to_flush.into_iter().for_each(|id| self.request_flush(id));
         to_shrink.into_iter().for_each(|id| self.queue_log(id));

@@ -24,7 +24,8 @@ pub(super) struct WriteMemory {
     unwritten_bytes: u64,
     /// The append rate of all logs together.
     rate: Rate,
-    /// The log of each new chunk, oldest first. An entry remains if its chunk is freed in another way.
+    /// The log of each new chunk, oldest first. If a chunk is freed in another way, its entry remains until the log's
+    /// tail cache is empty at an idle check.
     eviction_order: VecDeque<LogId>,
     /// When to look for logs that have become idle; `None` if there is nothing to release.
     idle_check_at: Option<Mono>,
@@ -135,6 +136,12 @@ impl LogSet {
                 None => {}
             }
         }
+    }
+
+    /// Forgets the chunks of the logs that have none left. Below the budget, no eviction would remove their entries.
+    pub(super) fn prune_eviction_order(&mut self) {
+        let logs = &mut self.logs;
+        self.memory.eviction_order.retain(|&id| logs.get_any_mut(id).is_some_and(|log| !log.tail.is_empty()));
     }
 
     /// Enough for the last few seconds of appends, within the shard's limits.

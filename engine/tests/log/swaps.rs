@@ -85,6 +85,16 @@ fn recovery_finishes_a_swap_that_was_interrupted_at_any_step() {
     }
 }
 
+#[test]
+fn a_corrupt_swap_after_a_finished_one_leaves_the_log_readable() {
+    let world = world(7);
+    let batches = kafka_folder(&world);
+    world.write_file(segment(2, ".swap"), &batches[5]).unwrap();
+    world.write_file(segment(6, ".swap"), &batches[7][..batches[7].len() - 9]).unwrap();
+    let (seen, reports, read_only) = offsets_after(&world);
+    assert_eq!((seen, read_only), (vec![0, 1, 5, 6, 7], true), "{reports:?}");
+}
+
 /// Appends a batch of two records: one of a key of its own, and a large one of a key that all batches share.
 fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
     let (base, wall) = (rig.set().offsets(id).end, rig.io.wall().0);

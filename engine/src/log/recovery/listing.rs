@@ -64,10 +64,10 @@ impl Listing {
     pub(super) async fn read(io: &Io, name: &LogName, partition: i32, seal: Option<TopicSeal>) -> io::Result<Listing> {
         let mut listing = Listing::default();
         let mut entries = file_ops::list(io, &name.dir).await?;
-        match swaps::resolve(io, &name.dir, &entries, &mut listing.report).await? {
-            SwapOutcome::Unchanged => {}
-            SwapOutcome::Changed => entries = file_ops::list(io, &name.dir).await?,
-            SwapOutcome::Corrupt => listing.has_corrupt_swap = true,
+        let outcome = swaps::resolve(io, &name.dir, &entries, &mut listing.report).await?;
+        listing.has_corrupt_swap = outcome == SwapOutcome::Corrupt;
+        if outcome != SwapOutcome::Unchanged {
+            entries = file_ops::list(io, &name.dir).await?;
         }
         let has_cleaner_checkpoint = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Compacted);
         listing.cleaner_checkpoint =

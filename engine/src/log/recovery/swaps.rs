@@ -16,12 +16,14 @@ use std::io;
 use std::path::Path;
 
 /// The result of [`resolve`].
+#[derive(PartialEq, Eq)]
 pub(super) enum SwapOutcome {
     /// No file was touched, so the directory listing is still valid.
     Unchanged,
     /// Files were removed or renamed.
     Changed,
-    /// A `.log.swap` file is corrupt. It is left as it is, and the log must not take appends.
+    /// A `.log.swap` file is corrupt. It is left as it is, and the log must not take appends. Earlier swaps may have been
+    /// finished.
     Corrupt,
 }
 

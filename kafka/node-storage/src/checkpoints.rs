@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// Ringlog's own directory inside a log directory.
 pub const PRIVATE: &str = ".ringlog";
 
-/// With the shard's number behind it.
+/// The file name prefix, which is followed by the shard number.
 pub(super) const HIGH_WATERMARKS: &str = "high-watermarks-";
 
 /// The file of a shard's high watermarks.
@@ -101,12 +101,12 @@ fn failure(path: PathBuf, error: &io::Error) -> RecoverError {
     RecoverError::Home { path, error: io::Error::new(error.kind(), text) }
 }
 
-/// Those of all shards.
+/// Reads and merges the high watermarks of all shards.
 pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, MetadataLogError> {
     Ok(merge(read_all(io, data).await?.values()))
 }
 
-/// Nothing for a file that is missing or damaged.
+/// Returns the payload of a checksummed file, which is empty if the file is missing or corrupt.
 pub(super) async fn read_sealed(io: &Io, path: &Path) -> io::Result<Vec<u8>> {
     match log::read_whole(io, path, FILE_BYTES_MAX).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Gives up the corrupt batches of a partition's only replica, on a stopped broker.
+//! Accepts the loss of the corrupt batches of a partition's only replica, on a stopped broker.
 
 use broker::partition::snapshot;
 use engine::internal::accept_corruption;

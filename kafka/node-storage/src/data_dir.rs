@@ -1,4 +1,4 @@
-//! Data folders before any log in them is touched: made, proven writable, and taken for this process alone.
+//! Creates and locks a log directory, and checks that it is writable, before any log in it is opened.
 
 use crate::checkpoints::PRIVATE;
 use crate::{inode_reserve, sys};
@@ -11,54 +11,54 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Whose folder it is, as Kafka calls it.
+/// The lock file, with the same name as Kafka's.
 const LOCK: &str = ".lock";
-/// What a log's folder has if we wrote all of it.
+/// Marks a partition directory that only Ringlog has written.
 pub(crate) const ORIGIN: &str = "ringlog.origin";
-/// What it has instead if another broker began it or went on with it.
+/// Replaces [`ORIGIN`] if another broker created the log or appended to it.
 const ADOPTED: &str = "ringlog.adopted";
-/// In the folder of an adopted log: all of it was read once.
+/// Marks an adopted log that has been read in full once.
 const CHECKED: &str = "ringlog.checked";
-/// Says that a later release than the first made the folder ours. The first took batches that Kafka's consumers cannot read, and gave the
-/// topics that it took over limits of their own.
+/// Marks a log directory that was first used by a later release than f56da71. That release accepted batches that
+/// Kafka's consumers cannot read, and set its own limits on the topics that it took over.
 pub const NOT_BY_FIRST: &str = ".ringlog/not-by-first-release";
-/// Blocks for a start on a disk without any, see [`settle_reserve`]. Retention releases them too, if it needs them.
+/// Reserves space for starting on a full disk; see [`settle_reserve`]. Retention also frees it when needed.
 const RESERVE: &str = "reserve";
 /// Several times what a start has to write.
 const RESERVE_BYTES: usize = 256 << 10;
-/// Kafka leaves it when it stops cleanly, and we remove it at a start: while it is there, Kafka was here last.
+/// Kafka's clean shutdown file. Ringlog removes it at startup, so it shows that Kafka used the directory last.
 pub const KAFKA_WAS_HERE: &str = ".kafka_cleanshutdown";
 
 /// Locked for as long as a driver may still write, see [`DataDir::running`].
 const RUNNING: &str = "running";
-/// How long the kernel may take to end the last ops of a process that was killed, in milliseconds.
+/// How long to wait for the kernel to finish the I/O of a killed process, in milliseconds.
 const PREDECESSOR_MS: u64 = 5_000;
 
-/// A data folder of this process, until dropped.
+/// A log directory that this process keeps locked until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
-    /// Where it is, absolute.
+    /// The absolute path.
     pub path: PathBuf,
-    /// Nothing was in it.
+    /// Whether the directory was empty or missing.
     pub is_new: bool,
-    /// Held by every driver. A ring goes on writing for a moment after its process was killed; this file's lock ends
-    /// with the ring, so whoever has it reads files that nobody writes any more. It is a file of its own because closing
-    /// any descriptor of `.lock` would give that lock away.
+    /// Held by every driver. An `io_uring` ring can keep writing briefly after its process is killed, and the lock on
+    /// this file lasts as long as that ring. So the next holder knows that no old write is pending. It is separate
+    /// from `.lock`, whose POSIX lock is released when any of its descriptors is closed.
     pub running: Arc<File>,
-    /// Where nothing was before.
+    /// Set if the directory is new.
     attempt: Option<Attempt>,
     /// It had data, and [`PRIVATE`] was created by this process.
     is_adopted: bool,
-    /// Holds the lock, until everything above is gone.
+    /// Declared last, so that the lock is released after the other fields are dropped.
     _lock: File,
 }
 
-/// A new folder of a start that may still be refused: then nothing is left of it.
+/// Cleans up a new log directory when dropped, unless startup has succeeded.
 #[derive(Debug)]
 struct Attempt {
-    /// The folder.
+    /// The log directory.
     path: PathBuf,
-    /// It and those around it that were made for it, the innermost first.
+    /// The directories that were created for it, innermost first.
     made: Vec<PathBuf>,
     is_kept: AtomicBool,
 }
@@ -68,7 +68,7 @@ impl Drop for Attempt {
         if self.is_kept.load(Ordering::Relaxed) {
             return;
         }
-        // What cannot be removed, or holds something of others, stays: the reason of the refusal matters more.
+        // Errors are ignored, because the startup error matters more. Directories with other files remain.
         let _ = fs::remove_dir_all(self.path.join(PRIVATE));
         let _ = fs::remove_file(self.path.join("meta.properties"));
         let _ = fs::remove_file(self.path.join(LOCK));
@@ -76,32 +76,32 @@ impl Drop for Attempt {
     }
 }
 
-/// Why a data folder cannot be used.
+/// Why a log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The system says no.
+    /// A file system operation failed.
     #[error("log directory {path}: cannot {what}: {error}. {hint}")]
     Unusable {
-        /// The folder.
+        /// The log directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// The system's answer.
+        /// The I/O error.
         error: io::Error,
         /// What the operator can do.
         hint: &'static str,
     },
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error(
         "log directory {path} is in use by {holder} (it holds {path}/.lock). Stop it, or choose another directory with --data-dir"
     )]
     InUse {
-        /// The folder.
+        /// The log directory.
         path: PathBuf,
-        /// Who, as far as the kernel tells.
+        /// A description of that process, with its pid if known.
         holder: String,
     },
-    /// Our logs are there, and what we know of them is not.
+    /// The directory has logs that Ringlog wrote, but no `.ringlog` directory.
     #[error(
         "log directory {path}: {log} was written by ringlog, according to its marker, but {path}/{PRIVATE} is \
          missing, which records what was acknowledged. Copying with `cp -r OLD/* NEW/` leaves it out: copy the \
@@ -109,24 +109,24 @@ pub enum DataDirError {
          it cleanly first; its logs are then taken over"
     )]
     Incomplete {
-        /// The folder.
+        /// The log directory.
         path: PathBuf,
         /// One of the logs.
         log: String,
     },
-    /// A process that was killed has writes under way.
+    /// A killed process still has writes in flight.
     #[error(
         "log directory {path}: the kernel is still finishing writes of a process that has exited ({PREDECESSOR_MS} \
          ms waited). Start again in a moment; if this persists, the disk is stuck"
     )]
     Unfinished {
-        /// The folder.
+        /// The log directory.
         path: PathBuf,
     },
 }
 
 impl DataDir {
-    /// Makes the folder if it is missing, and locks it.
+    /// Creates the directory if it is missing, and locks it.
     pub fn open(path: &Path) -> Result<DataDir, DataDirError> {
         let unusable = |what: &str, error: io::Error| {
             let hint = hint(&error);
@@ -196,7 +196,7 @@ impl DataDir {
                  be detected"
             ),
         }
-        // Without it a start works as long as there is room.
+        // Startup needs the reserve only if the disk is full.
         let private = path.join(PRIVATE);
         if let Err(error) = sys::free_bytes(&private).and_then(|free| settle_reserve(&private, free)) {
             tracing::debug!(folder = %path.display(), %error, "no space is reserved for starting on a full disk");
@@ -204,12 +204,13 @@ impl DataDir {
         Ok(DataDir { path, is_new, running: Arc::new(running), attempt, is_adopted: !is_new && !is_ours, _lock: lock })
     }
 
-    /// What was just created in another broker's directory, which Kafka does not start with.
+    /// Returns `.ringlog` if it was just created in another broker's log directory. Kafka does not start while it
+    /// exists.
     pub fn adoption(&self) -> Option<PathBuf> {
         self.is_adopted.then(|| self.path.join(PRIVATE))
     }
 
-    /// The start is not refused: keeps what was made in a new folder, and reserves inodes for the next start.
+    /// Call this once startup is accepted. Keeps a newly created directory, and reserves inodes for the next start.
     pub fn keep(&self) {
         reserve_inodes(&self.path);
         if let Some(attempt) = &self.attempt {
@@ -218,7 +219,7 @@ impl DataDir {
     }
 }
 
-/// Whether the name still is that file's: a refused start removes the one that it made.
+/// Whether `path` still refers to `file`. A failed startup removes the lock file that it created.
 fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     let ours = file.metadata()?;
     match fs::metadata(path) {
@@ -228,7 +229,7 @@ fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether nothing is there but what a file system has from its making.
+/// Whether the directory is empty, apart from `lost+found`.
 fn is_empty(path: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         if entry?.file_name() != "lost+found" {
@@ -238,31 +239,31 @@ fn is_empty(path: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// What became of the process that had the folder before.
+/// The state of the process that used the directory before.
 #[derive(Debug)]
 enum Predecessor {
-    /// Nobody writes for it any more.
+    /// It has no writes in flight.
     Ended,
-    /// The kernel still does, after all that time.
+    /// It still has writes in flight after the timeout.
     Unfinished,
-    /// There are no locks here that would tell.
+    /// The file system does not support file locks.
     Unknown(io::Error),
 }
 
-/// Logs in `data` that Ringlog served, though our private folder is not there; none where Kafka was here last, because then they are
-/// Kafka's.
+/// Returns the logs in `data` that Ringlog has served, if `.ringlog` is missing. Returns none if Kafka used the
+/// directory last, because the logs are then Kafka's.
 pub fn orphans(data: &Path) -> io::Result<Vec<String>> {
     if data.join(PRIVATE).exists() || data.join(KAFKA_WAS_HERE).exists() { Ok(Vec::new()) } else { marked(data) }
 }
 
-/// Whether a broker has ever had the folder.
+/// Whether a broker has ever used `path` as a log directory.
 pub fn is_data_folder(path: &Path) -> bool {
     let is_log = |entry: fs::DirEntry| engine::log::is_partition_dir(&entry.file_name().to_string_lossy());
     let has_logs = || fs::read_dir(path).into_iter().flatten().flatten().any(is_log);
     path.join("meta.properties").exists() || path.join(PRIVATE).exists() || has_logs()
 }
 
-/// Folders of logs with a mark of ours.
+/// The names of the partition directories that have a Ringlog marker file.
 fn marked(data: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(data)? {
@@ -275,13 +276,13 @@ fn marked(data: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Makes Kafka's what we served before it.
+/// Marks the logs that Ringlog served before Kafka did as adopted, and removes their stale indexes.
 fn give_up(data: &Path) -> io::Result<()> {
     for name in marked(data)? {
         let dir = data.join(name);
         for file in fs::read_dir(&dir)? {
             let file = file?.path();
-            // They know nothing of what Kafka has appended and compacted since.
+            // These files do not reflect what Kafka has appended or compacted since.
             if file.extension().is_some_and(|kind| kind == "ridx") || file.ends_with(CHECKED) {
                 fs::remove_file(file)?;
             }
@@ -293,8 +294,8 @@ fn give_up(data: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Keeps a few blocks while the disk has some, and gives them up to a start when it has none: other programs can fill it to the last byte,
-/// and a start has to write before retention or an operator can make room.
+/// Creates the reserve if the disk has space, and frees it if the disk is full. Other programs can fill the disk
+/// completely, and startup has to write before retention or an operator can free space.
 fn settle_reserve(private: &Path, free_bytes: u64) -> io::Result<()> {
     let path = private.join(RESERVE);
     if free_bytes < RESERVE_BYTES as u64 {
@@ -302,7 +303,7 @@ fn settle_reserve(private: &Path, free_bytes: u64) -> io::Result<()> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             removed => removed?,
         }
-        // Some file systems give blocks to others only after that.
+        // Some file systems reuse freed blocks only after an fsync.
         return File::open(private)?.sync_all();
     }
     keep_reserve(private, free_bytes)
@@ -318,10 +319,10 @@ fn keep_reserve(private: &Path, free_bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// How often a running broker looks after the room for its next start.
+/// How often a running broker refills the space and inode reserves for its next start.
 const RESERVE_AGAIN: Duration = Duration::from_secs(60);
 
-/// Looks after that room in these folders for as long as the process lives. On a thread of its own, because a disk may hang.
+/// Refills the reserves of these log directories periodically. It uses its own thread, because a disk may hang.
 pub fn keep_reserves(data: Vec<PathBuf>) -> io::Result<()> {
     let look = move || loop {
         thread::sleep(RESERVE_AGAIN);
@@ -336,7 +337,7 @@ fn reserve_inodes(data: &Path) {
     }
 }
 
-/// An earlier start may have used the room up, and the disk has some again.
+/// Refills the reserves, which an earlier start may have used up.
 fn reserve_again(data: &Path) {
     reserve_inodes(data);
     let private = data.join(PRIVATE);

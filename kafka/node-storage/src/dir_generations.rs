@@ -26,7 +26,7 @@ const FILE: &str = ".ringlog/generations";
 #[derive(Debug)]
 pub struct DirGenerations {
     dirs: Vec<Dir>,
-    /// By directory id. Those of offline directories are kept, for the day they return.
+    /// By directory id. Entries of offline directories are kept in case they come back.
     durable: BTreeMap<String, u64>,
     /// The highest that was read or written.
     latest: u64,

@@ -8,24 +8,24 @@ use std::path::PathBuf;
 /// Why the data could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// A data folder as a whole.
+    /// A whole log directory cannot be opened.
     #[error("cannot open the log directory: {0}")]
     DataDir(#[from] log::DataDirError),
-    /// One log.
+    /// A partition's log cannot be recovered.
     #[error("cannot open a partition: {0}")]
     Log(#[from] log::RecoverError),
     /// The metadata log.
     #[error("the metadata cannot be used: {0}")]
     Metadata(#[from] MetadataLogError),
-    /// A file or folder that a start has to write.
+    /// A file or directory cannot be written at startup.
     #[error("{path}: {error}")]
     Home {
-        /// The folder.
+        /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         error: std::io::Error,
     },
-    /// One of the folders that Kafka had.
+    /// One of Kafka's log directories is missing from `log.dirs`.
     #[error(
         "Kafka had partitions in a log directory that log.dirs does not have (directory.id {id}), and they would \
          begin empty: {partitions}. Is its disk mounted, and its path right? If it is permanently lost, create an \
@@ -34,18 +34,18 @@ pub enum RecoverError {
     MissingDir {
         /// Its `directory.id`.
         id: Uuid,
-        /// What lies there.
+        /// The partitions that it held.
         partitions: String,
-        /// One of the folders that would say that this is wanted.
+        /// One of the empty directories that the operator would create to accept the loss.
         example: PathBuf,
     },
-    /// A folder of another broker that would be taken over in part.
+    /// One of another broker's log directories is unusable, so the takeover would be partial.
     #[error(
         "{path} cannot be used, and the topics of another broker are taken over all or nothing: its partitions would \
          start empty. Make it readable, or take it out of log.dirs to start without it"
     )]
     Partial {
-        /// The folder that cannot be used.
+        /// The unusable log directory.
         path: String,
     },
 }

@@ -1,5 +1,5 @@
-//! Who this broker is: `meta.properties` in each data folder, in Kafka's own format, so that Kafka's folders open here and
-//! ours open there.
+//! The broker's identity: `meta.properties` in each log directory. The format is Kafka's, so either broker can open the
+//! other's directories.
 //!
 //! ```text
 //! cluster.id=MkU3OEVBNTcwNTJENDM2Qg
@@ -16,19 +16,19 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "meta.properties";
-/// Node id where neither a file nor the configuration names one.
+/// The node id if neither `meta.properties` nor the configuration sets one.
 pub const NODE_ID_DEFAULT: i32 = 1;
 
-/// The broker's identity, the same in all its data folders.
+/// The broker's identity, which is the same in all its log directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster's id, 22 characters where we made it.
+    /// The cluster id. One that Ringlog generates has 22 characters.
     pub cluster_id: String,
     /// This node's id.
     pub node_id: i32,
 }
 
-/// Why the data folders give no identity.
+/// Why the identity cannot be read from the log directories.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The file cannot be read or written.
@@ -36,22 +36,22 @@ pub enum IdentityError {
     Io {
         /// The file.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         error: io::Error,
     },
-    /// The file is not what Kafka or we write.
+    /// A property is missing or has an invalid value.
     #[error("{path}: {key}={value} is not understood; expected {expected}")]
     Value {
         /// The file.
         path: PathBuf,
-        /// Its key.
+        /// The property name.
         key: &'static str,
-        /// What it says.
+        /// Its value.
         value: String,
-        /// What it may say.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// The file is not the one that was accepted last.
+    /// The file has changed since the last start.
     #[error(
         "{path}: byte {position} has changed since the last start (a copy is in {copy}). If you did not edit the \
          file, it is corrupt: {repair}. If you did, remove the copy and start again"
@@ -61,7 +61,7 @@ pub enum IdentityError {
         path: PathBuf,
         /// The first byte that differs.
         position: usize,
-        /// Where the copy lies.
+        /// The path of the copy.
         copy: PathBuf,
         /// How to put the old text back.
         repair: String,
@@ -82,7 +82,7 @@ pub enum IdentityError {
     },
 }
 
-/// What one file says.
+/// The contents of one `meta.properties` file.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Meta {
     cluster_id: Option<String>,
@@ -90,14 +90,14 @@ struct Meta {
     directory_id: Option<String>,
 }
 
-/// The `directory.id` of a folder, where it has one: what it is, wherever it lies.
+/// Returns the `directory.id` of a log directory, if it has one.
 pub fn directory_id(dir: &Path) -> Result<Option<String>, IdentityError> {
     let path = dir.join(FILE);
     let Some(bytes) = read(&path)? else { return Ok(None) };
     Ok(parse(&String::from_utf8_lossy(&bytes), &path)?.directory_id)
 }
 
-/// The identity that a folder has; none where nobody gave it one.
+/// Returns the identity stored in a log directory, or `None` if it has no cluster id.
 pub fn stored(dir: &Path) -> Result<Option<Identity>, IdentityError> {
     let path = dir.join(FILE);
     let Some(bytes) = read(&path)? else { return Ok(None) };
@@ -105,7 +105,7 @@ pub fn stored(dir: &Path) -> Result<Option<Identity>, IdentityError> {
     Ok(cluster_id.map(|cluster_id| Identity { cluster_id, node_id: node_id.unwrap_or(NODE_ID_DEFAULT) }))
 }
 
-/// What the file of a folder says, a setting each, sorted by their names.
+/// Returns the lines of a log directory's `meta.properties`, sorted and without comments.
 pub fn lines(dir: &Path) -> Result<Option<Vec<String>>, IdentityError> {
     let Some(bytes) = read(&dir.join(FILE))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
@@ -120,7 +120,7 @@ pub fn establish(dirs: &[PathBuf], configured: Option<i32>) -> Result<Identity, 
     establish_as(dirs, configured, None)
 }
 
-/// As [`establish`]; where no folder has a cluster's id yet, `new_cluster` is it.
+/// Like [`establish`], but uses `new_cluster` as the cluster id if no directory has one yet.
 pub fn establish_as(
     dirs: &[PathBuf],
     configured: Option<i32>,
@@ -151,7 +151,7 @@ pub fn establish_as(
     Ok(identity)
 }
 
-/// Gives a folder without a `directory.id`, as ZooKeeper's time left it, a file that Kafka 4 takes. The answer is the id.
+/// Rewrites a ZooKeeper-mode `meta.properties` in the format that Kafka 4 accepts. Returns the new `directory.id`.
 pub fn complete(dir: &Path, identity: &Identity) -> Result<String, IdentityError> {
     let copy = copy_of(dir);
     match fs::remove_file(&copy) {
@@ -161,7 +161,7 @@ pub fn complete(dir: &Path, identity: &Identity) -> Result<String, IdentityError
     Ok(directory_id(dir)?.unwrap_or_default())
 }
 
-/// Where the copy of the file lies.
+/// The path of the checksummed copy of `meta.properties`.
 fn copy_of(dir: &Path) -> PathBuf {
     dir.join(".ringlog").join(format!("{FILE}{}", log::COPY))
 }
@@ -183,8 +183,7 @@ fn check_copy(dir: &Path, bytes: &[u8]) -> Result<(), IdentityError> {
     Err(IdentityError::Changed { path, position, copy, repair })
 }
 
-/// Keeps a copy of the file as it is now, where there is no equal one. Without it a flipped bit goes unnoticed, which is no
-/// reason not to start.
+/// Creates or updates the copy. A failure only leaves corruption undetectable, so it does not fail startup.
 fn keep_copy(dir: &Path) {
     let copy = copy_of(dir);
     let write = || {
@@ -193,7 +192,7 @@ fn keep_copy(dir: &Path) {
             return Ok(());
         }
         fs::create_dir_all(dir.join(".ringlog"))?;
-        // Not flushed: a start has better things to wait for, and a torn copy is told by its checksum and made again.
+        // No fsync, to keep startup fast: a torn copy fails its checksum and is recreated.
         let temporary = copy.with_extension("tmp");
         fs::write(&temporary, &sealed)?;
         fs::rename(&temporary, &copy)
@@ -203,7 +202,7 @@ fn keep_copy(dir: &Path) {
     }
 }
 
-/// Takes `stored` as the value, or checks that it is the one that is known.
+/// Sets `known` to `stored`, or checks that they match if it is already set.
 fn agree<T: PartialEq + ToString>(
     key: &'static str,
     known: &mut Option<(T, String)>,
@@ -235,7 +234,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
     }
 }
 
-/// Version 1 says `node.id`, version 0 (ZooKeeper's time) `broker.id`.
+/// Version 1 has `node.id`; version 0 (ZooKeeper mode) has `broker.id`.
 fn parse(text: &str, path: &Path) -> Result<Meta, IdentityError> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let pairs = Vec::from_iter(lines.filter_map(|line| line.split_once('=')));
@@ -261,7 +260,7 @@ fn write(dir: &Path, identity: &Identity) -> Result<(), IdentityError> {
     write_as(dir, identity, &random_id()?)
 }
 
-/// Gives a folder its file, with this `directory.id`.
+/// Writes the `meta.properties` of a log directory, with this `directory.id`.
 pub fn write_as(dir: &Path, identity: &Identity, directory_id: &str) -> Result<(), IdentityError> {
     let path = dir.join(FILE);
     let Identity { cluster_id, node_id } = identity;
@@ -269,7 +268,7 @@ pub fn write_as(dir: &Path, identity: &Identity, directory_id: &str) -> Result<(
     replace(&path, text.as_bytes()).map_err(|error| IdentityError::Io { path, error })
 }
 
-/// The file has its old or its new content after any crash.
+/// Replaces a file atomically and durably.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_with_mode(path, bytes, 0o666)
 }

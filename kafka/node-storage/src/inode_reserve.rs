@@ -1,5 +1,5 @@
-//! Empty files whose inodes a start can have when the file system has no others. A start has to create files before retention or an
-//! operator can delete any.
+//! Empty files that reserve inodes for startup, which has to create files before retention or an operator can delete
+//! any.
 
 use crate::checkpoints::PRIVATE;
 use crate::sys;
@@ -13,7 +13,7 @@ const START_INODES: u64 = 16;
 /// Enough for several starts, because producers use up what each one leaves.
 const RESERVE_INODES: u64 = 4 * START_INODES;
 
-/// Frees what a start lacks in the log directory `data`.
+/// Frees as many inodes as startup lacks in the log directory `data`.
 pub(crate) fn release(data: &Path) -> io::Result<()> {
     let Some(free) = sys::free_inodes(data)?.filter(|free| *free < START_INODES) else { return Ok(()) };
     tracing::warn!(
@@ -25,7 +25,7 @@ pub(crate) fn release(data: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path(data))?.take((START_INODES - free) as usize) {
         fs::remove_file(entry?.path())?;
     }
-    // Some file systems reuse an inode only after that.
+    // Some file systems reuse a freed inode only after an fsync.
     File::open(path(data))?.sync_all()
 }
 

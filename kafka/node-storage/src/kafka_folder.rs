@@ -1,5 +1,5 @@
-//! What a Kafka left in the data folders beside its logs: its metadata, which say what each topic is like and which are there at all.
-//! Nothing that it wrote is changed. What becomes of them is the controller's business (`broker::controller::plan`).
+//! Reads the KRaft metadata that Kafka left in the log directories, which lists the topics and their configs. Kafka's
+//! metadata files are not modified. The controller decides what to take over (`broker::controller::plan`).
 
 use crate::RecoverError;
 use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, PIECE_BYTES, TOPIC, list, read_at_rest, segments};
@@ -15,23 +15,23 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// In the first data folder: the files of Kafka's metadata that the operator was told of.
+/// In the first log directory. Lists Kafka's metadata files that have already been reported to the operator.
 const TOLD: &str = ".ringlog/kafka-metadata";
 
-/// Kafka's metadata, as far as this start needs them.
+/// The part of Kafka's metadata that this startup needs.
 #[derive(Clone, Debug, Default)]
 pub struct Kafka {
-    /// What they say; `None` where there are none, or nobody has to know.
+    /// `None` if the metadata is missing, unreadable or not needed.
     pub image: Option<Arc<MetadataImage>>,
-    /// They are as they were at an earlier start.
+    /// Whether the metadata files are unchanged since an earlier start reported them.
     pub was_told: bool,
-    /// What to write down once all is taken over.
+    /// The file names and sizes to store once the takeover is complete.
     files: String,
 }
 
-/// Finds Kafka's metadata among the logs of `dirs` or in `metadata_dir` (`metadata.log.dir`), and reads them if there is a log that
-/// this broker has never served, or if they have changed. Logs of topics that Kafka had deleted are put aside; logs without an id,
-/// as those of a Kafka before 2.8, get one.
+/// Finds Kafka's metadata in `dirs` or in `metadata_dir` (`metadata.log.dir`), and reads it if it has changed or if
+/// there is a log that this broker has never served. Logs of topics that Kafka had deleted become stray directories.
+/// Logs without a topic id, as before Kafka 2.8, are assigned one.
 pub async fn look(
     io: &Io,
     dirs: &mut [DataDir],
@@ -55,7 +55,7 @@ pub async fn look(
     kafka.was_told = told == kafka.files.as_bytes();
     let is_new = |log: &FoundLog| log.hints.recovery_point.is_none();
     let has_new = dirs.iter().flat_map(|dir| &dir.logs).any(|log| log.topic != TOPIC && is_new(log));
-    // What it does not know was deleted only if nothing is missing behind what it says.
+    // A topic that the image lacks counts as deleted only if the whole metadata log was replayed.
     let mut knows_all = false;
     if let Some((folder, files)) = found.filter(|_| has_new || !kafka.was_told || ours.is_none()) {
         match read(io, &folder, &files).await {
@@ -78,8 +78,8 @@ pub async fn look(
     Ok(kafka)
 }
 
-/// Kafka's metadata say which data folder each partition lies in. Where one of them is not among `dirs` its partitions would begin empty,
-/// and offsets would be given twice. An empty folder of a partition's name says that this is wanted.
+/// Fails if Kafka's metadata assigns partitions to a log directory that is not in `dirs`. They would start empty and
+/// reuse offsets. The operator accepts that by creating an empty directory for each partition.
 pub async fn refuse_missing(io: &Io, dirs: &[DataDir], kafka: &MetadataImage, node: i32) -> Result<(), RecoverError> {
     let mut ids: Vec<Uuid> = Vec::new();
     for dir in dirs {
@@ -108,22 +108,22 @@ pub async fn refuse_missing(io: &Io, dirs: &[DataDir], kafka: &MetadataImage, no
     Err(RecoverError::MissingDir { id, partitions: listed(&names), example })
 }
 
-/// The metadata have all that is to be taken over.
+/// Records that Kafka's metadata has been taken over and reported.
 pub async fn told(io: &Io, data_dir: &Path, kafka: &Kafka) {
     if !kafka.was_told {
-        // Without it the next start says the same again.
+        // If this write fails, the next start only repeats the report.
         let _ = log::replace(io, &data_dir.join(TOLD), kafka.files.clone().into_bytes()).await;
     }
 }
 
-/// Kafka's segments and checkpoints, by name. An empty segment says nothing, and our first one may take its name.
+/// Lists Kafka's segments and snapshots. Empty files are skipped, since our first segment may reuse such a name.
 async fn metadata_files(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Vec<DirEntry> {
     let mut files = list(io, folder).await.unwrap_or_default();
     files.retain(|file| file.len > 0 && MetadataLog::is_kafkas(ours, folder, &file.name));
     files
 }
 
-/// Kafka's metadata log in `folder`, up to where ours goes on; `None` where there is none.
+/// Replays Kafka's metadata log in `folder`, up to our first offset. Returns `None` if there is no such log.
 pub async fn read_log(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Result<Option<Replay>, String> {
     let files = metadata_files(io, folder, ours).await;
     if files.is_empty() { Ok(None) } else { replay(io, folder, &files).await.map(|(kafka, _)| Some(kafka)) }
@@ -138,7 +138,7 @@ async fn read(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(MetadataIma
     Ok((kafka.image().clone(), left_bytes == 0 && kafka.is_understood()))
 }
 
-/// What the files say, and how many bytes at the end are no whole batch.
+/// Replays the files. Also returns the number of trailing bytes that are not a complete batch.
 async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u64), String> {
     let (mut kafka, mut left_bytes) = (Replay::default(), 0);
     let checkpoints = files.iter().filter_map(|file| Some((SnapshotId::of_file(&file.name)?.end_offset, &file.name)));
@@ -154,7 +154,7 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
     }
     let segments = segments(folder, files);
     for (at, (_, path)) in segments.iter().enumerate() {
-        // All of it is in the checkpoint where the next one begins no later.
+        // The snapshot covers this whole segment if the next one starts at or below its end offset.
         if segments.get(at + 1).is_some_and(|(next, _)| *next <= kafka.next_offset()) {
             continue;
         }
@@ -162,7 +162,7 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
             kafka.batches(piece).map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))
         });
         let left = replayed.await.map_err(|error| format!("{}: {error}", path.display()))?;
-        // Kafka cuts off what a crash left at the end of the last segment.
+        // Kafka truncates a torn write at the end of the last segment.
         if left > 0 && at + 1 < segments.len() {
             return Err(format!("{}: the last {left} bytes are not a complete batch", path.display()));
         }
@@ -171,14 +171,14 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
     Ok((kafka, left_bytes))
 }
 
-/// Whether another broker wrote all of a log: no checkpoint and no mark of ours knows it.
+/// Whether only another broker has written the log: it has no Ringlog recovery point or marker file.
 fn is_strange(log: &FoundLog) -> bool {
     let is_ours = log.hints.recovery_point.is_some() || log.hints.origin.is_some();
     log.topic != TOPIC && !is_ours
 }
 
-/// Gives logs of Kafka's without a topic id that of their topic: what other partitions have, or Kafka's metadata; and a new one where
-/// nobody knows any. A start that ends half way has given some, which the next one finds.
+/// Assigns a topic id to each of Kafka's logs that lacks one. The id comes from Kafka's metadata or from another
+/// partition of the topic, or else is generated. After an interruption, the next start reuses the assigned ids.
 pub async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) -> Result<(), RecoverError> {
     let mut ids: HashMap<String, Uuid> = HashMap::new();
     for log in dirs.iter().flat_map(|dir| &dir.logs) {
@@ -221,21 +221,21 @@ pub(crate) async fn write_topic_id(io: &Io, dir: &Path, id: Uuid) -> std::io::Re
     log::replace(io, &dir.join("partition.metadata"), format!("version: 0\ntopic_id: {id}\n").into_bytes()).await
 }
 
-/// From the driver's source of randomness.
+/// Returns 128 bits from the driver's random number generator.
 pub fn random_id(io: &Io) -> u128 {
     let half = || u128::from(io.with_driver(|driver| driver.random()));
     half() << 64 | half()
 }
 
-/// Renames the folders of topics that Kafka's metadata do not have (any more), as Kafka does at its next start: nobody is served
-/// what was deleted, the name is free, and nothing is removed.
+/// Renames the partition directories of topics that are not in Kafka's metadata to `-stray`, as Kafka does at startup.
+/// Deleted topics are not served and their names can be reused, but no data is removed.
 async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Result<(), RecoverError> {
     let is_unknown =
         |log: &FoundLog, image: &MetadataImage| log.uid.is_some_and(|uid| image.topic_by_id(Uuid(uid)).is_none());
     if !dirs.iter().flat_map(|dir| &dir.logs).any(|log| is_strange(log) && is_unknown(log, kafka)) {
         return Ok(());
     }
-    // A hand-back that did not end has taken our marks from logs of topics that were made here.
+    // An interrupted hand-back may have removed our marker files from the logs of topics that Ringlog created.
     let own = read_at_rest(io, &dirs[0].path, MetadataImage::default()).await?;
     let mut names = Vec::new();
     for dir in dirs {
@@ -243,7 +243,7 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
         let (strays, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut dir.logs).into_iter().partition(is_stray);
         dir.logs = kept;
         for log in &strays {
-            // As Kafka, with an id of its own each time: the same folder may have come here before.
+            // Like Kafka, use a unique suffix: a directory of this name may have been renamed before.
             let to = log::stray_dir(&log.name.dir, &random_id(io).to_be_bytes());
             let renamed = io.call(Op::Rename { from: log.name.dir.clone(), to: to.clone() }).await.result;
             renamed.map_err(|error| RecoverError::Home { path: log.name.dir.clone(), error })?;
@@ -266,7 +266,7 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
     Ok(())
 }
 
-/// The folder that Kafka means by a name in a file of UTF-8.
+/// Returns the path that Kafka reads from a UTF-8 properties file, which it decodes as ISO 8859-1.
 pub fn read_by_kafka(word: &str) -> PathBuf {
     PathBuf::from(word.bytes().map(char::from).collect::<String>())
 }

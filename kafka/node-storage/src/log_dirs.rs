@@ -1,8 +1,8 @@
-//! The folders of `log.dirs` at a start: which can be used, and whether they are the ones that were there last time. A folder that
-//! cannot be used takes only its own partitions out of service; one that is missing from the list, or is empty where it was not,
-//! stops the start, because empty logs would take the place of those in it. What lies in a folder is the engine's.
+//! Opens the directories of `log.dirs` at startup, and compares them with those of the last start. An unusable
+//! directory takes only its own partitions offline. One that is no longer listed, or is unexpectedly empty, fails
+//! startup, because empty logs would replace those that it held. The engine manages their contents.
 //!
-//! `.ringlog/log-dirs` in every folder, replaced at each start; this text in the envelope of a copy, so that a flipped bit is found:
+//! Each directory has `.ringlog/log-dirs`, which is updated at startup. It holds this text in a checksummed envelope:
 //!
 //! ```text
 //! version=1
@@ -22,38 +22,38 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What every folder remembers of all of them.
+/// The list of all log directories, stored in each of them.
 const RECORD: &str = ".ringlog/log-dirs";
-/// Only the folder with the metadata log has this.
+/// Only the log directory with the metadata log has this path.
 const METADATA: &str = crate::metadata_log::released::HOME;
 
-/// One folder of `log.dirs`.
+/// One directory of `log.dirs`.
 #[derive(Debug)]
 pub struct Place {
     /// Absolute, as the configuration has it.
     pub configured: PathBuf,
-    /// The folder, or why it cannot be used.
+    /// The open directory, or why it cannot be used.
     pub state: Result<DataDir, DataDirError>,
 }
 
-/// Why the folders cannot be served together.
+/// Why the log directories cannot be used together.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirsError {
-    /// The folder that cannot be done without.
+    /// A log directory has an error that prevents startup.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Whose a folder is.
+    /// A `meta.properties` file is unreadable or invalid.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The file system says no.
+    /// A file system operation failed.
     #[error("{path}: {error}")]
     Io {
         /// The file.
         path: PathBuf,
-        /// The system's answer.
+        /// The I/O error.
         error: io::Error,
     },
-    /// It is not listed any more.
+    /// A log directory that may hold data is no longer in `log.dirs`.
     #[error(
         "log.dirs does not list {path} (directory.id {id}) any more, which {why}. If it is metadata.log.dir, check \
          that its disk is mounted. Otherwise list it again, and move its partitions to other directories first \
@@ -61,82 +61,82 @@ pub enum LogDirsError {
          other directory of log.dirs"
     )]
     Missing {
-        /// Where it was.
+        /// Its last known path.
         path: String,
-        /// Its id.
+        /// Its `directory.id`.
         id: String,
-        /// Why it cannot be done without.
+        /// Why it is still needed.
         why: &'static str,
-        /// A file that remembers it.
+        /// A `log-dirs` file that lists it.
         record: PathBuf,
     },
-    /// It holds something else than before.
+    /// A log directory has a different `directory.id` than at the last start, or none.
     #[error(
         "{path} had directory.id {expected} at the last start and {found} now. Is its disk mounted? To start over \
          with an empty directory there, and abandon the old data, remove the file {record}, and the same one in \
          every other directory of log.dirs"
     )]
     Replaced {
-        /// Where.
+        /// The log directory.
         path: String,
         /// The id that was expected.
         expected: String,
-        /// What is there.
+        /// A description of the id that it has now.
         found: String,
-        /// A file that remembers it.
+        /// A `log-dirs` file that lists it.
         record: PathBuf,
     },
-    /// A copy beside its original.
+    /// Two log directories have the same `directory.id`.
     #[error(
         "{first} and {second} have the same directory.id {id}: one is a copy of the other. Take the copy out of log.dirs"
     )]
     Twice {
-        /// One.
+        /// The first directory.
         first: PathBuf,
-        /// The other.
+        /// The second directory.
         second: PathBuf,
         /// The id of both.
         id: String,
     },
-    /// Two metadata logs.
+    /// Two log directories each hold a metadata log.
     #[error(
         "{first} and {second} both hold the metadata of a cluster ({METADATA}): these directories were used by \
          separate brokers. Use them separately again, or take one out of log.dirs"
     )]
     TwoClusters {
-        /// One.
+        /// The first directory.
         first: PathBuf,
-        /// The other.
+        /// The second directory.
         second: PathBuf,
     },
 }
 
-/// The folders, in the order of `log.dirs`, and which one has the metadata.
+/// The log directories, in the order of `log.dirs`, and which of them has the metadata log.
 #[derive(Debug)]
 pub struct Places {
     places: Vec<Place>,
     home: usize,
-    /// Known from earlier starts: directory id, path.
+    /// The paths of the offline directories by directory id, as stored by earlier starts.
     known: BTreeMap<String, String>,
 }
 
-/// What the records say.
+/// The merged contents of the `log-dirs` files.
 #[derive(Debug, Default)]
 struct Known {
-    /// By id: path, and a record that says so.
+    /// By directory id: its path, and a `log-dirs` file that lists it.
     dirs: BTreeMap<String, (String, PathBuf)>,
     metadata: Option<String>,
 }
 
 impl Places {
-    /// Opens what can be opened, and holds it against what was there last time. Nothing but locks is written.
+    /// Opens and locks the usable directories, and compares them with those of the last start.
     pub fn open(configured: &[PathBuf]) -> Result<Places, LogDirsError> {
         configured.iter().try_for_each(|path| crate::versions::check(path))?;
 
         let mut places = Vec::new();
         for path in configured {
             let state = match DataDir::open(path) {
-                // The operator's mistake, or a matter of time: not a disk that has failed.
+                // These are operator errors or transient conditions, not disk failures.
                 Err(
                     error @ (DataDirError::InUse { .. }
                     | DataDirError::Unfinished { .. }
@@ -144,7 +144,7 @@ impl Places {
                 ) => return Err(error.into()),
                 state => state,
             };
-            // As Kafka shows it: absolute, without a slash at its end, links not followed.
+            // Normalize the path as Kafka reports it: absolute, without a trailing slash, symlinks not resolved.
             let configured = std::path::absolute(path).unwrap_or_else(|_| path.clone());
             let configured = configured.components().collect();
             places.push(Place { configured, state });
@@ -163,38 +163,38 @@ impl Places {
                 );
             }
         }
-        // Those that cannot be looked at are remembered as they were.
+        // Offline directories keep their stored entries.
         let offline = |path: &str| places.iter().any(|p| p.state.is_err() && p.configured == Path::new(path));
         let known = known.dirs.iter().filter(|(_, (path, _))| offline(path));
         let known = known.map(|(id, (path, _))| (id.clone(), path.clone())).collect_map();
         Ok(Places { places, home, known })
     }
 
-    /// The usable folders, the one with the metadata first.
+    /// The usable directories, starting with the one that has the metadata log.
     pub fn usable(&self) -> Vec<&DataDir> {
         let others = self.places.iter().enumerate().filter(|(at, _)| *at != self.home).map(|(_, place)| place);
         std::iter::once(&self.places[self.home]).chain(others).filter_map(|place| place.state.as_ref().ok()).collect()
     }
 
-    /// All folders as clients are told of them.
+    /// All log directories, as they are reported to clients.
     pub fn log_dirs(&self) -> Vec<LogDir> {
         let dir =
             |place: &Place| LogDir { path: place.configured.display().to_string(), is_offline: place.state.is_err() };
         self.places.iter().map(dir).collect()
     }
 
-    /// Where all of them really are.
+    /// The canonical path of each directory, or the configured path if it is offline.
     pub fn paths(&self) -> Vec<PathBuf> {
         let path = |place: &Place| place.state.as_ref().map_or(&place.configured, |dir| &dir.path).clone();
         self.places.iter().map(path).collect()
     }
 
-    /// Keeps what was made in new folders; without this word it goes when they are dropped.
+    /// Keeps newly created directories, which are otherwise cleaned up on drop.
     pub fn keep(&self) {
         self.usable().iter().for_each(|dir| dir.keep());
     }
 
-    /// Has every folder remember all of them, once each has an id.
+    /// Stores the list of all log directories in each usable one. Call it once each has a `directory.id`.
     pub fn remember(&self) -> Result<(), LogDirsError> {
         let ids = ids_of(&self.places)?;
         let mut known = self.known.clone();
@@ -225,7 +225,7 @@ impl From<Result<DataDir, DataDirError>> for DataDirError {
     }
 }
 
-/// The directory ids of the usable folders, each once.
+/// The `directory.id` of each directory, or `None` if it is offline or has none. Fails on a duplicate.
 fn ids_of(places: &[Place]) -> Result<Vec<Option<String>>, LogDirsError> {
     let mut ids: Vec<Option<String>> = Vec::new();
     for place in places {
@@ -253,7 +253,7 @@ fn read_records(places: &[Place]) -> Result<Known, LogDirsError> {
         let text = match open_copy(&file) {
             Ok(text) => String::from_utf8_lossy(text),
             Err(error) => {
-                // Every other folder has the same, and this start writes it anew.
+                // The other directories have the same list, and this start rewrites it.
                 tracing::error!(
                     "{}: the stored list of log directories is corrupt and ignored: {error}",
                     record.display()
@@ -274,7 +274,7 @@ fn read_records(places: &[Place]) -> Result<Known, LogDirsError> {
     Ok(known)
 }
 
-/// The other folders of the broker that `data` belongs to, as it remembers them.
+/// Returns the broker's other log directories, according to the list stored in `data`.
 pub fn remembered(data: &Path) -> Vec<PathBuf> {
     let text = fs::read(data.join(RECORD)).ok();
     let text = text.as_deref().and_then(|file| open_copy(file).ok()).map(String::from_utf8_lossy).unwrap_or_default();
@@ -294,7 +294,7 @@ impl Known {
             }
             let at = places.iter().position(|place| place.configured == Path::new(path));
             match at.map(|at| (places[at].state.is_ok(), &ids[at])) {
-                // It cannot be looked at: taken for what it was.
+                // The directory is offline, so assume that it is unchanged.
                 Some((false, _)) => {}
                 Some((true, found)) => {
                     let found = found.as_ref().map_or("has none".to_owned(), |id| format!("has {id}"));
@@ -307,7 +307,7 @@ impl Known {
         Ok(())
     }
 
-    /// A folder that is not listed any more may go if there is nothing in it.
+    /// A directory may be removed from `log.dirs` only if it holds neither partitions nor the metadata log.
     fn check_removed(&self, id: &String, path: &str, record: &Path) -> Result<(), LogDirsError> {
         let why = match identity::directory_id(Path::new(path)) {
             _ if self.metadata.as_ref() == Some(id) => "holds the cluster's metadata",
@@ -334,7 +334,7 @@ fn holds_partitions(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The folder that has the metadata, or that will.
+/// The index of the directory that has, or will have, the metadata log.
 fn home_of(places: &[Place], known: &Known, ids: &[Option<String>]) -> Result<usize, LogDirsError> {
     let has =
         |place: &Place| place.state.as_ref().is_ok_and(|dir| dir.path.join(METADATA).is_dir() || is_member(&dir.path));
@@ -355,7 +355,7 @@ fn home_of(places: &[Place], known: &Known, ids: &[Option<String>]) -> Result<us
 mod tests {
     use super::*;
 
-    /// Starts with these folders as boot does, and stops.
+    /// Runs the startup steps on these directories, and returns which are offline.
     fn start(dirs: &[&Path]) -> Result<Vec<bool>, String> {
         let configured: Vec<PathBuf> = dirs.iter().map(|dir| (*dir).to_owned()).collect();
         let places = Places::open(&configured).map_err(|error| error.to_string())?;

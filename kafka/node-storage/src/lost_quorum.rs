@@ -41,7 +41,7 @@ impl Survivor {
         self.inspected.end()
     }
 
-    /// Whether the log names only this voter, no interrupted recovery has left its work undone, and no broker may have newer metadata.
+    /// Whether the log names only this voter, no recovery was interrupted, and no broker may have newer metadata.
     pub fn is_recovered(&self, key: ReplicaKey) -> bool {
         self.is_only_voter(key) && !self.inspected.is_half_recovered() && !self.may_be_restored()
     }
@@ -72,13 +72,13 @@ impl Survivor {
         })
     }
 
-    /// The recovery that another run would continue. One that has served without refusing a node is history, even if it is unfinished.
+    /// The recovery that another run would continue. One that has served without refusing a node is never continued.
     pub fn unfinished(&self) -> Option<Recovery> {
         let (end, _) = self.inspected.before_recovery();
         self.image().recovery().filter(|it| !it.refused.is_empty() || it.last_epoch >= end.epoch)
     }
 
-    /// What a run on node `id` records, but for its epochs. `None` if there was no other node, so that none can have newer metadata.
+    /// What a run on node `id` records, except for the epochs. `None` if no other node can have newer metadata.
     pub fn recovery(&self, id: i32, lost: &[i32]) -> Option<Recovery> {
         let ((included, first_forced), quorum) = (self.inspected.before_recovery(), self.image().quorum());
         let mut recovery = self.unfinished().unwrap_or_else(|| {

@@ -13,7 +13,7 @@ use protocol::Uuid;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
+/// Marks a cluster node's first log directory. Holds the layout version and, for [`Past::Joined`], [`JOINED`].
 pub const MEMBER: &str = ".ringlog/member";
 
 /// A copy of [`MEMBER`] where release f56da71 needs a directory, so that it fails instead of starting without topics.
@@ -23,13 +23,14 @@ const VERSION: &str = "version=1";
 
 const JOINED: &str = "joined=true";
 
-/// The ids of the last processes, 16 bytes each. A folder without the one that registered last is not as that process left it.
+/// The incarnation ids of recent processes, 16 bytes each. If the id that registered last is missing, the directory is
+/// not as that process left it.
 pub const INCARNATIONS: &str = "incarnations";
 
-/// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
+/// The broker epoch from Kafka's clean shutdown, before Ringlog took over these log directories.
 const KAFKA_EPOCH: &str = "kafka-epoch";
 
-/// Starts that may fail in a row before the last registration is forgotten. A registration has room for all of their ids.
+/// How many starts in a row may fail before the last registered id is dropped. That many ids fit in a registration.
 const INCARNATIONS_MAX: usize = 1_000;
 
 /// Whether `data` has a shared metadata log. Its [`FENCE`] shows that even if [`MEMBER`] is lost.
@@ -37,7 +38,7 @@ pub fn is_member(data: &Path) -> bool {
     data.join(MEMBER).exists() || data.join(FENCE).is_file()
 }
 
-/// Fails if `data` has lost both of those files. Taking its log for a private one would fork the cluster's metadata.
+/// Fails if `data` has lost both [`MEMBER`] and [`FENCE`]. Treating its log as private would fork the metadata.
 pub fn check_never_shared(data: &Path) -> Result<(), String> {
     if Past::of_folder(data) != Past::Unused || !data.join(PRIVATE).join(INCARNATIONS).exists() {
         return Ok(());
@@ -48,23 +49,23 @@ pub fn check_never_shared(data: &Path) -> Result<(), String> {
     ))
 }
 
-/// What a data folder has been so far.
+/// How a log directory has been used so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {
     /// Empty, formatted, or Kafka's.
     Unused,
     /// It has a private metadata log: its node has had no controller listener.
     Alone,
-    /// That of a node of a cluster.
+    /// It belongs to a cluster node.
     Member,
-    /// The same, and it came empty to a cluster whose log names the voters.
+    /// It belongs to a cluster node that started empty, in a cluster whose metadata log lists the voters.
     Joined,
-    /// The same, in a layout that this version does not know.
+    /// It belongs to a cluster node, but has a layout that this version does not know.
     Newer,
 }
 
 impl Past {
-    /// That of the data folder with the metadata, wherever it stands in `log.dirs`.
+    /// Returns the state of the directory with the metadata log, at any position in `log.dirs`.
     pub fn of(dirs: &[PathBuf]) -> Past {
         dirs.iter().map(|dir| Past::of_folder(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
     }
@@ -97,7 +98,7 @@ impl Past {
         format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" })
     }
 
-    /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
+    /// Marks the directory as a cluster node's, unless it already is. A corrupt file is rewritten.
     pub fn mark(self, data: &Path) -> io::Result<()> {
         self.write_member(data)?;
         let (fence, text) = (data.join(FENCE), Past::of_folder(data).text().into_bytes());
@@ -129,7 +130,7 @@ impl Past {
     }
 }
 
-/// Keeps what a Kafka knew of its replicas, before the folders are a member's: how far each was committed, and that it lost nothing.
+/// Imports Kafka's high watermarks and clean shutdown epoch. Call it before the directories are marked as a member's.
 pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
     let text = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     let keep = |name: &str, bytes: &[u8]| identity::replace(&dirs[0].join(PRIVATE).join(name), &log::seal_copy(bytes));
@@ -145,7 +146,7 @@ pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
         let epoch = clean
             .split_once("\"brokerEpoch\":")
             .and_then(|(_, rest)| rest.split([',', '}']).next()?.trim().parse::<i64>().ok());
-        // One for the metadata alone is never marked.
+        // Kafka writes no clean shutdown file in a directory that holds only the metadata log.
         if offsets.is_some_and(|of_replicas| !of_replicas.is_empty()) {
             epochs.push(epoch);
         }
@@ -160,7 +161,7 @@ pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
     }
 }
 
-/// Who had the folder.
+/// Reads the incarnation ids of earlier processes, and the broker epoch of Kafka's clean shutdown.
 pub async fn predecessors(io: &Io, data: &Path) -> io::Result<Predecessors> {
     let bytes = read_sealed(io, &data.join(PRIVATE).join(INCARNATIONS)).await?;
     let epoch = read_sealed(io, &data.join(PRIVATE).join(KAFKA_EPOCH)).await?;
@@ -170,7 +171,7 @@ pub async fn predecessors(io: &Io, data: &Path) -> io::Result<Predecessors> {
     })
 }
 
-/// Adds this process, durably, and gives those before it.
+/// Durably records this process's incarnation id, and returns its predecessors.
 pub async fn note_incarnation(io: &Io, data: &Path, own: Uuid) -> io::Result<Predecessors> {
     let earlier = predecessors(io, data).await?;
     let all: Vec<u8> =

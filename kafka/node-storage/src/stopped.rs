@@ -1,5 +1,5 @@
-//! What a stopped broker's data folders say together: its metadata, read from the log without changing anything, and what its checkpoints
-//! promise of partitions whose folders are not there. For commands that work on files.
+//! Helpers for offline tools. They read a stopped broker's metadata, replay its journals, and find checkpointed
+//! partitions whose directories are missing.
 
 use crate::member::is_member;
 use crate::metadata_log::{self, read_at_rest, released};
@@ -17,7 +17,7 @@ use std::{fs, io};
 /// Where the first release may have left batches of its metadata log that no segment has yet.
 const METADATA_PRIVATE: &str = ".ringlog/cluster/.ringlog";
 
-/// The metadata of the broker that `data` is a folder of. `None` where it is not there whole: then nothing can be concluded from it.
+/// Reads the private metadata log of the broker that owns `data`. Returns `None` if it is missing or incomplete.
 pub fn metadata(data: &Path) -> Option<MetadataImage> {
     let known = log_dirs::remembered(data);
     let homes = std::iter::once(data.to_owned()).chain(known);
@@ -28,9 +28,9 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
     run(async move |io| read_at_rest(io, &home, MetadataImage::default()).await.map_err(io::Error::other)).ok()
 }
 
-/// What the metadata log of a cluster's node says, be it Kafka's or ours. Its end may not be committed, and the node may be running.
+/// Reads a cluster node's metadata log, Kafka's or ours. Its tail may be uncommitted, and the node may be running.
 pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
-    // Our own marks tell a torn write from damage, so whatever a start accepts is accepted here.
+    // Our stored offsets distinguish a torn write from corruption, so this accepts whatever startup accepts.
     if is_member(data)
         && let Ok(log) = inspect(data)
         && log.incompleteness().is_none()
@@ -46,7 +46,7 @@ pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
 /// The id and the metadata of the node that `data` is a log directory of, whether its metadata log is private or shared.
 pub fn node_of(data: &Path) -> Option<(i32, MetadataImage)> {
     let image = shared_home(data).map_or_else(|| metadata(data), |home| metadata_of_member(&home))?;
-    // Without meta.properties, only a single node is known by its metadata.
+    // Without `meta.properties`, the metadata gives the node id only in a single-node cluster.
     let only_node =
         || image.topics().next()?.partition(0)?.replicas.first().copied().filter(|id| image.is_cluster_of(*id));
     let stored = || Some(identity::stored(data).ok()??.node_id);
@@ -104,7 +104,7 @@ fn has_journal(dir: &Path) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| entry.path().extension() == Some("rjnl".as_ref()))
 }
 
-/// Partitions that the metadata assigns to this node and of which records were acknowledged, without a folder anywhere.
+/// Finds partitions that are assigned to this node and have acknowledged records, but no partition directory.
 pub fn missing_folders(data: &Path, unclaimed: &[CheckpointedLog]) -> Vec<Finding> {
     let Some((node_id, image)) = node_of(data).filter(|_| !unclaimed.is_empty()) else { return Vec::new() };
     let others = log_dirs::remembered(data);

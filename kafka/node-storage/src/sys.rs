@@ -6,27 +6,27 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Bytes that an ordinary user may still write where `path` is.
+/// The bytes available to an unprivileged user on the file system of `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = nix::sys::statvfs::statvfs(path)?;
     Ok(stat.blocks_available().saturating_mul(stat.fragment_size()))
 }
 
-/// Likewise for inodes. `None` for a file system that does not count them.
+/// The inodes available to an unprivileged user. `None` for a file system that does not count them.
 pub(crate) fn free_inodes(path: &Path) -> io::Result<Option<u64>> {
     let stat = nix::sys::statvfs::statvfs(path)?;
     Ok((stat.files() > 0).then(|| stat.files_available()))
 }
 
-/// Who holds a lock that we wanted.
+/// The process that holds a conflicting lock.
 #[derive(Debug)]
 pub struct HeldBy {
     /// Its process id, if the kernel knows it.
     pub pid: Option<i32>,
 }
 
-/// Takes the whole file for this process, as Java's `FileChannel.tryLock` does: a POSIX record lock, which `flock` would
-/// not meet. It lasts until the process ends or closes any descriptor of the file.
+/// Locks the whole file as Java's `FileChannel.tryLock` does, with a POSIX record lock; `flock` would not conflict with
+/// Kafka's lock. It lasts until the process exits or closes any descriptor of the file.
 pub fn lock_whole(file: &File) -> io::Result<Result<(), HeldBy>> {
     match fcntl(file, FcntlArg::F_SETLK(&whole_file_lock())) {
         Ok(_) => Ok(Ok(())),
@@ -35,12 +35,12 @@ pub fn lock_whole(file: &File) -> io::Result<Result<(), HeldBy>> {
     }
 }
 
-/// The other process that has taken the file with [`lock_whole`], if the kernel knows of one.
+/// The pid of the other process that has locked the file with [`lock_whole`], if the kernel reports one.
 pub fn lock_holder(file: &File) -> Option<i32> {
     held_by(file)?.pid
 }
 
-/// Whether another process has taken the file. One in another container has no number here.
+/// Returns the holder if another process has locked the file. One in another PID namespace has no pid here.
 pub fn held_by(file: &File) -> Option<HeldBy> {
     let mut holder = whole_file_lock();
     let asked = fcntl(file, FcntlArg::F_GETLK(&mut holder));

@@ -1,4 +1,4 @@
-//! Partition directories whose creation a crash interrupted before they named their topic.
+//! Partition directories whose creation was interrupted by a crash before their topic id was written.
 //!
 //! Such a directory belongs to no topic id, so deleting the topic would leave it behind for good.
 

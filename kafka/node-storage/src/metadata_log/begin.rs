@@ -1,11 +1,11 @@
-//! The first start of a data folder begins its metadata log: from nothing, from the log of the first release, or behind Kafka's.
+//! Creates the metadata log at the first start: empty, converted from the first release's log, or continuing Kafka's.
 //!
-//! | step | after a crash behind it |
+//! | Step | After a crash |
 //! |---|---|
-//! | the first segment is written under a name that is none of a segment | nothing counts yet; an older program still starts |
-//! | the log of the first release gets its fence | older programs refuse; the next start begins again |
-//! | the mark says where the log lies, and our first offset | the new log counts; the next start does the last step |
-//! | the segment gets its name | |
+//! | The first segment is written under a staging name | Nothing has changed, and an older release still starts |
+//! | The first release's log is fenced | Older releases refuse to start, and the next start begins again |
+//! | A marker file records the log's location and our first offset | The next start does the last step |
+//! | The segment is renamed to its final name | The log is complete |
 
 use super::{
     APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLog, MetadataLogError, PIECE_BYTES, PRIVATE, at, list, released,
@@ -26,10 +26,10 @@ use protocol::batch::iter_batches;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The first segment until it counts.
+/// The staging name of the first segment.
 pub(crate) const STAGED: &str = "ringlog.first";
 
-/// Begins the log with what `image` has. Its version is where the log of the first release ends.
+/// Creates the log from `image`, whose version is the end offset of the first release's log.
 pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Result<MetadataLog, MetadataLogError> {
     let data = &data_dirs[0];
     let (home, before) = match in_kafkas_place(io, data_dirs, image.settings()).await {
@@ -45,7 +45,7 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
     };
     let ours = MetadataLog { home, from: before.next_offset() };
     let (dir, private) = (ours.dir(), data.join(PRIVATE));
-    // It would describe a log that the operator has removed.
+    // A leftover flushed offset would describe a log that the operator has removed.
     log::unlink(io, &ours.home.join(FLUSHED)).await.map_err(at(&private))?;
     io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
     let entries = list(io, &dir).await?;
@@ -73,27 +73,27 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
     Ok(ours)
 }
 
-/// The last step, unless it is done.
+/// Renames the staged first segment, unless that is already done.
 pub async fn finish(io: &Io, ours: &MetadataLog) -> Result<(), MetadataLogError> {
     let (dir, private) = (ours.dir(), ours.home.join(PRIVATE));
     let (entries, name) = (list(io, &dir).await?, segment_name(ours.from));
     if !is_staged(&entries, ours.from) {
         return Ok(());
     }
-    // A process that was killed may have made the mark without flushing it.
+    // A killed process may have created the marker file without flushing it.
     io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
     io.call(Op::Rename { from: dir.join(STAGED), to: dir.join(name) }).await.result.map_err(at(&dir))?;
     io.call(Op::SyncDir { path: dir.clone() }).await.result.map(drop).map_err(at(&dir))
 }
 
-/// Whether the first segment, at offset `from`, has yet to get its name.
+/// Whether the first segment, at offset `from`, still has its staging name.
 pub(crate) fn is_staged(entries: &[DirEntry], from: i64) -> bool {
-    // Kafka may have left an empty segment of that name. Any other is ours, and the staged file a backup's.
+    // Kafka may have left an empty segment of that name. A non-empty one is ours, so the staged file is from a backup.
     let name = segment_name(from);
     entries.iter().any(|entry| entry.name == STAGED) && !entries.iter().any(|entry| entry.name == name && entry.len > 0)
 }
 
-/// What the log in Kafka's place says so far, which is nothing where there is none; or why ours cannot go on there.
+/// Replays the log at Kafka's location, if there is one. Fails with the reason if ours cannot continue there.
 async fn in_kafkas_place(io: &Io, data_dirs: &[PathBuf], settings: &BrokerSettings) -> Result<Replay, String> {
     let words = |key: &str| words_of(settings.statics.get(key).map_or("", String::as_str)).collect::<Vec<_>>();
     let is_other = |voter: &&str| voter.split('@').next() != Some(&settings.node_id.to_string());
@@ -118,7 +118,7 @@ async fn in_kafkas_place(io: &Io, data_dirs: &[PathBuf], settings: &BrokerSettin
         Ok(kafka) if is_whole(io, &dir, kafka.next_offset()).await => kafka,
         _ => return Err(left_alone("not all of it can be read")),
     };
-    // The voters that the folder was formatted with.
+    // The bootstrap snapshot has the initial voters.
     let mut formatted = Replay::default();
     if kafka.next_offset() == 0 {
         let path = dir.join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
@@ -142,8 +142,8 @@ fn named_nodes(json: &str) -> impl Iterator<Item = i32> {
         .filter_map(|rest| rest.trim_start().split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
 }
 
-/// Whether the segments are sound batches without a gap up to `end`, those below a snapshot too, and no snapshot lies beyond.
-/// Recovery takes anything else for a torn write, and would cut our segment off with it.
+/// Whether all segments hold valid, contiguous batches up to `end`, even below a snapshot, and no snapshot is newer.
+/// Recovery would treat anything else as a torn write, and truncate our segment along with it.
 async fn is_whole(io: &Io, dir: &Path, end: i64) -> bool {
     let Ok(entries) = list(io, dir).await else { return false };
     let files = segments(dir, &entries);

@@ -23,19 +23,19 @@ use std::path::{Path, PathBuf};
 
 /// The topic of the metadata log.
 pub const TOPIC: &str = "__cluster_metadata";
-/// Its folder.
+/// Its partition directory.
 pub const FOLDER: &str = "__cluster_metadata-0";
-/// Bytes of a segment that are looked at together. Kafka writes no batch above 8 MiB there.
+/// The read size for segments. Kafka writes no metadata batch larger than 8 MiB.
 pub(crate) const PIECE_BYTES: usize = 16 << 20;
-/// Bytes of a file that is read whole, at most: a hundred thousand partitions take some ten megabytes.
+/// The size limit for a file that is read into memory. The metadata of 100,000 partitions takes about 10 MB.
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Inside the first data folder: a data folder of its own, for a log that cannot lie in Kafka's place.
+/// A nested log directory inside the first one, for a metadata log that cannot use Kafka's location.
 const APART: &str = ".ringlog/metadata";
-/// An empty file there, with an offset behind this, says that the data folder's metadata log is ours from that offset on.
+/// The name prefix of an empty marker file in `.ringlog`. The suffix is the first offset that Ringlog wrote.
 const MARK: &str = "metadata-from-";
 
-/// What is wrong with a file or folder of the metadata.
+/// An error in a file or directory of the metadata log.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {reason}")]
 pub struct MetadataLogError {
@@ -48,17 +48,17 @@ pub fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
     move |error| MetadataLogError { path: path.to_owned(), reason: error.to_string() }
 }
 
-/// Where our metadata log lies.
+/// The location of our metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataLog {
-    /// The data folder that has it.
+    /// The log directory that contains it.
     pub home: PathBuf,
-    /// Our first offset. What lies below, Kafka wrote.
+    /// Our first offset. Kafka wrote all earlier ones.
     pub from: i64,
 }
 
 impl MetadataLog {
-    /// That of the first data folder; `None` where no start has begun one.
+    /// Finds the log in the first log directory. Returns `None` if it has not been created yet.
     pub async fn find(io: &Io, data: &Path) -> Result<Option<MetadataLog>, MetadataLogError> {
         for home in [data.to_owned(), data.join(APART)] {
             let entries = list(io, &home.join(PRIVATE)).await?;
@@ -69,7 +69,7 @@ impl MetadataLog {
         Ok(None)
     }
 
-    /// The log's folder.
+    /// The log's partition directory.
     pub fn dir(&self) -> PathBuf {
         self.home.join(FOLDER)
     }
@@ -122,7 +122,8 @@ impl MetadataLog {
     }
 }
 
-/// The metadata of a stopped node whose first data folder is `data`, in either format; `empty` where it never served. Changes nothing.
+/// Reads a stopped node's metadata in either format, from its first log directory `data`. Returns `empty` if the node
+/// has never run. Changes nothing.
 pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
     match MetadataLog::find(io, data).await? {
         Some(ours) => ours.read(io, empty).await,
@@ -144,7 +145,7 @@ pub async fn verify(io: &Io, data: &Path) -> Vec<log::Finding> {
     findings.await.unwrap_or_else(|error| vec![finding(&error.path, error.reason, log::Advice::RestoreFile)])
 }
 
-/// Whether a Kafka left metadata in the data folder. For the boot, before there is a driver.
+/// Whether Kafka left metadata in the log directory. It blocks, for use at startup before there is a driver.
 pub fn has_kafkas(data: &Path) -> bool {
     let names = |dir: &Path| {
         std::fs::read_dir(dir).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok())
@@ -158,7 +159,7 @@ fn marked_offset(name: &str) -> Option<i64> {
     name.strip_prefix(MARK)?.parse().ok()
 }
 
-/// What a folder holds; nothing where there is none.
+/// Lists a directory. A missing directory is treated as empty.
 pub async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
     let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
     match (done.result, done.op) {
@@ -176,7 +177,7 @@ pub(crate) fn segments(dir: &Path, entries: &[DirEntry]) -> Vec<(i64, PathBuf)> 
     found
 }
 
-/// `00000000000000000042.log`.
+/// Parses the base offset from a name such as `00000000000000000042.log`.
 pub(crate) fn segment_base(name: &str) -> Option<i64> {
     name.strip_suffix(".log").filter(|digits| digits.len() == 20)?.parse().ok()
 }

@@ -32,16 +32,16 @@ use std::path::{Path, PathBuf};
 const STAGING: &str = ".ringlog/rebuilding";
 /// The new log, once it is complete and until it is in place.
 pub const REBUILT: &str = ".ringlog/rebuilt";
-/// Partition numbers from here on are taken for stray names.
+/// Directories with a partition index at or above this limit are ignored.
 const PARTITIONS_MAX: usize = 100_000;
 
-/// What a log directory's metadata log needs.
+/// The result of checking a log directory's metadata log.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Diagnosis {
     /// `None` if it is intact.
     pub damage: Option<String>,
-    /// What its readable part says.
+    /// The metadata from its readable part.
     pub known: MetadataImage,
     /// Another node or region has taken part in the cluster, or may have.
     pub has_peers: bool,
@@ -70,7 +70,7 @@ pub async fn diagnose(io: &Io, data: &Path, node_id: i32) -> Result<Diagnosis, M
 pub struct Partitions {
     /// The last leader epoch of each, by topic name and id.
     epochs: BTreeMap<(String, Uuid), Vec<Option<i32>>>,
-    /// The highest one that the logs have seen.
+    /// The highest producer id in the logs.
     pub producer_id: i64,
 }
 
@@ -129,7 +129,7 @@ fn highest_producer_id(log: &RecoveredLog) -> i64 {
     later.chain(earlier).filter(|id| *id != Marker::GAP_PRODUCER_ID).max().unwrap_or(0)
 }
 
-/// Does the first two steps, with a log that says `image`.
+/// Does the first two steps, with a log that contains `image`.
 pub async fn stage(io: &Io, data: &Path, image: &MetadataImage) -> Result<(), MetadataLogError> {
     let staging = data.join(STAGING);
     share::make_dir(io, data, STAGING).await?;

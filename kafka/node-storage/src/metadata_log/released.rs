@@ -1,5 +1,5 @@
-//! The metadata log of the first release, in a private folder. It is read until a newer one has taken its place, and ends with a
-//! fence from then on. A folder that never had one gets the fence alone: an older program would take it for one without topics.
+//! The first release's metadata log, in `.ringlog/cluster`. Once a newer log replaces it, it ends with a fence that
+//! stops older releases. A new log directory gets only the fence, or they would start on it without topics.
 
 use super::{APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLogError, PRIVATE, at, begin, list, segment_name, segments};
 use broker::metadata::{MetadataImage, released};
@@ -8,12 +8,12 @@ use engine::log::{self, LogName, RecoverHints};
 use engine::shard::Io;
 use std::path::Path;
 
-/// Inside the first data folder, and a data folder of its own.
+/// A nested log directory inside the first one.
 pub const HOME: &str = ".ringlog/cluster";
 /// The log.
 const DIR: &str = ".ringlog/cluster/metadata-0";
 
-/// What the log comes to; `empty` where there is none. Changes nothing.
+/// Replays the log. Returns `empty` if there is none. Changes nothing.
 pub(super) async fn read(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
     let dir = data.join(DIR);
     let files = segments(&dir, &list(io, &dir).await?);
@@ -31,7 +31,7 @@ pub(super) async fn read(io: &Io, data: &Path, empty: MetadataImage) -> Result<M
         }
         Ok(image)
     };
-    // The whole log also says which topics were deleted. A snapshot helps over damage below it.
+    // Prefer the whole log, which also has the deleted topics. The snapshot covers for damage below its offset.
     match (replay(empty).await, restored) {
         (Ok(image), Some(restored)) if image.version() < restored.version() => replay(restored).await,
         (Err(_), Some(restored)) => replay(restored).await,
@@ -39,7 +39,7 @@ pub(super) async fn read(io: &Io, data: &Path, empty: MetadataImage) -> Result<M
     }
 }
 
-/// As [`read`], after what a crash has left was put in order, and only if nothing is missing.
+/// Like [`read`], but runs log recovery first, and fails if any records are missing.
 pub async fn open(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
     let (home, dir) = (data.join(HOME), data.join(DIR));
     if list(io, &home).await?.is_empty() {
@@ -61,7 +61,7 @@ pub async fn open(io: &Io, data: &Path, empty: MetadataImage) -> Result<Metadata
     Ok(image)
 }
 
-/// Ends the log at `end`, with a segment of its own so that nothing of it is written again.
+/// Appends the fence at `end`, in a new segment so that no existing one is rewritten.
 pub(super) async fn fence(io: &Io, data: &Path, end: i64) -> Result<(), MetadataLogError> {
     let dir = data.join(DIR);
     if segments(&dir, &list(io, &dir).await?).is_empty() {
@@ -83,7 +83,7 @@ async fn fence_offset(io: &Io, dir: &Path) -> Result<Option<i64>, MetadataLogErr
     Ok(bytes.starts_with(&released::fence(base)).then_some(base))
 }
 
-/// For a data folder without a mark. A fence says that a new log has begun, unless its first segment is still staged.
+/// For a log directory without a marker file. Fails if the log is fenced, unless the new log is still staged.
 pub(super) async fn refuse_outdated(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
     if fence_offset(io, &data.join(DIR)).await?.is_none() {
         return Ok(());

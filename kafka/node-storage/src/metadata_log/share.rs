@@ -47,7 +47,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// That of the log directory `data`.
+    /// Returns the stage of the log directory `data`.
     pub async fn of(io: &Io, data: &Path) -> Result<Stage, MetadataLogError> {
         let entries = list(io, &data.join(PRIVATE)).await?;
         let has = |path| find(&entries, path).is_some();
@@ -59,7 +59,7 @@ impl Stage {
         })
     }
 
-    /// Whether the shared log is the one that counts.
+    /// Whether the shared log is the authoritative one.
     pub fn is_shared(self) -> bool {
         matches!(self, Stage::Unfinished | Stage::Shared)
     }
@@ -97,7 +97,7 @@ pub async fn begin_new(io: &Io, data: &Path, first: &MetadataImage) -> Result<bo
         return Ok(false);
     }
 
-    // It would describe a log that the operator has removed.
+    // A leftover flushed offset would describe a log that the operator has removed.
     log::unlink(io, &data.join(FLUSHED)).await.map_err(at(data))?;
     let mut replay = Replay::new(MetadataImage::new(Arc::clone(first.settings())));
     replay.batches(&first_segment::encode(&Replay::default(), first)).map_err(at(data))?;

@@ -15,11 +15,11 @@ use std::rc::Rc;
 pub struct Newest {
     /// The offset that it covers up to, and its bytes.
     pub usable: Option<(i64, Vec<u8>)>,
-    /// Those of ours that are damaged, ahead of the log, or left by a hand-back that did not end.
+    /// Our snapshots that are corrupt, ahead of the log, or left by an interrupted hand-back.
     pub useless: Vec<PathBuf>,
 }
 
-/// Finds it for a log that ends at `end`.
+/// Finds the newest usable snapshot for a log that ends at `end`.
 #[deprecated(note = "use `Inspected::read`")]
 pub async fn newest(io: &Io, ours: &MetadataLog, end: i64) -> Result<Newest, MetadataLogError> {
     let (dir, mut log) = (ours.dir(), Inspected::of(ours));
@@ -45,7 +45,7 @@ async fn ids(io: &Io, ours: &MetadataLog) -> Result<Vec<SnapshotId>, MetadataLog
     Ok(ids)
 }
 
-/// Writes snapshots in the background, one at a time; of several in a row the last one counts.
+/// Writes snapshots in the background, one at a time. A newer snapshot replaces one that is still queued.
 #[deprecated(note = "`QuorumLog` writes the snapshots")]
 pub struct Writer {
     io: Io,
@@ -56,15 +56,15 @@ pub struct Writer {
 
 #[expect(deprecated, reason = "a released type")]
 impl Writer {
-    /// The newest, and one for a reader that is not done with it.
+    /// The newest snapshot is kept, and the previous one in case it is still being read.
     const KEPT: usize = 2;
 
-    /// One that has nothing to write yet.
+    /// Creates an idle writer.
     pub fn new(io: &Io, ours: MetadataLog) -> Rc<Writer> {
         Rc::new(Writer { io: io.clone(), ours, next: Cell::new(None), is_writing: Cell::new(false) })
     }
 
-    /// Keeps a snapshot of what is durable below `end_offset`.
+    /// Queues a snapshot of the durable records below `end_offset`.
     pub fn put(self: &Rc<Self>, end_offset: i64, bytes: Vec<u8>) {
         let epoch = BatchView::parse(&bytes).map_or(0, |(header, _)| header.leader_epoch());
         self.next.set(Some((SnapshotId { end_offset, epoch }, bytes)));
@@ -73,7 +73,7 @@ impl Writer {
         }
     }
 
-    /// Whether one is on its way.
+    /// Whether a snapshot is being written.
     pub fn is_writing(&self) -> bool {
         self.is_writing.get()
     }
@@ -88,7 +88,7 @@ impl Writer {
             }
             let all = ids(io, &self.ours).await.unwrap_or_default();
             for old in all.into_iter().rev().filter(|id| id.end_offset > self.ours.from).skip(Self::KEPT) {
-                // One too many does no harm.
+                // A leftover snapshot is harmless.
                 let _ = log::unlink(io, &dir.join(old.file_name())).await;
             }
         }

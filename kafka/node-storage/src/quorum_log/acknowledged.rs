@@ -1,4 +1,5 @@
-//! The file that records what a node has promised the quorum. It lies outside `__cluster_metadata-0`, so it outlives damage there.
+//! The file that records a node's vote and acknowledged log end. It is outside `__cluster_metadata-0`, so it survives
+//! damage there.
 //!
 //! `kafka/broker/METADATA.md` has the layout. It fits in one sector and is overwritten in place, so an update is atomic and needs no space.
 
@@ -39,7 +40,7 @@ impl QuorumLog {
         self.acknowledged.committed
     }
 
-    /// It is stored with the next flush or change of state.
+    /// Sets the committed end, which is stored with the next flush or quorum state change.
     pub fn note_committed(&mut self, end: OffsetAndEpoch) {
         self.acknowledged.committed = end;
     }
@@ -82,7 +83,8 @@ impl Acknowledged {
         })
     }
 
-    /// Whether `stored` keeps every promise of this copy. The two are written in parallel, so after a crash either can be ahead.
+    /// Whether `stored` is at least as recent as this copy. They are written in parallel, so after a crash either can
+    /// be ahead.
     pub(super) fn is_kept_by(&self, stored: &QuorumState) -> bool {
         let QuorumState { epoch, leader_id, voted } = self.state;
         stored.epoch > epoch

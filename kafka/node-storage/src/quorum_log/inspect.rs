@@ -128,7 +128,7 @@ impl Inspected {
 
     fn decode(&self) -> Result<[Replay; 2], ReplayError> {
         let mut restored = Replay::default();
-        // What formatting wrote reaches the image through the log.
+        // The bootstrap snapshot's records reach the image through the log.
         if let Some((id, bytes)) = self.found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
             restored.restore(id.offset, bytes)?;
         }
@@ -149,7 +149,8 @@ impl Inspected {
         batch_ends(&self.segments).next_back().filter(|_| self.meets_snapshot()).unwrap_or(self.snapshot_id())
     }
 
-    /// False if the node stopped between storing its leader's snapshot and emptying its own log, which is void then.
+    /// Whether the log lines up with the snapshot. It does not if the node stopped between storing its leader's
+    /// snapshot and truncating its own log, which is then obsolete.
     pub fn meets_snapshot(&self) -> bool {
         let id = self.snapshot_id();
         self.found.log_start == id.offset || batch_ends(&self.segments).any(|end| end == id)
@@ -217,7 +218,8 @@ impl Inspected {
             return Err(self.lacks(self.end_of_segments(), self.flushed));
         }
 
-        // The mark of a private log may lag after a power cut. But such a log has a segment, and its first one is a whole transaction.
+        // A private log's flushed offset may lag after a power loss. But it always has a segment, and the first one
+        // holds a complete transaction.
         if let Some(from) = self.private_from {
             let is_begun = || {
                 let image = self.decode().and_then(|[_, whole]| whole.finish());
@@ -252,7 +254,7 @@ impl Inspected {
         }
     }
 
-    /// It is not known where a private log has to end.
+    /// Describes missing offsets. The expected end of a private log is unknown.
     pub(super) fn lacks(&self, from: i64, upto: i64) -> String {
         match self.private_from {
             Some(_) => format!("the metadata log is missing from offset {from} on, or is corrupt there"),

@@ -22,7 +22,7 @@ const EXCUSE_PAUSE_MS: u64 = 50;
 /// A shortage is over when no read has failed for this long.
 const SHORTAGE_GAP_MS: u64 = 5_000;
 
-/// The files that the log consists of, each with its least size.
+/// The files that the log consists of, each with its minimum size.
 pub struct Expected {
     dir: PathBuf,
     files: Vec<(String, u64)>,
@@ -61,7 +61,7 @@ impl QuorumLog {
         Expected { dir: self.dir.clone(), files: self.segments.iter().map(segment).chain(snapshots).collect(), written }
     }
 
-    /// Makes later appends safe if a file is lost. Returns whether one is.
+    /// Rolls to a new segment if the active one is lost, and requests a snapshot. Returns whether any file is lost.
     pub async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
         if lost.is_empty() || marks::planted!("quorum: ignore deleted files") {
@@ -130,7 +130,7 @@ impl QuorumLog {
             return Err(error);
         }
 
-        // The follower asks again at once.
+        // Back off, because the follower fetches again immediately.
         self.io.sleep_until(self.io.now().plus_millis(EXCUSE_PAUSE_MS)).await;
 
         // No snapshot replaces batches that can never be committed.
@@ -156,7 +156,7 @@ impl QuorumLog {
         Ok(Vec::new())
     }
 
-    /// Call it when the log has been cut at its start.
+    /// Call this after deleting the oldest segments.
     pub(super) fn forget_lost_files(&mut self) {
         if self.segments.iter().all(|it| !it.is_lost) {
             self.excused_since = None;

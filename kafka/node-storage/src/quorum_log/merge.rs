@@ -43,14 +43,14 @@ struct Batch {
     bytes: Vec<u8>,
 }
 
-/// Whether a batch begins an epoch.
+/// The kind of a batch, which determines whether it can begin an epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Never.
+    /// Never begins an epoch.
     Data,
-    /// Always.
+    /// Always begins an epoch.
     LeaderChange,
-    /// If `cluster recover` wrote it.
+    /// Begins an epoch if `cluster recover` wrote it.
     OtherControl,
 }
 
@@ -157,7 +157,7 @@ async fn read_source(io: &Io, dir: &Path, newest: &mut Option<(OffsetAndEpoch, V
     Ok(source)
 }
 
-/// Searches on past damage. A checksum does not cover the base offset, so a neighbour or the file's name has to confirm it.
+/// Skips corrupt bytes. The CRC does not cover the base offset, so a neighbour or the file name has to confirm it.
 fn intact_batches(base: i64, mut bytes: &[u8]) -> Vec<Batch> {
     let mut found = Vec::new();
     while !bytes.is_empty() {
@@ -190,7 +190,7 @@ fn assemble(sources: &mut [Source], start: OffsetAndEpoch, end: OffsetAndEpoch) 
             while source.batches.pop_if(|last| last.end.offset > wanted.offset).is_some() {}
         }
 
-        // A shared copy comes first, since only an unprotected epoch vouches for any other.
+        // Prefer a copy that shares a later batch. Any other matches only by its epoch, which no checksum covers.
         let fits = |source: &Source, batch: &Batch| {
             let belongs = source.is_shared || (batch.end.epoch == wanted.epoch && successor != Kind::LeaderChange);
             belongs && batch.end.offset == wanted.offset && (start.offset..wanted.offset).contains(&batch.base)
@@ -229,7 +229,7 @@ fn vote(sources: &[Source], batch: &Batch, is_possible: impl Fn(i32) -> bool) ->
     for source in sources.iter().filter(|source| source.batches.last().is_some_and(is_copy)) {
         let mut batches = source.batches.iter().rev().peekable();
         while let Some(Batch { base, end: OffsetAndEpoch { epoch, .. }, kind, .. }) = batches.next() {
-            // A control batch may be the only voter of its copy. It counts less if it contradicts the batch before it.
+            // A control batch may cast its copy's only vote. It counts less if it contradicts the batch before it.
             let before = batches.peek().map(|it| it.end).filter(|end| end.offset == *base);
             let is_doubtful = *kind != Kind::Data && before.is_some_and(|it| !kind.may_follow(it.epoch, *epoch));
             let weight = if is_doubtful { 1 } else { 2 };

@@ -1,5 +1,6 @@
-//! The folder `__cluster_metadata-0`: Kafka's segments, snapshots and `quorum-state`, changed by one
-//! [`DiskOp`] at a time. It is apart from the engine's logs, so that no vote waits for memory or a journal that producers have filled.
+//! The directory `__cluster_metadata-0`: segments, snapshots and `quorum-state` in Kafka's format, changed by one
+//! [`DiskOp`] at a time. It is separate from the engine's logs, so that a vote never waits for memory or journal space
+//! that producers have used up.
 //!
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
@@ -48,29 +49,30 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
-/// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
-/// Release 19c43844 knows only this mark. It stands still during a refetch, so that release refuses the incomplete log.
+/// In the log directory: a checksummed offset below which the log is durable. The file is flushed only when the offset
+/// decreases. Release 19c43844 reads only this offset. It does not change during a refetch, so that release refuses the
+/// incomplete log.
 pub const FLUSHED: &str = ".ringlog/metadata-flushed";
-/// Tools know a log by this file.
+/// Tools recognize a partition directory by this file.
 const TOPIC_ID: &str = "partition.metadata";
 const STATE: &str = "quorum-state";
 /// The leader's snapshot while it arrives.
 const INCOMING: &str = "incoming.checkpoint.part";
 
-/// A private log keeps all segments, so a snapshot ends only one of at least this size.
+/// A private log keeps all segments, so a snapshot rolls the active one only if it has at least this size.
 const PRIVATE_SEGMENT_BYTES: u64 = 1 << 20;
 /// How often the only voter retries a write that lacks space or a file descriptor.
 const SHORTAGE_RETRY_MS: u64 = 200;
 
-/// The open folder.
+/// The open metadata log.
 pub struct QuorumLog {
     io: Io,
-    /// Where it is.
+    /// Its partition directory.
     pub dir: PathBuf,
     segments: Vec<Segment>,
     /// The last segment, for writing and for reading.
     active: Option<(FileId, FileId)>,
-    /// The next append begins a segment, so that the next snapshot but one lets this one go.
+    /// The next append rolls a new segment, so that the current one can be deleted two snapshots later.
     rolls: bool,
     /// Where the next batch begins.
     end: i64,
@@ -83,7 +85,7 @@ pub struct QuorumLog {
     acknowledged_file: Option<FileId>,
     /// Called when a write lacks space or a file descriptor. Returns whether the node serves clients, so that it can wait.
     pub on_shortage: Option<Box<dyn Fn() -> bool>>,
-    /// The operator has been told of lost files, and no snapshot has been stored since.
+    /// Lost files have been logged, and no snapshot has been stored since.
     has_lost_files: bool,
     /// See [`QuorumLog::take_loss`].
     wants_snapshot: bool,
@@ -95,7 +97,7 @@ pub struct QuorumLog {
     excused_since: Option<Mono>,
     /// The first and the last read that failed in the latest shortage.
     failed_reads: Option<(Mono, Mono)>,
-    /// Commands do without one.
+    /// `None` in offline tools.
     reserve: Option<Reserve>,
 }
 
@@ -116,14 +118,14 @@ impl QuorumLog {
         is_refetching.then_some((end, membership.kraft_version))
     }
 
-    /// It is stored with the next flush or change of state.
+    /// Sets the membership, which is stored with the next flush or quorum state change.
     pub fn note_membership(&mut self, membership: Membership) {
         if !self.acknowledged.is_refetching {
             self.acknowledged.membership = membership;
         }
     }
 
-    /// Carries `op` out; the answer is what it has read.
+    /// Executes `op`, and returns the bytes that it read, if any.
     pub async fn run(&mut self, op: DiskOp) -> io::Result<Vec<u8>> {
         match op {
             DiskOp::SaveState(_) if self.is_private() => {}
@@ -186,7 +188,8 @@ impl QuorumLog {
         self.corrupt_snapshots.remove(&name_of(id));
         (self.rolls, self.has_lost_files) = (true, false);
 
-        // After the snapshot of a clean stop, the quorum no longer asks for this. A follower may be reading the previous two.
+        // The quorum requests no deletion after the snapshot of a clean shutdown. A follower may be reading the
+        // previous two.
         let kept = if self.is_private() { 2 } else { 3 };
         if let Some(oldest) = self.snapshots.iter().rev().nth(kept - 1).filter(|_| self.is_only_voter()) {
             self.delete_before(oldest.end_offset).await?;
@@ -279,7 +282,7 @@ impl QuorumLog {
 
     /// Removes everything from `offset` on, after which the replica ends at `end`.
     async fn cut(&mut self, offset: i64, end: OffsetAndEpoch) -> io::Result<()> {
-        // The marks fall first, or a crash would look like damage.
+        // Lower the stored offsets first, or a crash would look like corruption.
         if !self.acknowledged.is_refetching {
             self.lower_promise(offset).await?;
             self.acknowledged.end = end;

@@ -27,7 +27,7 @@ impl Inspected {
         let file = read_optional(io, &self.data.join(ACKNOWLEDGED)).await?.unwrap_or_default();
 
         (self.acknowledged, self.flushed) = match Acknowledged::decode(&file).filter(|_| self.private_from.is_none()) {
-            // Both marks describe the log that was set aside.
+            // Both offsets describe the log that was set aside.
             Some(acknowledged) if acknowledged.is_refetching => (Some(acknowledged), 0),
             // An earlier release advances only `flushed`, which shows that the other file is out of date.
             acknowledged => (acknowledged.filter(|it| it.end.offset >= flushed), flushed),
@@ -68,7 +68,7 @@ impl Inspected {
             }
 
             let path = self.dir.join(id.file_name());
-            // The snapshot at offset 0 comes from formatting, and no log stands for it.
+            // The bootstrap snapshot at offset 0 cannot be rebuilt from the log.
             let is_dispensable = is_superseded || (self.is_only_voter() && id.end_offset > 0);
             let bytes = match self.read_file(io, &path, FILE_BYTES_MAX).await {
                 Err(error) if is_dispensable && Shortage::of(&error).is_none() => Err(error.to_string()),

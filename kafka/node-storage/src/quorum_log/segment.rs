@@ -36,7 +36,7 @@ impl Segment {
         (self.size_bytes - before) as usize
     }
 
-    /// The number of batches below `offset`, and the position behind them.
+    /// The number of batches below `offset`, and the position after them.
     pub(super) fn below(&self, offset: i64) -> (usize, u64) {
         let count = self.batches.partition_point(|(end, _)| end.offset <= offset);
         (count, self.batches[..count].last().map_or(0, |(_, position)| *position))

@@ -87,7 +87,7 @@ impl QuorumLog {
             reserve,
         };
 
-        // A process that was killed may have left names that are not durable.
+        // A killed process may have left directory entries that are not durable.
         log.call(Op::MakeDir { path: log.dir.clone() }).await?;
         let flushes = [data.join(".ringlog"), data, log.dir.clone()].map(|path| log.call(Op::SyncDir { path }));
         join_bounded(flushes.len(), flushes).await.into_iter().collect::<io::Result<()>>()?;
@@ -112,7 +112,7 @@ impl QuorumLog {
         if let (Some(last), Some((file, _))) = (log.segments.last(), log.active)
             && last.base.max(flushed) < log.end
         {
-            // After a flush that failed, the page cache shows records which no later flush would write.
+            // After a failed fsync, the page cache has records that no later fsync would write, so rewrite them.
             let (_, at) = last.below(flushed);
             let tail = found.log[found.log.len() - (last.size_bytes - at) as usize..].to_vec();
             log.call(Op::WriteV { file, at, bufs: vec![tail.into()] }).await?;

@@ -153,14 +153,14 @@ impl DataDir {
                 hint: "Choose another directory with --data-dir",
             });
         }
-        let whose = |error| unusable("identify its logs", error);
-        if let Some(log) = orphans(&path).map_err(whose)?.into_iter().next() {
+        let unidentified = |error| unusable("identify its logs", error);
+        if let Some(log) = orphans(&path).map_err(unidentified)?.into_iter().next() {
             return Err(DataDirError::Incomplete { path, log });
         }
         if !path.join(PRIVATE).exists() {
-            give_up(&path).map_err(whose)?;
+            mark_adopted(&path).map_err(unidentified)?;
         }
-        let is_new = is_empty(&path).map_err(whose)?;
+        let is_new = is_empty(&path).map_err(unidentified)?;
         let lock = OpenOptions::new()
             .create(true)
             .truncate(false)
@@ -277,7 +277,7 @@ fn marked(data: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Marks the logs that Ringlog served before Kafka did as adopted, and removes their stale indexes.
-fn give_up(data: &Path) -> io::Result<()> {
+fn mark_adopted(data: &Path) -> io::Result<()> {
     for name in marked(data)? {
         let dir = data.join(name);
         for file in fs::read_dir(&dir)? {
@@ -320,13 +320,13 @@ fn keep_reserve(private: &Path, free_bytes: u64) -> io::Result<()> {
 }
 
 /// How often a running broker refills the space and inode reserves for its next start.
-const RESERVE_AGAIN: Duration = Duration::from_secs(60);
+const REFILL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Refills the reserves of these log directories periodically. It uses its own thread, because a disk may hang.
 pub fn keep_reserves(data: Vec<PathBuf>) -> io::Result<()> {
     let look = move || loop {
-        thread::sleep(RESERVE_AGAIN);
-        data.iter().for_each(|data| reserve_again(data));
+        thread::sleep(REFILL_INTERVAL);
+        data.iter().for_each(|data| refill_reserves(data));
     };
     thread::Builder::new().name("reserve".to_owned()).spawn(look).map(drop)
 }
@@ -338,7 +338,7 @@ fn reserve_inodes(data: &Path) {
 }
 
 /// Refills the reserves, which an earlier start may have used up.
-fn reserve_again(data: &Path) {
+fn refill_reserves(data: &Path) {
     reserve_inodes(data);
     let private = data.join(PRIVATE);
     if let Err(error) = sys::free_bytes(&private).and_then(|free| keep_reserve(&private, free)) {
@@ -471,7 +471,7 @@ mod tests {
         settle_reserve(temp.path(), 1 << 20).expect("it would be most of what is left");
         assert!(!reserve.exists());
         fs::create_dir(temp.path().join(PRIVATE)).expect("writable");
-        reserve_again(temp.path());
+        refill_reserves(temp.path());
         assert!(temp.path().join(PRIVATE).join(RESERVE).exists(), "a running broker makes it again");
     }
 

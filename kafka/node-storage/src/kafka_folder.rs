@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// In the first log directory. Lists Kafka's metadata files that have already been reported to the operator.
-const TOLD: &str = ".ringlog/kafka-metadata";
+const REPORTED: &str = ".ringlog/kafka-metadata";
 
 /// The part of Kafka's metadata that this startup needs.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +51,7 @@ pub async fn look(
             break;
         }
     }
-    let told = log::read_whole(io, &dirs[0].path.join(TOLD), FILE_BYTES_MAX).await.unwrap_or_default();
+    let told = log::read_whole(io, &dirs[0].path.join(REPORTED), FILE_BYTES_MAX).await.unwrap_or_default();
     kafka.was_told = told == kafka.files.as_bytes();
     let is_new = |log: &FoundLog| log.hints.recovery_point.is_none();
     let has_new = dirs.iter().flat_map(|dir| &dir.logs).any(|log| log.topic != TOPIC && is_new(log));
@@ -72,7 +72,7 @@ pub async fn look(
     if has_new {
         give_ids(io, dirs, kafka.image.as_deref()).await?;
         if let Some(image) = kafka.image.as_deref().filter(|_| knows_all) {
-            put_aside(io, dirs, image).await?;
+            rename_strays(io, dirs, image).await?;
         }
     }
     Ok(kafka)
@@ -112,7 +112,7 @@ pub async fn refuse_missing(io: &Io, dirs: &[DataDir], kafka: &MetadataImage, no
 pub async fn told(io: &Io, data_dir: &Path, kafka: &Kafka) {
     if !kafka.was_told {
         // If this write fails, the next start only repeats the report.
-        let _ = log::replace(io, &data_dir.join(TOLD), kafka.files.clone().into_bytes()).await;
+        let _ = log::replace(io, &data_dir.join(REPORTED), kafka.files.clone().into_bytes()).await;
     }
 }
 
@@ -172,7 +172,7 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
 }
 
 /// Whether only another broker has written the log: it has no Ringlog recovery point or marker file.
-fn is_strange(log: &FoundLog) -> bool {
+fn is_foreign(log: &FoundLog) -> bool {
     let is_ours = log.hints.recovery_point.is_some() || log.hints.origin.is_some();
     log.topic != TOPIC && !is_ours
 }
@@ -187,7 +187,7 @@ pub async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImag
     let mut given: BTreeSet<String> = BTreeSet::new();
     let mut partitions = 0;
     for log in dirs.iter_mut().flat_map(|dir| &mut dir.logs) {
-        if log.uid.is_some() || log.unreadable.is_some() || !is_strange(log) {
+        if log.uid.is_some() || log.unreadable.is_some() || !is_foreign(log) {
             continue;
         }
         let entries = list(io, &log.name.dir).await.unwrap_or_default();
@@ -229,17 +229,17 @@ pub fn random_id(io: &Io) -> u128 {
 
 /// Renames the partition directories of topics that are not in Kafka's metadata to `-stray`, as Kafka does at startup.
 /// Deleted topics are not served and their names can be reused, but no data is removed.
-async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Result<(), RecoverError> {
+async fn rename_strays(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Result<(), RecoverError> {
     let is_unknown =
         |log: &FoundLog, image: &MetadataImage| log.uid.is_some_and(|uid| image.topic_by_id(Uuid(uid)).is_none());
-    if !dirs.iter().flat_map(|dir| &dir.logs).any(|log| is_strange(log) && is_unknown(log, kafka)) {
+    if !dirs.iter().flat_map(|dir| &dir.logs).any(|log| is_foreign(log) && is_unknown(log, kafka)) {
         return Ok(());
     }
     // An interrupted hand-back may have removed our marker files from the logs of topics that Ringlog created.
     let own = read_at_rest(io, &dirs[0].path, MetadataImage::default()).await?;
     let mut names = Vec::new();
     for dir in dirs {
-        let is_stray = |log: &FoundLog| is_strange(log) && is_unknown(log, kafka) && is_unknown(log, &own);
+        let is_stray = |log: &FoundLog| is_foreign(log) && is_unknown(log, kafka) && is_unknown(log, &own);
         let (strays, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut dir.logs).into_iter().partition(is_stray);
         dir.logs = kept;
         for log in &strays {

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 /// A batch up to its magic byte.
 const HEAD_BYTES: usize = 17;
 /// For so many milliseconds, followers' reads may fail because of lost files or a shortage.
-const EXCUSE_MS: u64 = 30_000;
-const EXCUSE_PAUSE_MS: u64 = 50;
+const READ_GRACE_MS: u64 = 30_000;
+const READ_BACKOFF_MS: u64 = 50;
 /// A shortage is over when no read has failed for this long.
 const SHORTAGE_GAP_MS: u64 = 5_000;
 
@@ -118,10 +118,10 @@ impl QuorumLog {
     }
 
     /// Turns a read for a follower that failed because of a lost file into an empty one: an exit would lose the copy in memory.
-    pub(super) async fn excuse(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
+    pub(super) async fn tolerate_read_error(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
         let Err(error) = read else { return read };
         if Shortage::of(&error).is_some() {
-            return self.excuse_shortage(error).await;
+            return self.tolerate_shortage(error).await;
         }
 
         // The snapshot may have been stored again, with another size, since the read was queued.
@@ -131,16 +131,16 @@ impl QuorumLog {
         }
 
         // Back off, because the follower fetches again immediately.
-        self.io.sleep_until(self.io.now().plus_millis(EXCUSE_PAUSE_MS)).await;
+        self.io.sleep_until(self.io.now().plus_millis(READ_BACKOFF_MS)).await;
 
         // No snapshot replaces batches that can never be committed.
         let now = self.io.now();
-        if now > self.excused_since.get_or_insert(now).plus_millis(EXCUSE_MS) { Err(error) } else { Ok(Vec::new()) }
+        if now > self.failing_since.get_or_insert(now).plus_millis(READ_GRACE_MS) { Err(error) } else { Ok(Vec::new()) }
     }
 
     /// A read that lacks a file descriptor or memory is empty too. If that lasts, the leader makes way for another voter, since the
     /// majority may need this follower.
-    async fn excuse_shortage(&mut self, error: io::Error) -> io::Result<Vec<u8>> {
+    async fn tolerate_shortage(&mut self, error: io::Error) -> io::Result<Vec<u8>> {
         let now = self.io.now();
         let ongoing = self.failed_reads.filter(|(_, last)| now <= last.plus_millis(SHORTAGE_GAP_MS));
         let first = ongoing.map_or(now, |(first, _)| first);
@@ -148,18 +148,18 @@ impl QuorumLog {
         if ongoing.is_none() {
             tracing::warn!("{}: {error}; a follower cannot fetch metadata until this passes", self.dir.display());
         }
-        if now > first.plus_millis(EXCUSE_MS) && !self.acknowledged.membership.is_only_voter {
+        if now > first.plus_millis(READ_GRACE_MS) && !self.acknowledged.membership.is_only_voter {
             return Err(error);
         }
 
-        self.io.sleep_until(now.plus_millis(EXCUSE_PAUSE_MS)).await;
+        self.io.sleep_until(now.plus_millis(READ_BACKOFF_MS)).await;
         Ok(Vec::new())
     }
 
     /// Call this after deleting the oldest segments.
     pub(super) fn forget_lost_files(&mut self) {
         if self.segments.iter().all(|it| !it.is_lost) {
-            self.excused_since = None;
+            self.failing_since = None;
             self.lost_reader.take().into_iter().for_each(|(_, file)| self.io.detach(Op::Close { file }));
         }
     }

@@ -94,7 +94,7 @@ pub struct QuorumLog {
     /// The base offset of the lost segment that was active last, and its descriptor.
     lost_reader: Option<(i64, FileId)>,
     /// When a read of a lost file first failed.
-    excused_since: Option<Mono>,
+    failing_since: Option<Mono>,
     /// The first and the last read that failed in the latest shortage.
     failed_reads: Option<(Mono, Mono)>,
     /// `None` in offline tools.
@@ -139,10 +139,10 @@ impl QuorumLog {
                     reserve.refill().await;
                 }
             }
-            DiskOp::Truncate(offset) => self.cut(offset, self.end_at(offset)).await?,
+            DiskOp::Truncate(offset) => self.truncate(offset, self.end_at(offset)).await?,
             DiskOp::Reset(offset) => {
                 let snapshot = self.end_at(offset);
-                self.cut(0, snapshot).await?;
+                self.truncate(0, snapshot).await?;
                 self.end = offset;
                 self.acknowledge(snapshot).await?;
                 self.delete_before(offset).await?;
@@ -150,14 +150,14 @@ impl QuorumLog {
             DiskOp::DeleteBefore(offset) => self.delete_before(offset).await?,
             DiskOp::Read { offset, bytes_max } => {
                 let read = self.read_batches(offset, bytes_max).await;
-                return self.excuse(read).await;
+                return self.tolerate_read_error(read).await;
             }
             DiskOp::ReadSnapshot { id, position, size_bytes } => {
                 let read = match if position == 0 { self.check_snapshot(id).await } else { Ok(()) } {
                     Ok(()) => self.read_file(&name_of(id).file_name(), position, size_bytes).await,
                     Err(error) => Err(error),
                 };
-                return self.excuse(read).await;
+                return self.tolerate_read_error(read).await;
             }
             DiskOp::WriteSnapshot { position, bytes } => {
                 let file = self.create(self.dir.join(INCOMING)).await?;
@@ -238,13 +238,13 @@ impl QuorumLog {
                 return Ok(());
             }
             // The lost log may have been longer, by records that were never committed.
-            self.lower_promise(flushed).await?;
+            self.lower_flushed_offset(flushed).await?;
             tracing::info!("the metadata log is complete again, up to offset {}", end.offset);
         }
 
         (self.acknowledged.end, self.acknowledged.is_refetching) = (end, false);
         self.store_acknowledged().await?;
-        self.promise(flushed).await
+        self.write_flushed_offset(flushed).await
     }
 
     async fn store_acknowledged(&self) -> io::Result<()> {
@@ -281,10 +281,10 @@ impl QuorumLog {
     }
 
     /// Removes everything from `offset` on, after which the replica ends at `end`.
-    async fn cut(&mut self, offset: i64, end: OffsetAndEpoch) -> io::Result<()> {
+    async fn truncate(&mut self, offset: i64, end: OffsetAndEpoch) -> io::Result<()> {
         // Lower the stored offsets first, or a crash would look like corruption.
         if !self.acknowledged.is_refetching {
-            self.lower_promise(offset).await?;
+            self.lower_flushed_offset(offset).await?;
             self.acknowledged.end = end;
             self.store_acknowledged().await?;
         }
@@ -344,13 +344,13 @@ impl QuorumLog {
         self.call(Op::SyncData { file }).await
     }
 
-    async fn promise(&self, offset: i64) -> io::Result<()> {
+    async fn write_flushed_offset(&self, offset: i64) -> io::Result<()> {
         self.call(Op::WriteV { file: self.flushed, at: 0, bufs: vec![log::seal_copy(&offset.to_be_bytes()).into()] })
             .await
     }
 
-    async fn lower_promise(&self, offset: i64) -> io::Result<()> {
-        self.promise(offset).await?;
+    async fn lower_flushed_offset(&self, offset: i64) -> io::Result<()> {
+        self.write_flushed_offset(offset).await?;
         self.call(Op::SyncData { file: self.flushed }).await
     }
 

@@ -82,7 +82,7 @@ impl QuorumLog {
             wants_snapshot: false,
             has_replaced_files: false,
             lost_reader: None,
-            excused_since: None,
+            failing_since: None,
             failed_reads: None,
             reserve,
         };

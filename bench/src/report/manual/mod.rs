@@ -22,12 +22,28 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// The page, relative to `performance.md`, with the sections that released commands still look for there.
+const WORKLOADS_PAGE: &str = "../bench/WORKLOADS.md";
+
 /// Adds the `new` records that belong on `page` to its stored results, then rewrites its tables and plots.
 ///
 /// A record replaces the one with the same section and name, so measuring one scenario leaves the others in place.
-/// Nothing is written if the page or its stored results are malformed.
+/// A page is not written if it or its stored results are malformed.
 pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
-    let page = &current_path(page);
+    let page = current_path(page);
+    let workloads = page.with_file_name(WORKLOADS_PAGE);
+    let has_section = |page: &Path, record: &Value| {
+        fs::read_to_string(page).is_ok_and(|text| text.contains(&marker(field(record, "section"))))
+    };
+    let (moved, own): (Vec<Value>, Vec<Value>) = new.into_iter().partition(|record| {
+        page.ends_with("performance.md") && !has_section(&page, record) && has_section(&workloads, record)
+    });
+
+    update(&page, own)?;
+    if moved.is_empty() { Ok(()) } else { update(&workloads, moved) }
+}
+
+fn update(page: &Path, new: Vec<Value>) -> Result<(), String> {
     let failed = |path: &Path, why: String| format!("{}: {why}", path.display());
     let store = page.with_extension("results.jsonl");
     let text = fs::read_to_string(page).map_err(|error| failed(page, error.to_string()))?;

@@ -9,30 +9,38 @@ use tempfile::TempDir;
 
 const PAGE: &str = "performance.md";
 const RESULTS: &str = "performance.results.jsonl";
+const WORKLOADS_RESULTS: &str = "../bench/WORKLOADS.results.jsonl";
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
-/// A temporary copy of the page and its results, without the plots.
+/// A temporary copy of both pages and their results, without the plots. Names are relative to `docs`.
 struct Manual(TempDir);
 
 impl Manual {
     fn new() -> Manual {
-        let directory = tempfile::tempdir().unwrap();
-        for name in [PAGE, RESULTS] {
-            fs::copy(Path::new(DOCS).join(name), directory.path().join(name)).unwrap();
+        let manual = Manual(tempfile::tempdir().unwrap());
+        for directory in ["docs", "bench"] {
+            fs::create_dir(manual.0.path().join(directory)).unwrap();
         }
-        Manual(directory)
+        for name in [PAGE, RESULTS, WORKLOADS_PAGE, WORKLOADS_RESULTS] {
+            fs::copy(Path::new(DOCS).join(name), manual.path(name)).unwrap();
+        }
+        manual
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("docs").join(name)
     }
 
     fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.0.path().join(name)).unwrap()
+        fs::read_to_string(self.path(name)).unwrap()
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.0.path().join(name), text).unwrap();
+        fs::write(self.path(name), text).unwrap();
     }
 
     fn publish(&self, page: &str, records: Vec<Value>) -> Result<String, String> {
-        publish(&self.0.path().join(page), records).map(|()| self.read(page))
+        publish(&self.path(page), records).map(|()| self.read(page))
     }
 }
 
@@ -61,14 +69,24 @@ fn assert_contains(text: &str, expected: &[&str]) {
 }
 
 #[test]
-fn the_committed_page_and_plots_match_the_stored_results() {
+fn the_committed_pages_and_plots_match_the_stored_results() {
     let manual = Manual::new();
-    manual.publish(PAGE, Vec::new()).unwrap();
-    for entry in fs::read_dir(manual.0.path()).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        let committed = fs::read_to_string(Path::new(DOCS).join(&name)).unwrap();
-        assert!(manual.read(&name) == committed, "docs/{name} is stale: run `bench docs docs/performance.md`");
+    for (directory, page) in [("docs", PAGE), ("bench", "WORKLOADS.md")] {
+        manual.publish(&format!("../{directory}/{page}"), Vec::new()).unwrap();
+        for entry in fs::read_dir(manual.0.path().join(directory)).unwrap() {
+            let name = format!("../{directory}/{}", entry.unwrap().file_name().into_string().unwrap());
+            let committed = fs::read_to_string(Path::new(DOCS).join(&name)).unwrap();
+            assert!(manual.read(&name) == committed, "{name} is stale: run `bench docs {directory}/{page}`");
+        }
     }
+}
+
+#[test]
+fn a_result_follows_its_section_to_the_other_page() {
+    let manual = Manual::new();
+    let before = manual.read(PAGE);
+    assert_eq!(manual.publish(PAGE, vec![security::record(&facts(), &json!({}), &Value::Null)]), Ok(before));
+    assert_contains(&manual.read(WORKLOADS_PAGE), &["4 cores of Test CPU"]);
 }
 
 #[test]
@@ -89,7 +107,7 @@ fn a_sweep_shows_only_the_rates_that_most_runs_sustained() {
 fn a_merged_page_is_still_accepted() {
     let manual = Manual::new();
     for name in ["performance-cluster.md", "performance-disk.md", "performance-wan.md"] {
-        publish(&manual.0.path().join(name), Vec::new()).unwrap();
+        publish(&manual.path(name), Vec::new()).unwrap();
     }
     assert_contains(&manual.read("performance.latency.svg"), &["<svg"]);
     assert!(manual.publish("performance-typo.md", Vec::new()).is_err());
@@ -107,11 +125,13 @@ fn every_scenario_appears_once_without_goals() {
     manual.write("wan.md", "<!-- figures: bench wan -->\n<!-- end of figures -->\n");
     assert!(manual.publish("wan.md", records.clone()).is_err(), "that page has no section for them");
     let page = manual.publish(PAGE, records).unwrap();
+    let workloads = manual.read(WORKLOADS_PAGE);
     for scenario in &scenarios {
         let name = format!("(`{}`) |", scenario.name);
-        assert_eq!(page.matches(&name).count(), 1, "{name}");
+        let shown_on = if page.contains(&name) { &page } else { &workloads };
+        assert_eq!(shown_on.matches(&name).count(), 1, "{name}");
     }
-    for word in page.split(|c: char| !c.is_alphabetic()) {
+    for word in (page + &workloads).split(|c: char| !c.is_alphabetic()) {
         assert!(!["goal", "goals", "met", "missed"].contains(&word), "{word}");
     }
 }
@@ -164,10 +184,10 @@ fn a_version_is_shown_in_place_of_its_commit() {
     let mut facts = facts();
     facts["version"] = "9.8.7".into();
     let manual = Manual::new();
-    let page = manual.publish(PAGE, vec![security::record(&facts, &json!({}), &Value::Null)]).unwrap();
+    let page = manual.publish(WORKLOADS_PAGE, vec![security::record(&facts, &json!({}), &Value::Null)]).unwrap();
 
     assert_contains(&page, &["Linux 6.1; version 9.8.7; medians of 2 rounds"]);
-    assert_contains(&manual.read(RESULTS), &["version 9.8.7, commit abc"]);
+    assert_contains(&manual.read(WORKLOADS_RESULTS), &["version 9.8.7, commit abc"]);
 }
 
 #[test]
@@ -185,7 +205,7 @@ fn a_page_with_only_the_general_marker_gets_all_single_broker_results() {
 #[test]
 fn security_results_are_converted_to_the_units_of_the_table() {
     let figures = json!({"p99_us": [500, 1500], "rules": [0.75, 0.25]});
-    let page = Manual::new().publish(PAGE, vec![security::record(&facts(), &figures, &Value::Null)]).unwrap();
+    let page = Manual::new().publish(WORKLOADS_PAGE, vec![security::record(&facts(), &figures, &Value::Null)]).unwrap();
     assert_contains(&page, &["half load, TLS, ms | 1.5 | – |", "ACLs, % | 50 [25, 75] | – |", "medians of 2 rounds"]);
 }
 
@@ -202,15 +222,15 @@ fn bad_input_is_reported_and_leaves_the_page_unchanged() {
     let check = |file: &str, edit: fn(String) -> String, expected: &str| {
         let manual = Manual::new();
         manual.write(file, &edit(manual.read(file)));
-        let before = manual.read(PAGE);
+        let before = manual.read(WORKLOADS_PAGE);
         let record = security::record(&facts(), &Value::Null, &Value::Null);
-        assert_contains(&manual.publish(PAGE, vec![record]).unwrap_err(), &[expected]);
-        assert_eq!(manual.read(PAGE), before);
+        assert_contains(&manual.publish(WORKLOADS_PAGE, vec![record]).unwrap_err(), &[expected]);
+        assert_eq!(manual.read(WORKLOADS_PAGE), before);
     };
-    check(PAGE, |text| text.replace("figures: bench security", ""), "bench security");
-    check(PAGE, |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
-    check(RESULTS, |text| text.replacen('{', "", 1), "record 1");
-    check(RESULTS, |text| text.replace("16k-one", "other"), "unknown scenario 'other'");
+    check(WORKLOADS_PAGE, |text| text.replace("figures: bench security", ""), "bench security");
+    check(WORKLOADS_PAGE, |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
+    check(WORKLOADS_RESULTS, |text| text.replacen('{', "", 1), "record 1");
+    check(WORKLOADS_RESULTS, |text| text.replace("16k-one", "other"), "unknown scenario 'other'");
     assert!(into_page("# Performance\n", &[]).is_err());
 }
 

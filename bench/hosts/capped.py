@@ -1,6 +1,6 @@
 """Produce throughput on a disk that is capped like a cloud volume, as a share of what fio writes under the same cap.
 
-usage: python3 bench/hosts/capped.py [WORKLOAD...] [--shards 1,8,32] [--io uring,posix]
+usage: python3 bench/hosts/capped.py [WORKLOAD...] [--shards 1,8,32] [--io uring,posix] [--docs PAGE.md]
 
 It needs root, fio, cgroup v1, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. It exits 1 if a limit is missed.
 """
@@ -12,6 +12,7 @@ import pathlib
 import sys
 import time
 
+import capped_page
 import rig
 
 BYTES_PER_S, WRITES_PER_S = 125_000_000, 3000
@@ -27,6 +28,17 @@ class Workload:
     share_min: float
     durability: str = "fsync"
     has_journal_device: bool = False
+
+    @property
+    def label(self) -> str:
+        parts = [f"{self.batch // 1000} KB", f"{self.partitions:,} partitions"]
+        if self.depth == 1:
+            parts.append("1 in flight")
+        if self.durability != "fsync":
+            parts.append(f"`durability={self.durability}`")
+        if self.has_journal_device:
+            parts.append("journal device")
+        return ", ".join(parts)
 
 
 WORKLOADS = {
@@ -81,17 +93,33 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         return {**result, "disk_mb_per_s": disk_bytes / 1e6, "disk_writes_per_s": writes, "cores": cpu / seconds}
 
 
+def publish(page: pathlib.Path, shares: dict[str, dict[str, float]], shards: int, seconds: int, fio: float) -> None:
+    version = rig.run(rig.RINGLOG, "--version").split()[1]
+    run = f"{shards} shard{'s' * (shards > 1)}; one run of {seconds} s; fio wrote {fio:.0f} MB/s"
+    by_label = {work.label: shares[name] for name, work in WORKLOADS.items() if name in shares}
+    capped_page.write(page, by_label, f"{capped_page.host()}; version {version}; {run}")
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=", ".join(WORKLOADS))
     parser.add_argument("--shards", default="1,8,32")
     parser.add_argument("--io", default="uring,posix")
     parser.add_argument("--seconds", type=int, default=6)
+    parser.add_argument("--docs", type=pathlib.Path, metavar="PAGE.md", help="replace this page's table and plot; needs one shard count")
     args = parser.parse_args()
     if unknown := set(args.workloads) - set(WORKLOADS):
         parser.error(f"no such workload: {', '.join(sorted(unknown))}")
+    if args.docs:
+        if "," in args.shards or not set(args.io.split(",")) <= set(capped_page.DRIVERS):
+            parser.error("--docs needs one shard count, such as --shards 1, and no driver but uring and posix")
+        try:
+            capped_page.around_section(args.docs)
+        except (OSError, ValueError) as error:
+            parser.error(str(error))
 
     fio, is_missed = fio_mb_per_s(), False
+    shares: dict[str, dict[str, float]] = {}
     print(f"fio: {fio:.0f} MB/s\n\n| Workload | Shards | Driver | Share of fio | Disk MB/s | Disk writes/s | Broker cores |\n|---|--:|---|--:|--:|--:|--:|")
     for name in args.workloads or WORKLOADS:
         for shards in map(int, args.shards.split(",")):
@@ -101,6 +129,10 @@ def main() -> int:
                 is_missed |= share < WORKLOADS[name].share_min
                 print(f"| {name} | {shards} | {driver} | {share:.2f} | {result['disk_mb_per_s']:.0f} | {result['disk_writes_per_s']:,.0f} "
                       f"| {result['cores']:.2f} |", flush=True)
+                # Written after every run, so that an interruption keeps the finished ones.
+                if args.docs:
+                    shares.setdefault(name, {})[driver] = share
+                    publish(args.docs, shares, shards, args.seconds, fio)
     return int(is_missed)
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 RINGLOG = pathlib.Path(os.environ.get("RINGLOG_BIN", ROOT / "target" / "release" / "ringlog"))
-BENCH = ROOT / "target" / "release" / "bench"
+BENCH = pathlib.Path(os.environ.get("BENCH_BIN", ROOT / "target" / "release" / "bench"))
 TOPIC = "bench"
 START_SECONDS = 60
 

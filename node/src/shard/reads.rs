@@ -23,8 +23,8 @@ where
         let log_bytes = self.broker.store().logs.size_bytes(log);
         let mut disk_reads = self.disk_reads.borrow_mut();
         if self.broker.must_not_wait_for_memory(ticket) {
-            // Its fetch already holds memory, so it must not wait for more. Its deadline is already due, so it does not
-            // wait either if compaction forces a retry.
+            // An earlier read of the same fetch holds memory until the response is sent, so waiting for more could
+            // deadlock. The expired deadline also keeps this read from waiting if it is retried after a compaction.
             disk_reads.push_no_wait(DiskRead { wait: WaitLimit::Until(self.io.now()), ..read }, log_bytes);
         } else {
             disk_reads.push(read, log_bytes);

@@ -46,7 +46,7 @@ impl TcpTransport {
     /// Decodes a receive buffer. Valid frames that precede an invalid length are still dispatched.
     pub(super) fn decode_buffer(&mut self, slot: usize, mut buf: Buf, now: Mono) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return Ok(()) };
-        // TLS handshakes are throttled only while established connections have traffic.
+        // Count the traffic of established connections: TLS handshakes are throttled only while there is some.
         self.receives_after_handshake += u64::from(conn.handshake_deadline().is_none());
         match &mut conn.tls {
             Some(tls) if tls.handshake_deadline.is_some() => {

@@ -58,7 +58,8 @@ impl LogSet {
         let (dir, unsubmitted_bytes) = (&self.dirs[log.dir.log_dir], writer.unsubmitted_bytes());
         let journal = match may_use_journal(log) && dir.journal.accepts(unsubmitted_bytes) {
             false => JournalAccess::Closed,
-            // A new segment needs a creation record, and its file cannot grow until its name is durable.
+            // A segment whose directory entry is not durable yet can use the journal only if the journal can record its
+            // creation, and the batches fit its preallocated space: the file cannot grow until that entry is durable.
             true if writer.creation == CreationState::Allocated
                 && (writer.needs_allocation() || !dir.journal.status.takes_creations) =>
             {

@@ -215,7 +215,8 @@ impl LogSet {
         let snapshots = log.snapshots.truncate_to(end);
         plan.obsolete_files.extend(snapshots.into_iter().map(|offset| names::snapshot(&log.name.dir, offset)));
 
-        // Batches that are appended from here on are not compacted, and the journal may have to replay them.
+        // Journal replay skips the segments below `gaps_below`, the offset up to which compaction may have left gaps.
+        // Lower it, because the batches that are appended from `end` on may need a replay.
         let cleaner_checkpoint = (log.cleaner_checkpoint.gaps_below > end).then(|| {
             log.cleaner_checkpoint.gaps_below = end;
             log.cleaner_checkpoint
@@ -326,8 +327,8 @@ async fn truncation_task(io: Io, job: Box<TruncationJob>) -> LogOutcome {
     LogOutcome::Truncated { job, result }
 }
 
-/// The pause follows the failed attempt instead of preceding the next. Otherwise the next attempt's checkpoint would be
-/// written late, and overwrite newer ones.
+/// Sleeps if `result` is a resource shortage. The sleep ends the failed attempt, and does not begin the retry: a retry
+/// carries the checkpoint of the moment it was started, and if it slept first, it could overwrite a newer one.
 pub(super) async fn back_off_after_shortage(io: &Io, result: &io::Result<()>) {
     if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
         io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;

@@ -119,7 +119,8 @@ impl LogSet {
             return;
         }
 
-        // A shutdown, a seal and a write-back each need a flush, whatever the setting.
+        // Flush whatever the setting at shutdown, before a rolled segment is sealed (its index is written), and on
+        // request, as when journaled batches are written back to their segment.
         let is_forced =
             self.is_closing.get() || (writer.is_rolled && writer.is_written()) || writer.is_flush_requested();
         match log.config.durability {
@@ -253,7 +254,7 @@ impl LogSet {
 
     /// The writer's file, if it is open. Otherwise starts to open it, if it is needed.
     fn file_or_open(&self, log: &mut Log, index: usize) -> Option<FileId> {
-        // A deleted log's directory may still have this log's name.
+        // An earlier, deleted log of this partition may still occupy the directory until it is renamed.
         if log.writers[index].wants_open() && !self.deletions.occupies(&log.name.dir) {
             self.start_open(log, index);
         }

@@ -166,7 +166,8 @@ impl<S: Storage> Partitions<S> {
     ) {
         match self.read_remote(key, params, range, result) {
             RemoteRead::Done(mut result) => {
-                // After a region failover, aborted ranges may overlap. See `add_aborted_transactions`.
+                // After a region failover, a producer's aborted transactions may overlap, which some consumers
+                // mishandle. So list one entry for each batch at which the consumer must start to skip records.
                 if !result.aborted.is_empty() && self.table[&key].metadata.has_followed_region() {
                     result.aborted = Transactions::aborted_runs_of(result.aborted, &producer_batches(&result.chunks));
                 }

@@ -41,8 +41,8 @@ pub(super) fn read_records<S: Storage>(
     // A tiered log may have lost records between its remote and its local part. The read starts after them.
     let from = partition.skip_tier_gap(offset);
 
-    // A follower copies only the local log. An observer does not count as a follower here, because it copies the remote
-    // tier too.
+    // A follower copies only the local log. An observer (a leader in another region that replicates from this one) does
+    // not count as a follower here, because it copies the remote tier too.
     if params.is_from_follower() && offsets.is_remote(from) {
         return Err(ErrorCode::OffsetMovedToTieredStorage);
     }
@@ -133,8 +133,9 @@ pub(in crate::partition) fn add_aborted_transactions<C: Chunk>(
     let last = result.chunks.last().and_then(|chunk| iter_batches(chunk).filter_map(Result::ok).last());
     let Some(end) = last.map(|batch| batch.next_offset()) else { return };
 
-    // A region failover may abort transactions that were already committed here, and their offset ranges overlap. Only a region
-    // that has been a follower can have those.
+    // A region failover may abort transactions that were already committed here, so their offset ranges can overlap,
+    // which some consumers mishandle. A region that has been a follower therefore lists one entry for each batch at
+    // which the consumer must start to skip records.
     result.aborted = if partition.metadata.has_followed_region() {
         transactions.aborted_runs(&producer_batches(&result.chunks), end)
     } else {

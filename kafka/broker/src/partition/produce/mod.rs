@@ -83,7 +83,8 @@ impl<S: Storage> Partitions<S> {
                 self.early_batches.insert(key, &batch, now.mono_ms);
                 return self.fail_produce(reply_to, self.not_open_error().into());
             };
-            // If the producer has batches in the log, another leader has appended the early batch meanwhile.
+            // Reject a batch that would overtake the retry of an early batch. That retry is no longer expected once the
+            // log has batches of this producer, because another leader has then appended it.
             if !self.early_batches.is_empty()
                 && !partition.producers.has_batches(batch.producer_id)
                 && self.early_batches.rejects(key, &batch, now.mono_ms)

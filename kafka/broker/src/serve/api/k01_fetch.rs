@@ -91,9 +91,9 @@ fn start<S: Storage>(
         bytes_max = bytes_max.min(broker.connections.fetch_bytes_max(&broker.image, broker.now, origin.conn));
     }
 
-    // A Ringlog follower pipelines its fetches: each reads on from where the previous response ends. So that their
-    // delays do not add up, one is not delayed if a later request has overtaken it, or if the one before it timed out
-    // empty.
+    // A Ringlog follower pipelines its fetches: each continues where the previous response ends. Responses are sent in
+    // order, so the delays of queued fetches would add up. A fetch is therefore not delayed if a later request has
+    // already arrived on its connection, or if it is pipelined and the previous fetch timed out without records.
     let is_interrupted = is_replica && !register_replica_fetch(broker, origin, body.is_pipelined());
     let wants_delay = body.max_wait_ms > 0 && !is_interrupted;
 

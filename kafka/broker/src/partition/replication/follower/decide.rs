@@ -93,7 +93,8 @@ pub(super) enum Truncation {
 pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     let loses_committed = log.offset < log.high_watermark;
 
-    // Between regions, a tail is truncated only after the operator has agreed. It is committed, so it may have been compacted.
+    // In a follower region, the divergent tail is truncated once the operator has agreed. That tail was committed, so
+    // compaction may already have removed older records in favour of it.
     let is_follower_region = log.has_followed_region && log.is_read_only;
     if is_follower_region && log.log_start < log.offset && log.offset < log.compacted_end {
         return Truncation::RecopyCompacted;
@@ -108,13 +109,14 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
         return Truncation::Discard;
     }
 
-    // With unclean elections the unfinished new copy could be elected, and the records that both logs share would be lost too.
+    // Setting the log aside leaves this replica empty until it has copied the leader's. An unclean election could
+    // choose it meanwhile, and lose even the records that both logs share. So such a topic only truncates.
     if loses_committed && log.can_set_aside && !log.allows_unclean_election {
         return Truncation::SetAsideLog;
     }
 
-    // Records above the high watermark may be committed too. After a restart it is seconds old, and a follower's is always one
-    // fetch behind the leader's.
+    // Records above this replica's high watermark may be committed too. After a restart the high watermark comes from a
+    // checkpoint that is seconds old, and a follower always learns it one fetch after the leader.
     let has_stale_high_watermark = log.unverified_end.is_some_and(|end| log.offset < end);
     if loses_committed || has_stale_high_watermark || log.allows_unclean_election {
         Truncation::KeepTruncated

@@ -28,7 +28,7 @@ pub(super) fn truncate_diverged<S: Storage>(
     let fallback_end = partition.known_epochs_start();
     let own_end = Offset(partition.find_epoch_end(store, epoch.0).map_or(fallback_end.0, |(_, end)| end));
     let offset = leader_end.min(own_end).max(partition.offsets.log_start());
-    // Between regions, the divergence is only recorded until the operator agrees to the truncation.
+    // A replica that diverges from another region records that, and does not truncate until the operator agrees.
     if partition.record_region_divergence(partition_index, offset).must_be_kept() {
         return Ok(0);
     }
@@ -65,7 +65,8 @@ pub(super) fn truncate_diverged<S: Storage>(
     partition.status.begin_truncation();
     partition.snapshots.discard_pending();
 
-    // The log was not a plain copy of this leader's, so later offset gaps must be checked for missed tombstones.
+    // The log had records that this leader lacks, so it is no longer a fresh copy (see `Follower`): offset gaps in
+    // fetched batches must be checked for missed tombstones.
     if let Some(follower) = partition.follower_mut() {
         follower.end_fresh_copy();
     }
@@ -168,7 +169,7 @@ impl<S: Storage> Partitions<S> {
             partition.update_replication_hold(&mut self.store);
         }
 
-        // An observer is a leader, so its own followers must learn of the truncation.
+        // An observer follows another region but leads in this one, so its own followers must learn of the truncation.
         if let Some(observer) = partition.region.observer_mut() {
             observer.handle_truncation();
             self.wake_delayed_fetches(key);

@@ -49,7 +49,7 @@ impl LogSet {
         // A journal is created on demand, once enough group commits would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
         if plan == Plan::Segment && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
-            self.count_small_flush(log.dir.log_dir);
+            self.count_journal_demand(log.dir.log_dir);
         }
     }
 
@@ -61,7 +61,7 @@ impl LogSet {
             // A segment whose directory entry is not durable yet can use the journal only if the journal can record its
             // creation, and the batches fit its preallocated space: the file cannot grow until that entry is durable.
             true if writer.creation == CreationState::Allocated
-                && (writer.needs_allocation() || !dir.journal.status.takes_creations) =>
+                && (writer.needs_allocation() || !dir.journal.status.accepts_creation_records) =>
             {
                 JournalAccess::Closed
             }

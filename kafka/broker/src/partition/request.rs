@@ -263,7 +263,7 @@ impl<C> FetchResult<C> {
     }
 
     /// Marks the empty result of a read whose segment local retention has deleted.
-    pub(super) fn defer_to_bucket(&mut self, params: &FetchParams) {
+    pub(super) fn mark_moved_to_remote_tier(&mut self, params: &FetchParams) {
         if !params.is_from_follower() {
             self.hint = FetchHint::AwaitsBucket;
         }

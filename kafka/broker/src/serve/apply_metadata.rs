@@ -15,7 +15,7 @@ use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::PartitionKey;
 use crate::partition::lifecycle::configs::{Retention, log_config};
-use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::partition::produce::schema_feed::SchemaFeed;
 use crate::partition::produce::validate::AppendRules;
 use crate::serve::host::Effect;
@@ -28,14 +28,18 @@ use std::sync::Arc;
 struct TopicTemplate {
     spec: NewLog,
     rules: AppendRules,
-    compressed: CompressedRules,
+    compressed: CompressedBatchRules,
 }
 
 impl TopicTemplate {
     fn of(image: &MetadataImage, topic: &TopicImage) -> TopicTemplate {
         let (name, settings) = (String::from(&*topic.name), log_config(image, topic));
         let spec = NewLog { topic: name, topic_id: topic.id.0, partition: 0, config: settings, dir: DirChoice::Any };
-        TopicTemplate { spec, rules: AppendRules::of(&topic.settings), compressed: CompressedRules::of(image, topic) }
+        TopicTemplate {
+            spec,
+            rules: AppendRules::of(&topic.settings),
+            compressed: CompressedBatchRules::of(image, topic),
+        }
     }
 }
 

@@ -91,17 +91,17 @@ impl LogSet {
 
     /// Counts a group commit that went to its segment file only because there is no journal. After enough of those, it
     /// starts creating the journal.
-    pub(in crate::log::set) fn count_small_flush(&mut self, index: usize) {
+    pub(in crate::log::set) fn count_journal_demand(&mut self, index: usize) {
         let (dir, now) = (&self.dirs[index], self.now);
         if dir.journal.status.phase != Phase::Absent {
             return;
         }
-        let Some(file_bytes) = dir.device.with(|state, _| state.journal.count_small_flush(now)) else { return };
+        let Some(file_bytes) = dir.device.with(|state, _| state.journal.count_journal_demand(now)) else { return };
 
         let options = CreateOptions {
             entry: names::journal(&dir.path, self.devices.number()),
             external_prefix: dir.device.with(|state, _| state.journal.external_prefix.clone()),
-            takes_creations: dir.device.with(|state, _| state.journal.allows_creations),
+            accepts_creation_records: dir.device.with(|state, _| state.journal.allows_creations),
             file_bytes,
             bytes: self.policy.journal_initial_bytes,
         };

@@ -30,7 +30,7 @@ pub(crate) struct Location {
 pub(crate) struct Created {
     pub(crate) location: Location,
     pub(crate) nonce: u64,
-    pub(crate) takes_creations: bool,
+    pub(crate) accepts_creation_records: bool,
     /// The size to which the ring can grow.
     pub(crate) file_bytes: u64,
     /// The initial size of the ring.
@@ -44,7 +44,7 @@ pub(crate) struct CreateOptions {
     /// The prefix of its path, if it is on another device. Files with the same prefix are earlier journals of this log
     /// directory.
     pub(crate) external_prefix: Option<PathBuf>,
-    pub(crate) takes_creations: bool,
+    pub(crate) accepts_creation_records: bool,
     /// The size to which the ring can grow, if the disk has enough space.
     pub(crate) file_bytes: u64,
     /// The initial size of the ring.
@@ -109,8 +109,12 @@ pub(crate) async fn create(
     let prepare = async {
         file_ops::unlink(io, &temporary).await?;
         let file = OpenFile::open(io, &temporary, write_mode(io)).await?;
-        file_ops::set_len(io, &file, file_bytes + if options.takes_creations { JOURNAL_TRAILER_BYTES } else { 0 })
-            .await?;
+        file_ops::set_len(
+            io,
+            &file,
+            file_bytes + if options.accepts_creation_records { JOURNAL_TRAILER_BYTES } else { 0 },
+        )
+        .await?;
         grow(io, scheduler, &file, file_bytes, 0..bytes, closing).await?;
         file_ops::rename(io, &temporary, location.file()).await
     };
@@ -125,7 +129,7 @@ pub(crate) async fn create(
     if let Some(external) = &location.external {
         file_ops::replace(io, &location.entry, Link { target: external.clone() }.encode()).await?;
     }
-    Ok(Created { location, nonce, takes_creations: options.takes_creations, file_bytes, bytes })
+    Ok(Created { location, nonce, accepts_creation_records: options.accepts_creation_records, file_bytes, bytes })
 }
 
 /// Grows the ring from `sizes.start` to `sizes.end` bytes, by durably zeroing the added part of each region. Group

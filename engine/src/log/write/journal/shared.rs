@@ -71,7 +71,7 @@ struct Open {
     /// A random number in every block's header, so that a producer's data cannot be mistaken for a block.
     nonce: u64,
     /// The file may hold creation records.
-    takes_creations: bool,
+    accepts_creation_records: bool,
     ring: Ring<InFlight>,
     spacing: Spacing,
     /// When the last block was submitted.
@@ -140,11 +140,11 @@ impl Journal {
                 let record_bytes_max = if accepts { open.ring.block_max().min(JOURNAL_BLOCK_MAX) / 2 } else { 0 };
                 let (position, bytes) = (open.ring.position(), open.ring.bytes());
                 let blocked_below = open.full_since.map_or(0, |_| open.ring.next_region_end());
-                let takes_creations = open.takes_creations;
+                let accepts_creation_records = open.accepts_creation_records;
                 Status {
                     phase: Phase::Open,
                     record_bytes_max,
-                    takes_creations,
+                    accepts_creation_records,
                     submittable_bytes: 0,
                     position,
                     bytes,
@@ -174,7 +174,7 @@ impl Journal {
 
     /// Counts a group commit that would have used the journal if it existed. If it returns a size, the caller creates
     /// the file.
-    pub(crate) fn count_small_flush(&mut self, now: Mono) -> Option<u64> {
+    pub(crate) fn count_journal_demand(&mut self, now: Mono) -> Option<u64> {
         let State::Absent { file_bytes, flushes_left, retry_at } = &mut self.state else { return None };
         *flushes_left = flushes_left.saturating_sub(1);
         let file_bytes = (*flushes_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
@@ -183,13 +183,16 @@ impl Journal {
     }
 
     /// The file exists durably, so the journal opens.
-    pub(crate) fn handle_created(&mut self, Created { location, nonce, takes_creations, file_bytes, bytes }: Created) {
+    pub(crate) fn handle_created(
+        &mut self,
+        Created { location, nonce, accepts_creation_records, file_bytes, bytes }: Created,
+    ) {
         assert!(matches!(self.state, State::Creating { .. }), "one shard creates the journal, once");
         let ring = Ring::new(file_bytes, bytes);
         let open = Open {
             location,
             nonce,
-            takes_creations,
+            accepts_creation_records,
             ring,
             spacing: Spacing::default(),
             last_block_at: Mono(0),

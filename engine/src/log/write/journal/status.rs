@@ -35,7 +35,7 @@ pub(crate) struct Status {
     /// The size of the largest record that the journal takes, or 0 if it takes none.
     pub(crate) record_bytes_max: u64,
     /// The journal accepts creation records.
-    pub(crate) takes_creations: bool,
+    pub(crate) accepts_creation_records: bool,
     /// The bytes that the shard may still submit under the in-flight limit,
     /// [`journal_in_flight_bytes_max`](crate::log::write::policy::FlushPolicy::journal_in_flight_bytes_max).
     pub(crate) submittable_bytes: u64,

@@ -210,11 +210,11 @@ impl<S: Storage> Partitions<S> {
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();
         match read {
             Err(ReadFault::OffsetOutOfRange) if is_in_tiered_log => {
-                result.defer_to_bucket(params);
+                result.mark_moved_to_remote_tier(params);
                 result.is_urgent |= partition.offsets.is_remote(from);
             }
             Ok(_) if params.read_committed && is_in_tiered_log && partition.offsets.is_remote(from) => {
-                result.defer_to_bucket(params);
+                result.mark_moved_to_remote_tier(params);
                 result.is_urgent = true;
             }
             // The log start offset has passed these records, so their aborted transactions are no longer known.

@@ -202,7 +202,7 @@ pub(super) fn read_range<S: Storage>(
         StoreRead::Disk => return Ok(LogRead::NeedsDisk(partition.log, range, result)),
         // Local retention has deleted the segment, but its records are still in the remote tier.
         StoreRead::OutOfRange if partition.tiered().is_some() && !params.is_for_repair() => {
-            result.defer_to_bucket(params)
+            result.mark_moved_to_remote_tier(params)
         }
         StoreRead::OutOfRange => return Err(ErrorCode::OffsetOutOfRange),
     }

@@ -6,7 +6,7 @@ use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
 use crate::metadata::health::DirHealth;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::partition::produce::validate::AppendRules;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::{LogConfig, Storage};
@@ -35,7 +35,7 @@ impl<S: Storage> Partitions<S> {
         if image.layers().dynamic(limit) != old.layers().dynamic(limit) {
             for key in Vec::from_iter(self.keys().copied()) {
                 if let (Some(partition), Some(topic)) = (self.table.get_mut(&key), image.topic_by_id(key.topic)) {
-                    partition.compressed = CompressedRules::of(image, topic);
+                    partition.compressed = CompressedBatchRules::of(image, topic);
                 }
             }
         }

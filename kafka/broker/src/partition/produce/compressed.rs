@@ -14,7 +14,7 @@ use std::io::{self, BufReader, Read};
 
 /// A topic's rules for compressed batches.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CompressedRules {
+pub(crate) struct CompressedBatchRules {
     /// `max.decompressed.message.bytes`. The check decompresses the batch a second time, so this is `None` if the limit on a whole
     /// decompressed batch is stricter anyway.
     record_bytes_max: Option<u32>,
@@ -22,13 +22,13 @@ pub(crate) struct CompressedRules {
     trusts_producers: bool,
 }
 
-impl CompressedRules {
-    pub(crate) fn of(image: &MetadataImage, topic: &TopicImage) -> CompressedRules {
+impl CompressedBatchRules {
+    pub(crate) fn of(image: &MetadataImage, topic: &TopicImage) -> CompressedBatchRules {
         let (value, _) = image.layers().topic_value(&MAX_DECOMPRESSED_MESSAGE_BYTES, &topic.overrides);
         let limits = Limits::for_batches_of(AppendRules::of(&topic.settings).batch_bytes_max);
         let record_bytes_max = value.trim().parse::<u32>().ok();
         let validates = topic.overrides.get(COMPRESSION_VALIDATE);
-        CompressedRules {
+        CompressedBatchRules {
             record_bytes_max: record_bytes_max.filter(|bytes| (*bytes as usize) < limits.decompressed_bytes_max),
             trusts_producers: validates.is_some_and(|value| value.trim().eq_ignore_ascii_case("false")),
         }

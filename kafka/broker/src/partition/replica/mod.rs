@@ -7,7 +7,7 @@ pub(super) mod purgatory;
 pub(super) mod snapshots;
 pub(super) mod status;
 
-use super::produce::compressed::CompressedRules;
+use super::produce::compressed::CompressedBatchRules;
 use super::produce::schemas::SchemaWait;
 use super::produce::validate::AppendRules;
 use super::producers::Producers;
@@ -39,7 +39,7 @@ pub(crate) struct Partition<C> {
     /// The topic's configuration, as far as appends need it.
     pub(super) rules: AppendRules,
     /// How thoroughly compressed batches are validated.
-    pub(super) compressed: CompressedRules,
+    pub(super) compressed: CompressedBatchRules,
     pub(super) schemas: SchemaRules,
     /// Present while the first blocked append waits for the schema registry.
     pub(super) schema_wait: Option<Box<SchemaWait>>,
@@ -73,7 +73,7 @@ impl<C> Partition<C> {
             name,
             log,
             rules,
-            compressed: CompressedRules::default(),
+            compressed: CompressedBatchRules::default(),
             schemas: SchemaRules::default(),
             schema_wait: None,
             metadata: PartitionMetadata::new(leader_epoch),

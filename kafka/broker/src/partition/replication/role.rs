@@ -3,7 +3,7 @@
 use crate::config::schemas::SchemaRules;
 use crate::io::{LeaderEpoch, Offset};
 use crate::metadata::{PartitionImage, TopicImage};
-use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::partition::replica::Partition;
 use crate::partition::request::{ProduceError, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
@@ -12,7 +12,12 @@ use protocol::ErrorCode;
 
 impl<S: Storage> Partitions<S> {
     /// Applies an open partition's leader, replicas and ISR, and its topic's rules for compressed batches.
-    pub(crate) fn apply_partition_state(&mut self, key: PartitionKey, topic: &TopicImage, compressed: CompressedRules) {
+    pub(crate) fn apply_partition_state(
+        &mut self,
+        key: PartitionKey,
+        topic: &TopicImage,
+        compressed: CompressedBatchRules,
+    ) {
         self.wake_tiering_leader(key);
         let (Some(partition), Some(state)) = (self.table.get_mut(&key), topic.partition(key.index)) else { return };
         let (me, leader_epoch) = (self.settings.node_id, LeaderEpoch(state.leader_epoch));

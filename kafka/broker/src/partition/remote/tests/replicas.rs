@@ -4,7 +4,7 @@ use super::{Rig, manifest};
 use crate::io::Offset;
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{self, Record};
-use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::replication::report::Kind;
 use tiering::request::{Operation, Request, Response, Resumed};
 use tiering::summary::Summary;
@@ -19,7 +19,7 @@ impl Rig {
         let old = self.world.brokers[0].image();
         let image = old.with(&[change], old.version() + 1).unwrap();
         let (partitions, topic) = (&mut self.world.brokers[0].partitions, image.topic_by_id(self.key.topic).unwrap());
-        partitions.apply_partition_state(self.key, topic, CompressedRules::of(&image, topic));
+        partitions.apply_partition_state(self.key, topic, CompressedBatchRules::of(&image, topic));
         image
     }
 

@@ -11,7 +11,7 @@ use crate::metadata::record::{self, Record};
 use crate::metadata::shadow::ROUND;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::lifecycle::configs::log_config;
-use crate::partition::produce::compressed::CompressedRules;
+use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::partition::produce::validate::AppendRules;
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
@@ -102,7 +102,7 @@ impl Shard {
             let log = NewLog { topic: "t".into(), topic_id: KEY.topic.0, partition: 0, config, dir: DirChoice::Any };
             partitions.open(image, KEY, topic, &log, AppendRules::of(&topic.settings), leader_epoch);
         }
-        partitions.apply_partition_state(KEY, topic, CompressedRules::of(image, topic));
+        partitions.apply_partition_state(KEY, topic, CompressedBatchRules::of(image, topic));
         self.advance(0);
     }
 

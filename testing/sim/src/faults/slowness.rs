@@ -8,6 +8,9 @@ use crate::cluster::process::NEVER;
 use crate::faults::sickness;
 use crate::plan::Feature;
 
+/// The metadata changes that clients and leaders request, or retry, during the slowest election.
+const QUEUED_CHANGES_MAX: u64 = 30;
+
 /// Slows all nodes down, kills the active controller, and writes to every partition that can do without it.
 pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     let flush_ms = if fault == Feature::SlowFlushes { me.pick(&[300, 700, 2_000]) } else { 0 };
@@ -29,7 +32,10 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     me.scene.node(victim).down_until = NEVER;
 
     // An election and the first commits take about ten flushes, after timeouts that have grown by eight.
-    let deadline = me.now().plus_millis(8_000 + 40 * flush_ms);
+    // With tiny quorum fetches, each change that was requested meanwhile takes another two before the fence commits.
+    let has_tiny_fetches = me.scene.node(victim).setup.broker.cluster().quorum_fetch_max_bytes < 1_000;
+    let flushes = if has_tiny_fetches { 40 + 2 * QUEUED_CHANGES_MAX } else { 40 };
+    let deadline = me.now().plus_millis(8_000 + flushes * flush_ms);
     while me.scene.image().is_alive(victim) {
         ensure!(me.now() < deadline, "no progress: node {victim} is not replaced during {fault:?}");
         stay_unfenced(me, victim, 100).await?;

@@ -33,7 +33,8 @@ pub(crate) struct Tier {
     log_starts: BTreeSet<i64>,
     segment_bases: BTreeSet<i64>,
     /// Unlisted objects that were there when a later leader or the topic's deletion first wrote the manifest. Their deletion is
-    /// promised. An upload that arrives after that waits for the next leader.
+    /// promised, once. An upload that arrives after that waits for the next leader, if there is one. So does a delayed attempt
+    /// that stores a deleted object again.
     orphans: BTreeSet<String>,
     /// All calls but the downloads.
     call_count: u64,
@@ -100,7 +101,10 @@ impl Tier {
             Event::Executed(_, Err(_)) => Ok(()),
             Event::Executed(_, Ok(())) => match call.method {
                 Method::Put if call.keys[0] == self.manifest_key() => self.replace_manifest(key, around),
-                Method::Delete => self.check_deletion(&call.keys, around),
+                Method::Delete => {
+                    self.orphans.retain(|orphan| !call.keys.contains(orphan));
+                    self.check_deletion(&call.keys, around)
+                }
                 Method::Put | Method::Get | Method::List => Ok(()),
             },
         };

@@ -5,7 +5,7 @@
 use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
 use engine::internal::{AppendError, Shortage};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{Durability, LogConfig, LogId, LogLimits, Read, StorageEvent};
+use engine::log::{Durability, LogConfig, LogId, LogLimits, Read, ReadError, StorageEvent};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
@@ -290,4 +290,22 @@ fn a_disk_read_waits_for_a_file_descriptor() {
 
     world.faults(|faults| faults.short_of = EMFILE);
     assert!(rig.fetch(id, 99, 1000).is_err(), "it does not wait for ever");
+}
+
+/// A full disk truncates the log of a leader, whose uploads would skip the offsets of an empty read.
+#[test]
+fn a_read_during_a_truncation_does_not_report_a_gap() {
+    let (_world, mut rig, id) = new_log(1, small(), unscrubbed());
+    rig.write_many(id, 3, 1, 100);
+
+    rig.set().truncate_suffix(id, 2);
+    rig.until("a read that must wait", |rig| match rig.set().read(id, 0, 1000, 2, true) {
+        Read::Disk(plan) => plan.awaits_truncation(),
+        Read::Bytes(_) => false,
+        Read::End | Read::OutOfRange => panic!("the remaining batches are hidden"),
+    });
+    assert!(matches!(rig.fetch(id, 0, 1000), Err(ReadError::STALE_PLAN)));
+
+    rig.until_truncated();
+    assert_eq!(rig.read_all(id), [(0, 0), (1, 1)]);
 }

@@ -67,10 +67,15 @@ where
             // The records were deleted while the read waited.
             Read::OutOfRange => Err(ReadFault::OffsetOutOfRange),
             Read::Disk(plan) => {
+                // A truncation can take long, and must not hold up the other partitions of a fetch.
+                let may_give_up = plan.awaits_truncation() && matches!(request.wait, WaitLimit::Until(_));
                 let read = store.logs.read_disk(plan);
                 let (inbox, disk_reads) = (Rc::clone(&self.inbox), Rc::clone(&self.disk_reads));
                 return self.io.spawn(async move {
-                    let result = read.await;
+                    let result = match read.await {
+                        Err(ReadError::STALE_PLAN) if may_give_up => Ok(Vec::new()),
+                        result => result,
+                    };
                     disk_reads.borrow_mut().complete(cost_bytes);
 
                     // The segment was replaced, truncated or deleted during the read, for example by compaction. The

@@ -32,6 +32,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// How long a read waits before it looks again at a segment that is being truncated.
+const TRUNCATION_RETRY_MS: u64 = 10;
+
 /// The result of a read from a log.
 #[derive(Debug)]
 pub enum Read {
@@ -51,6 +54,9 @@ pub struct ReadPlan {
     pub(crate) id: LogId,
     /// The segment that contains `from`, and a few later ones in case compaction has left no batch in it from there on.
     pub(crate) segments: Vec<PlannedSegment>,
+    /// The error to return if `segments` have no batch, because one that may have it cannot be read now. Callers take
+    /// an empty result for a gap in the offsets, and skip it.
+    pub(crate) unreadable: Option<ReadError>,
     /// The fetch offset.
     pub(crate) from: i64,
     /// The exclusive offset limit, such as the high watermark.
@@ -58,6 +64,14 @@ pub struct ReadPlan {
     pub(crate) max_bytes: usize,
     /// Return the first batch even if it exceeds `max_bytes`.
     pub(crate) at_least_one: bool,
+}
+
+impl ReadPlan {
+    /// Whether the read may need a segment that is being truncated. It then fails with [`ReadError::STALE_PLAN`] after
+    /// a pause, and so does each retry until the truncation has ended.
+    pub fn awaits_truncation(&self) -> bool {
+        matches!(self.unreadable, Some(ReadError::STALE_PLAN))
+    }
 }
 
 /// The first batch that may hold a record at or past a timestamp.
@@ -173,7 +187,12 @@ impl DiskReader {
                 return Ok(found);
             }
         }
-        Ok(Vec::new())
+
+        // The pause is a backoff for the caller's retry.
+        if plan.awaits_truncation() {
+            self.io.sleep_until(self.io.now().plus_millis(TRUNCATION_RETRY_MS)).await;
+        }
+        plan.unreadable.map_or(Ok(Vec::new()), Err)
     }
 
     /// Discards the result if the segment was replaced or removed during the read, because its file may have been

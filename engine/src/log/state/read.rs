@@ -1,6 +1,7 @@
 //! Serves a read from a log's tail cache, or plans which segment files to read. The reader in `read/` runs the plans.
 
 use super::{Log, Segment, SegmentIndexState};
+use crate::log::event::ReadError;
 use crate::log::format::index::{ScanStart, SegmentIndex};
 use crate::log::limits::PLAN_SEGMENTS_MAX;
 use crate::log::read::reader::{PlannedSegment, Read, ReadPlan, TimeHit};
@@ -27,12 +28,24 @@ impl Log {
             CacheRead::Nothing => Read::End,
             CacheRead::Miss => {
                 let segments = self.plan_offset_lookup(from);
-                if segments.is_empty() {
+                let unreadable = self.unreadable_segment_error(from, upto);
+                if segments.is_empty() && unreadable.is_none() {
                     return Read::End;
                 }
-                Read::Disk(ReadPlan { id: self.id, segments, from, upto, max_bytes, at_least_one })
+                Read::Disk(ReadPlan { id: self.id, segments, unreadable, from, upto, max_bytes, at_least_one })
             }
         }
+    }
+
+    /// See [`ReadPlan::unreadable`]. A truncation soon makes its segment readable again, unless it has failed.
+    fn unreadable_segment_error(&self, from: i64, upto: i64) -> Option<ReadError> {
+        let mut segments = self.segments.iter().skip(self.floor_segment(from).unwrap_or(0)).take(PLAN_SEGMENTS_MAX);
+        let segment = segments.find(|segment| !segment.is_live.get() && segment.base < upto)?;
+        Some(if self.status.is_truncating() {
+            ReadError::STALE_PLAN
+        } else {
+            ReadError::Io { file: segment.path.clone(), message: "the log must be recovered first".to_owned() }
+        })
     }
 
     /// The segments that may have the first batch at or after `from`. There are several because compaction leaves gaps.

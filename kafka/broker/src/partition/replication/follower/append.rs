@@ -105,10 +105,13 @@ fn compare_with_log<S: Storage>(
 fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now: Now) {
     let next_offset = batch.view.next_offset();
     partition.offsets.advance_log_end(Offset(next_offset));
-    match partition.follower_mut() {
-        Some(follower) if batch.is_log_fresh => follower.continue_fresh_copy(now.mono_ms),
-        Some(follower) => follower.end_fresh_copy(),
-        None => {}
+    if let Some(follower) = partition.follower_mut() {
+        follower.reset_backoff();
+        if batch.is_log_fresh {
+            follower.continue_fresh_copy(now.mono_ms);
+        } else {
+            follower.end_fresh_copy();
+        }
     }
 
     // The follower needs the producer state to detect duplicates once it leads.

@@ -3,6 +3,9 @@
 use crate::io::Offset;
 use crate::limits::FETCH_BACKOFF_MS_MIN;
 
+/// The longest pause while the log is busy. It bounds the delay that is added once the log accepts appends again.
+const PAUSE_MS_MAX: u64 = 160;
+
 /// A follower's state in one leader epoch. Times are monotonic milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Follower {
@@ -94,9 +97,11 @@ impl Follower {
         self.committed = self.committed.min(log_end);
     }
 
-    /// Delays the next fetch briefly, without counting an error.
+    /// Delays the next fetch briefly, without counting an error. The pauses grow until a batch is appended, because each
+    /// fetch downloads the same records again.
     pub(super) fn pause(&mut self, now_ms: u64) {
-        self.backoff_until_ms = now_ms + FETCH_BACKOFF_MS_MIN;
+        self.backoff_ms = (self.backoff_ms * 2).clamp(FETCH_BACKOFF_MS_MIN, PAUSE_MS_MAX);
+        self.backoff_until_ms = now_ms + self.backoff_ms;
     }
 
     /// Delays the next fetch exponentially. Returns true once per run of errors, when they have outlasted the longest backoff.
@@ -114,5 +119,24 @@ impl Follower {
     /// The cause of the failed fetches is gone, so the next one need not wait.
     pub(super) fn cancel_backoff(&mut self) {
         (self.backoff_ms, self.backoff_until_ms) = (0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_until_a_batch_is_appended() {
+        let mut follower = Follower::default();
+        let pauses_ms = [(); 7].map(|()| {
+            follower.pause(0);
+            follower.backoff_until_ms()
+        });
+        assert_eq!(pauses_ms, [5, 10, 20, 40, 80, 160, 160]);
+
+        follower.reset_backoff();
+        follower.pause(0);
+        assert_eq!(follower.backoff_until_ms(), 5);
     }
 }

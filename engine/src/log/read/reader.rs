@@ -57,6 +57,8 @@ pub struct ReadPlan {
     /// The error to return if `segments` have no batch, because one that may have it cannot be read now. Callers take
     /// an empty result for a gap in the offsets, and skip it.
     pub(crate) unreadable: Option<ReadError>,
+    /// The batches to return if `segments` have none, because a gap reaches up to batches that are not written yet.
+    pub(crate) unwritten: Vec<Slice>,
     /// The fetch offset.
     pub(crate) from: i64,
     /// The exclusive offset limit, such as the high watermark.
@@ -192,7 +194,7 @@ impl DiskReader {
         if plan.awaits_truncation() {
             self.io.sleep_until(self.io.now().plus_millis(TRUNCATION_RETRY_MS)).await;
         }
-        plan.unreadable.map_or(Ok(Vec::new()), Err)
+        plan.unreadable.map_or(Ok(plan.unwritten), Err)
     }
 
     /// Discards the result if the segment was replaced or removed during the read, because its file may have been

@@ -29,12 +29,32 @@ impl Log {
             CacheRead::Miss => {
                 let segments = self.plan_offset_lookup(from);
                 let unreadable = self.unreadable_segment_error(from, upto);
-                if segments.is_empty() && unreadable.is_none() {
+                let first_unwritten = self.first_unwritten_after(&segments).filter(|first| *first < upto);
+                let unwritten = match first_unwritten.map(|at| self.tail.read(at, upto, max_bytes, at_least_one)) {
+                    Some(CacheRead::Bytes(slices)) => slices,
+                    Some(CacheRead::Nothing | CacheRead::Miss) | None => Vec::new(),
+                };
+                if segments.is_empty() && unreadable.is_none() && unwritten.is_empty() {
                     return Read::End;
                 }
-                Read::Disk(ReadPlan { id: self.id, segments, unreadable, from, upto, max_bytes, at_least_one })
+                Read::Disk(ReadPlan {
+                    id: self.id,
+                    segments,
+                    unreadable,
+                    unwritten,
+                    from,
+                    upto,
+                    max_bytes,
+                    at_least_one,
+                })
             }
         }
+    }
+
+    /// The tail cache's first offset, if `planned` has all that is written and ends at or below it.
+    fn first_unwritten_after(&self, planned: &[PlannedSegment]) -> Option<i64> {
+        let first = self.tail.first_offset()?;
+        (planned.len() < PLAN_SEGMENTS_MAX && planned.iter().all(|segment| segment.end <= first)).then_some(first)
     }
 
     /// See [`ReadPlan::unreadable`]. A truncation soon makes its segment readable again, unless it has failed.

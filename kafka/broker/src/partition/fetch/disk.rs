@@ -5,7 +5,7 @@ use crate::io::Offset;
 use crate::partition::remote::leader::SessionId;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
-use crate::store::{LogId, ReadFault, ReadRange, Storage};
+use crate::store::{LogId, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use rustc_hash::FxHashMap;
 
@@ -29,9 +29,29 @@ pub(in crate::partition) enum DiskRead<C> {
         from: Offset,
     },
     Replay(LogId),
-    Upload(PartitionKey, SessionId),
+    Upload(PartitionKey, SessionId, GapCheck),
     /// Committed batches for the continuous backup.
-    Backup,
+    Backup(GapCheck),
+}
+
+/// Decides whether an empty read is a gap that compaction or a salvage has left. Extents and the backup journal cover
+/// the offsets of a gap, and never read them again.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::partition) struct GapCheck {
+    /// The whole range was durable before the read. A log that cannot write hides or drops its other records, even
+    /// below the high watermark.
+    is_durable: bool,
+}
+
+impl GapCheck {
+    fn apply<C>(self, read: Result<Vec<C>, ReadFault>) -> Result<Vec<C>, ReadFault> {
+        match read {
+            Ok(chunks) if chunks.is_empty() && !self.is_durable => {
+                Err(ReadFault::Io("the records are not durable".to_owned()))
+            }
+            read => read,
+        }
+    }
 }
 
 /// The disk reads of one shard.
@@ -88,6 +108,26 @@ impl<S: Storage> Partitions<S> {
         self.outputs.push_back(PartitionOutput::ReadDisk { ticket, log, range, may_be_empty });
     }
 
+    /// Reads for an extent or the backup journal. An empty result means that `range` is a gap. Returns `None` if it
+    /// has started a disk read for `purpose`.
+    pub(in crate::partition) fn read_for_bucket(
+        &mut self,
+        log: LogId,
+        range: ReadRange,
+        purpose: impl FnOnce(GapCheck) -> DiskRead<S::Chunk>,
+    ) -> Option<Result<Vec<S::Chunk>, ReadFault>> {
+        let check = GapCheck { is_durable: range.upto <= self.store.offsets(log).durable };
+        match self.store.read(log, range) {
+            StoreRead::Bytes(chunks) => Some(check.apply(Ok(chunks))),
+            StoreRead::End => Some(check.apply(Ok(Vec::new()))),
+            StoreRead::OutOfRange => Some(Err(ReadFault::OffsetOutOfRange)),
+            StoreRead::Disk => {
+                self.start_disk_read(log, range, purpose(check));
+                None
+            }
+        }
+    }
+
     pub(in crate::partition) fn start_timestamp_lookup(
         &mut self,
         log: LogId,
@@ -114,8 +154,8 @@ impl<S: Storage> Partitions<S> {
                 self.continue_timestamp_search(reply_to, key, &params, from, read);
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
-            Some(DiskRead::Upload(key, session)) => self.handle_upload_read(key, session, read),
-            Some(DiskRead::Backup) => self.handle_backup_read(read),
+            Some(DiskRead::Upload(key, session, check)) => self.handle_upload_read(key, session, check.apply(read)),
+            Some(DiskRead::Backup(check)) => self.handle_backup_read(check.apply(read)),
             None => {}
         }
     }
@@ -136,5 +176,18 @@ pub(in crate::partition) fn error_code(fault: &ReadFault) -> ErrorCode {
         ReadFault::Corrupt(_) => ErrorCode::CorruptMessage,
         ReadFault::Io(_) => ErrorCode::KafkaStorageError,
         ReadFault::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GapCheck, ReadFault};
+
+    #[test]
+    fn an_empty_read_is_a_gap_only_in_durable_offsets() {
+        let apply = |is_durable: bool, chunks: Vec<u8>| GapCheck { is_durable }.apply(Ok(chunks));
+        assert_eq!(apply(true, Vec::new()), Ok(Vec::new()));
+        assert_eq!(apply(false, vec![1]), Ok(vec![1]));
+        assert!(matches!(apply(false, Vec::new()), Err(ReadFault::Io(_))));
     }
 }

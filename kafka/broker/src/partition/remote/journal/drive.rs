@@ -9,7 +9,7 @@ use crate::partition::remote::leader::extent_age_ms;
 use crate::partition::replay::concat_chunks;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{ReadFault, ReadRange, Storage, StoreRead};
+use crate::store::{ReadFault, ReadRange, Storage};
 use protocol::ErrorCode;
 use std::sync::Arc;
 use tiering::journal::JournalRequest;
@@ -124,12 +124,10 @@ impl<S: Storage> Partitions<S> {
         let (log, Offset(from)) = (partition.log, partition.skip_tier_gap(Offset(read.offsets.start)));
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
 
-        let found = if from < range.upto { self.store.read(log, range) } else { StoreRead::End };
-        match found {
-            StoreRead::Bytes(chunks) => self.handle_backup_read(Ok(chunks)),
-            StoreRead::End => self.handle_backup_read(Ok(Vec::new())),
-            StoreRead::OutOfRange => self.handle_backup_read(Err(ReadFault::OffsetOutOfRange)),
-            StoreRead::Disk => self.start_disk_read(log, range, DiskRead::Backup),
+        let found =
+            if from < range.upto { self.read_for_bucket(log, range, DiskRead::Backup) } else { Some(Ok(Vec::new())) };
+        if let Some(found) = found {
+            self.handle_backup_read(found);
         }
     }
 

@@ -18,7 +18,7 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
-use crate::store::{ReadFault, Storage, StoreRead};
+use crate::store::Storage;
 use tiering::request::{NewExtent, Operation, Request};
 use tiering::summary::Summary;
 
@@ -178,12 +178,8 @@ impl<S: Storage> Partitions<S> {
         match session.poll_extent(&partition.producers) {
             None => {}
             Some(Progress::Read(range)) => {
-                let read = match self.store.read(log, range) {
-                    StoreRead::Bytes(chunks) => Ok(chunks),
-                    StoreRead::End => Ok(Vec::new()),
-                    StoreRead::OutOfRange => Err(ReadFault::OffsetOutOfRange),
-                    StoreRead::Disk => return self.start_disk_read(log, range, DiskRead::Upload(key, session.id())),
-                };
+                let purpose = |check| DiskRead::Upload(key, session.id(), check);
+                let Some(read) = self.read_for_bucket(log, range, purpose) else { return };
                 self.add_to_extent(key, session, read);
                 timer.after(0);
             }

@@ -170,6 +170,8 @@ impl Channel {
 
     /// Copies those of the newest `count` requests that are still queued out of their receive buffer, which they would
     /// pin. Returns the bytes copied.
+    ///
+    /// To *detach* a request means only this copy. The request stays queued, and its connection stays on this shard.
     pub fn detach_queued(&mut self, count: usize) -> usize {
         let first = self.queued.len().saturating_sub(count);
         let mut bytes = 0;

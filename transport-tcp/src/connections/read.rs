@@ -104,7 +104,7 @@ impl TcpTransport {
         }
         self.dispatch_requests(slot);
 
-        // Requests that cannot be dispatched yet must not pin the receive buffer.
+        // Requests that cannot be dispatched yet are copied out of the receive buffer, so that they do not pin it.
         if let Some(conn) = self.conns[slot].as_mut() {
             self.counters.record_detached(conn.channel.detach_queued(count));
         }

@@ -57,7 +57,8 @@ pub struct ReadPlan {
     /// The error to return if `segments` have no batch, because one that may have it cannot be read now. Callers take
     /// an empty result for a gap in the offsets, and skip it.
     pub(crate) unreadable: Option<ReadError>,
-    /// The batches to return if `segments` have none, because a gap reaches up to batches that are not written yet.
+    /// These batches from the tail cache are returned if `segments` have none. That happens if the fetch offset is in a
+    /// compaction gap, and every later batch is still only in memory.
     pub(crate) unwritten: Vec<Slice>,
     /// The fetch offset.
     pub(crate) from: i64,
@@ -182,7 +183,8 @@ pub(crate) struct DiskReader {
 
 impl DiskReader {
     /// Reads whole batches from the first planned segment that has one at or after `plan.from`. The result is empty if
-    /// that batch exceeds the plan's limits.
+    /// that batch exceeds the plan's limits. If no segment has one, the result is the error in `plan.unreadable`, or
+    /// else the tail cache's batches in `plan.unwritten`, which may be empty.
     pub(crate) async fn read(self, plan: ReadPlan) -> Result<Vec<Slice>, ReadError> {
         for segment in &plan.segments {
             if let Some(found) = self.validate_result(plan.id, segment, self.read_segment(&plan, segment).await)? {

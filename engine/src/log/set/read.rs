@@ -71,9 +71,10 @@ impl LogSet {
 
     /// Runs a plan from [`LogSet::read`]. Await the result in a task.
     ///
-    /// Every batch's checksum is verified. The result is empty if the planned segments have no batch at or after the
-    /// offset, or if the first such batch exceeds the plan's size limit or offset limit. A segment that cannot be read
-    /// now, as during its truncation, is an error and never an empty result.
+    /// Batches from disk have their checksums verified. If the planned segments have no batch at or after the offset,
+    /// the result is the tail cache's next batches, provided that the plan reaches up to the cache. It is empty if
+    /// there are none, or if the first batch exceeds the plan's size limit or offset limit. A segment that cannot be
+    /// read now, as during its truncation, is an error and never an empty result.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
         // The read cache and the tail caches share one budget.
         self.evict_over_budget();

@@ -1,14 +1,14 @@
 //! The offsets that delimit a log, and the one place where their order is asserted.
 //!
 //! ```text
-//!   log start         local start                 durable                 end
+//!   log start        first readable               durable                 end
 //!       | not on this     | survives a crash, as     | appended, not yet    |
 //!       | replica         | the topic defines it     | acknowledged         |
 //! ```
 //! The high watermark depends on other replicas, so the broker keeps it.
 //!
-//! These are not the two start offsets of tiered storage (KIP-405): the engine knows only the local log. Its two starts
-//! differ only while its oldest segment files are lost, and the broker then calls the lower one the *missing start*.
+//! The engine knows only the local log, so with tiered storage its log start offset is Kafka's local log start offset
+//! (KIP-405). The first readable offset is higher only while the oldest segment files are lost.
 
 use log_types::Offset;
 use std::path::Path;
@@ -49,12 +49,12 @@ impl Offsets {
         self.end.0
     }
 
-    /// The log start offset, if the segments from there to the local start are missing.
+    /// The log start offset, if the segments from there to the first readable offset are missing.
     pub(crate) fn missing_start(&self) -> Option<i64> {
         (self.log_start < self.local_start).then_some(self.log_start.0)
     }
 
-    /// Records that the segments from `start` to the local start are missing. `None` accepts their loss.
+    /// Records that the segments from `start` to the first readable offset are missing. `None` accepts their loss.
     pub(crate) fn set_missing_start(&mut self, start: Option<i64>) {
         self.log_start = start.map_or(self.local_start, Offset);
     }

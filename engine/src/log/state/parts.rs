@@ -43,6 +43,7 @@ pub(crate) enum Integrity {
 }
 
 impl Integrity {
+    /// Whether recovery has left the log unwritable.
     pub(crate) fn is_damaged(&self) -> bool {
         !matches!(self, Integrity::Intact)
     }

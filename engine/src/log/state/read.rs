@@ -51,7 +51,8 @@ impl Log {
         }
     }
 
-    /// The tail cache's first offset, if `planned` has all that is written and ends at or below it.
+    /// Returns the offset at which a read continues in the tail cache if the `planned` segments have no batch. Returns
+    /// `None` if the cache is empty, or if the plan may omit a segment or overlaps the cache.
     fn first_unwritten_after(&self, planned: &[PlannedSegment]) -> Option<i64> {
         let first = self.tail.first_offset()?;
         (planned.len() < PLAN_SEGMENTS_MAX && planned.iter().all(|segment| segment.end <= first)).then_some(first)

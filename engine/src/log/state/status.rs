@@ -1,11 +1,13 @@
 //! The states of a log, which decide whether it accepts appends and what its I/O is for.
 //!
 //! ```text
-//!   Online ── truncation requested ──▶ Truncating ──▶ Online
-//!   Online ── move nearly complete ──▶ Switching  ──▶ Online
+//!   Online or Suspended ── truncation requested ──▶ Truncating ──▶ Online
+//!   Online ── move nearly complete ──▶ Switching ──▶ Online, or Truncating if that was requested meanwhile
 //!   Online ── disk full, or no descriptor ──▶ Draining ──▶ Truncating ──▶ Suspended ── probe succeeds ──▶ Online
 //!
-//!   any state ── I/O error ──▶ Unwritable      any state ── deletion ──▶ Deleting
+//!   any state but Deleting ── I/O error ──▶ Unwritable
+//!   Unwritable ── repaired and recovered again ──▶ Online
+//!   any state ── deletion ──▶ Deleting
 //! ```
 
 use crate::log::event::AppendError;
@@ -21,7 +23,7 @@ pub(crate) enum LogStatus {
     Draining(ResourceNeed),
     /// Appends are refused until a probe finds the resource available. The next probe starts at `probe_at`.
     Suspended { need: ResourceNeed, probe_at: Mono, is_probing: bool },
-    /// The log has had an I/O error, or recovery found it damaged. Nothing is written; durable records are still read.
+    /// The log has had an I/O error, or has failed recovery. Nothing is written; durable records are still read.
     Unwritable,
     /// The records from the offset `to` on are being removed. That starts once no I/O is in flight.
     Truncating { to: i64, cause: TruncationCause, is_started: bool },

@@ -26,7 +26,7 @@ pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// Ringlog's sentinel for a region failover: the log end offset, once replication is frozen and every in-sync replica ends there.
 pub(crate) const FROZEN_END: i64 = -7_000;
 
-/// Ringlog's sentinel for backup: the offset below which every record is either deleted or in the bucket.
+/// Ringlog's sentinel for backup: the offset below which every record is either deleted or in remote storage.
 pub(crate) const JOURNALED: i64 = -7_001;
 
 /// The replica id of a debugging tool, which may query any replica.

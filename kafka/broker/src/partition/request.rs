@@ -250,7 +250,7 @@ pub(crate) struct FetchResult<C> {
     pub(crate) may_need_recompression: bool,
     pub(crate) hint: FetchHint,
     /// The client needs this result now, even without records: it has a newer high watermark for a follower, or a
-    /// preferred read replica for a consumer. Records from the bucket are urgent too.
+    /// preferred read replica for a consumer. Records from remote storage are urgent too.
     pub(crate) is_urgent: bool,
     /// Whole record batches.
     pub(crate) chunks: Vec<C>,
@@ -302,7 +302,7 @@ pub(crate) enum FetchHint {
     PreferredReplica(i32),
     /// For a replica: the leader epoch in which unreadable batches were last dropped from this log (`repair/salvage.rs`).
     DataLossEpoch(LeaderEpoch),
-    /// For the broker's own readers: the records are in the bucket, and a later read will return them.
+    /// For the broker's own readers: the records are in remote storage, and a later read will return them.
     AwaitsBucket,
 }
 

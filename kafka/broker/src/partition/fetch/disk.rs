@@ -34,12 +34,12 @@ pub(in crate::partition) enum DiskRead<C> {
     Backup(GapCheck),
 }
 
-/// Decides whether an empty read is a gap that compaction or a salvage has left. Extents and the backup journal cover
-/// the offsets of a gap, and never read them again.
+/// Decides whether an empty read means that the offsets have no records, because compaction or a repair has dropped
+/// them. Uploads to remote storage and the backup skip such offsets for good.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::partition) struct GapCheck {
-    /// The whole range was durable before the read. A log that cannot write hides or drops its other records, even
-    /// below the high watermark.
+    /// The whole range was durable before the read. After a write failure, storage does not return non-durable records,
+    /// even below the high watermark, so an empty read of those proves nothing.
     is_durable: bool,
 }
 
@@ -108,8 +108,8 @@ impl<S: Storage> Partitions<S> {
         self.outputs.push_back(PartitionOutput::ReadDisk { ticket, log, range, may_be_empty });
     }
 
-    /// Reads for an extent or the backup journal. An empty result means that `range` is a gap. Returns `None` if it
-    /// has started a disk read for `purpose`.
+    /// Reads for an upload to remote storage or for the backup. An empty result means that `range` has no records.
+    /// Returns `None` if it has started a disk read for `purpose`.
     pub(in crate::partition) fn read_for_bucket(
         &mut self,
         log: LogId,

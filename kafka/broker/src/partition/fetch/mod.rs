@@ -3,7 +3,7 @@
 //! 1. A follower's fetch first counts as its acknowledgement (`replication/leader.rs`).
 //! 2. [`read`] validates the fetch, and reads the records that are in memory.
 //! 3. Other records are read from [`disk`], and their result is sent when that read completes. Records that are only in
-//!    the bucket come from the cache of `remote/read`.
+//!    remote storage come from the cache of `remote/read`.
 //! 4. A fetch that has found fewer than `min_bytes` is [`delayed`], and gets newer results as records arrive.
 //!
 //! Each partition's result goes to the pending request in `serve`, which decides when to respond to the client. A fetch session skips
@@ -204,7 +204,7 @@ impl<S: Storage> Partitions<S> {
         };
 
         // Local retention may have deleted the segment during the read, along with its aborted transactions. The
-        // records are still in the log, so the result is empty, and the next fetch finds them in the bucket.
+        // records are still in the log, so the result is empty, and the next fetch finds them in remote storage.
         let from = partition.skip_tier_gap(Offset(params.offset));
         let is_in_tiered_log =
             partition.tiered().is_some() && partition.offsets.is_in_range(from) && !params.is_for_repair();

@@ -66,7 +66,7 @@ pub(super) fn read_records<S: Storage>(
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(LogRead::Done(result));
     }
-    // Offsets in lost local segments are below the local start too, but they are not read from the bucket.
+    // Offsets in lost local segments are below the local start too, but they are not read from remote storage.
     if from < offsets.local_start() && from < partition.client_visible_local_start() {
         return Ok(LogRead::Remote(range, result));
     }

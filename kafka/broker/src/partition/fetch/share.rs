@@ -78,7 +78,7 @@ impl<S: Storage> Partitions<S> {
         recompress_for_consumers(&mut self.store, &self.settings, &[&*result], &mut records);
         [result.chunks] = records;
 
-        // Records from the bucket already have exact ranges, which the partition no longer knows.
+        // Records from remote storage already have exact ranges, which the partition no longer knows.
         if !result.aborted.is_empty()
             && let Some(partition) = self.table.get(&key)
             && let Some(last) = result.chunks.last().and_then(|chunk| iter_batches(chunk).flatten().last())

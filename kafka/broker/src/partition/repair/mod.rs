@@ -8,6 +8,13 @@
 //! | [Oldest segments lost](missing_start) | A follower stays out of the ISR | It may join. Reads of the range still get a retriable error | As when stalled |
 //! | Found by recovery | The replica is unwritable but stays eligible, and elections wait for it | Elections do not wait | The log is replaced |
 //!
+//! The other two values of [`Status`] follow these columns:
+//!
+//! - `Blocked` (this broker lacks a resource) follows Stalled. But as with `Failed`, the fault is local, so a leader tries to hand over
+//!   its leadership.
+//! - `Lost` (no peer has the records) follows Failed. But a leader has no reason to hand over, and lost oldest segments are no longer
+//!   expected back, so clients may skip them.
+//!
 //! [`salvage`] and [`inspection`] give up records that no replica can supply. [`source_check`], [`reassignment`] and
 //! [`peer_compaction`] keep the records that a later repair may need.
 
@@ -54,7 +61,7 @@ pub(crate) enum FetchPurpose {
     FirstDirty,
 }
 
-/// The repair state of one replica. All of it is empty while the replica is healthy.
+/// The repair state of one replica. A healthy replica has no repair in progress, but may have checks and a data loss epoch.
 #[derive(Debug, Default)]
 pub(crate) struct RepairState {
     /// Present from the discovery of damage until none is left.

@@ -154,9 +154,9 @@ impl<C> Partition<C> {
 
     /// Updates storage's retention hold, which protects the records that replication still needs.
     ///
-    /// A leader keeps what is not committed. A follower deletes only what its leader has deleted, because its own, higher log start
-    /// offset would delete those records on every replica once it leads. Local retention does not move that offset, so every
-    /// tiered replica applies it.
+    /// A leader's retention stops at the high watermark. A follower applies no retention, and adopts the leader's log start offset:
+    /// a higher one would spread to all replicas if the follower were elected. A tiered follower does apply local retention, which
+    /// leaves the log start offset unchanged.
     pub(super) fn update_replication_hold(&self, store: &mut impl Storage) {
         let applies_retention = self.status.is_leader()
             || self.tiered().is_some()
@@ -176,7 +176,7 @@ impl<C> Partition<C> {
         }
     }
 
-    /// Forgets the aborted transactions below the local log. Tiered storage lists those of its records in the bucket.
+    /// Forgets the aborted transactions below the local log. Remote storage has its own list for the records that it holds.
     pub(super) fn trim_aborted(&mut self, store: &impl Storage) {
         // A crash may bring deleted segments back, and in a tiered log consumers still read their records.
         let restorable_start = self.tiered().and_then(|_| store.checkpointed_log_start(self.log));

@@ -1,13 +1,13 @@
 //! The offsets of one replica's log.
 //!
 //! ```text
-//!  log start   missing start   local start   high watermark   durable    log end
-//!      |             |              |               |            |          |
-//!      | only in the | files lost   | committed     | durable    | not yet  |
-//!      | bucket      | (rare)       |               |            | durable  |
+//!  log start   lost segments start   local start   high watermark   durable    log end
+//!      |                |                 |               |            |          |
+//!      | only in remote | files lost      | committed     | durable    | not yet  |
+//!      | storage        | (rare)          |               |            | durable  |
 //! ```
 //!
-//! Without tiered storage, the log start offset equals the local one, and so lies above a missing start.
+//! Without tiered storage, the log start offset equals the local one, and so lies above any lost segments.
 //!
 //! *Durable* means fsynced, unless the topic's `durability` requires only a completed write.
 //!
@@ -28,7 +28,8 @@ pub(crate) struct ReplicaOffsets {
     is_tiered: bool,
     /// The new log start offset, while storage is truncating the log fully.
     full_truncation: Option<Offset>,
-    /// Where the local log should start, if its oldest segment files are lost. See `repair/missing_start.rs`.
+    /// If the oldest segment files are lost, this is the local log start offset from before the loss. Storage reports it as
+    /// `missing_start`. See `repair/missing_start.rs`.
     missing_start: Option<Offset>,
     log_start: Offset,
     /// The first offset on this broker's disks (KIP-405). Without tiered storage it equals `log_start`.
@@ -181,7 +182,7 @@ impl ReplicaOffsets {
         self.check_order();
     }
 
-    /// Tiering is disabled, which deletes the records that are only in the bucket.
+    /// Tiering is disabled, which deletes the records that are only in remote storage.
     pub(crate) fn drop_remote_tier(&mut self) {
         (self.is_tiered, self.log_start) = (false, self.local_start);
     }

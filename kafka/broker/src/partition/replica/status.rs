@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `LoadFailed` is set only when the replica opens.
-//! Beyond `Unwritable` there is no way back: the replica is replaced, or waits for a restart.
+//! From `NeedsSetAside` on there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
 //! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsSetAside ---> LogDirOffline      (a fault may skip steps)
@@ -72,7 +72,7 @@ pub(crate) enum Health {
     LoadFailed,
 }
 
-/// Whether the log's offsets are final.
+/// Whether storage is truncating the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogActivity {
     Ready,

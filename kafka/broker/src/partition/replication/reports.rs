@@ -96,7 +96,7 @@ impl<S: Storage> Partitions<S> {
             if let Some(leader) = partition.status.as_leader_mut() {
                 leader.update_eligible(|id| image.running_eligible(state).any(|it| it == id), now_ms);
             }
-            // The replicas that a reassignment removes may have local records that this one expects in the bucket.
+            // The replicas that a reassignment removes may have local records that this one expects in remote storage.
             let is_locally_intact = partition.verify_for_reassignment(&mut self.store, state, me);
             let is_intact = is_locally_intact && partition.is_remote_tier_confirmed();
             unconfirmed.extend((is_locally_intact && !is_intact).then_some(*key));

@@ -21,7 +21,7 @@
 //! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (up to version 12) or by id (from 13) |
 //! | OFFSET_OUT_OF_RANGE | below the log start offset, or above the log end offset |
 //! | FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH | the client's leader epoch is older or newer than the broker's |
-//! | CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR | the data on disk is corrupt, or cannot be read; the latter also after a failed download from the bucket |
+//! | CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR | the data on disk is corrupt, or cannot be read; the latter also after a failed download from remote storage |
 //! | TOPIC_AUTHORIZATION_FAILED | no permission; or a follower's fetch at a node without an inter-broker listener |
 //! | NOT_LEADER_OR_FOLLOWER | another broker serves the partition, or a follower has an old broker epoch; up to version 5, also for KAFKA_STORAGE_ERROR |
 //!

@@ -175,7 +175,7 @@ impl<S: Storage> Partitions<S> {
     /// `request` got OFFSET_MOVED_TO_TIERED_STORAGE, and ListOffsets has returned the leader's local log start offset.
     pub(crate) fn handle_leader_local_start(&mut self, key: PartitionKey, request: &FetchPartition, start: Offset) {
         if self.is_current_fetch(&key, request) {
-            // The log restarts at an offset whose state is in the bucket, as with Kafka's `TierStateMachine`.
+            // The log restarts at an offset whose state is in remote storage, as with Kafka's `TierStateMachine`.
             self.restart_from_remote_tier(key, start);
         }
     }

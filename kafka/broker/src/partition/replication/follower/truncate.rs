@@ -46,7 +46,7 @@ pub(super) fn truncate_diverged<S: Storage>(
         return truncate_fully(store, partition, log_start, Offset(0)).map(|()| 0);
     }
 
-    // Storage cannot truncate into the remote tier. So the log is emptied, and its next fetch finds a new start in the bucket.
+    // Storage cannot truncate into remote storage. So the log is emptied, and its next fetch finds a new start there.
     if partition.offsets.is_remote(offset) {
         marks::reached!("tiering: a follower diverged below its local start");
         truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
@@ -162,7 +162,7 @@ impl<S: Storage> Partitions<S> {
             follower.cancel_backoff();
         }
         partition.reload_remote_state(&mut self.store);
-        // A single-node cluster truncates too, to continue a log that is in the bucket. It must not set the replication
+        // A single-node cluster truncates too, to continue a log that is in remote storage. It must not set the replication
         // hold, which advances only in a cluster and would block retention forever.
         if self.has_peers {
             self.store.mark_replicated(partition.log);

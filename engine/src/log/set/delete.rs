@@ -86,7 +86,7 @@ impl LogSet {
     pub fn supersede(&mut self, id: LogId) {
         let Some(log) = self.logs.get_mut(id) else { return };
         log.journal.may_have_records = true;
-        let start = log.offsets.local_start();
+        let start = log.offsets.first_readable();
         assert!(self.truncate_fully_and_start_at(id, start).is_ok(), "a new log accepts appends");
     }
 

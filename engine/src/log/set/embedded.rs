@@ -9,7 +9,7 @@ impl LogSet {
     /// deleted.
     pub(crate) fn roll_below_start(&mut self, id: LogId, bytes_min: u64) {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return };
-        let start = log.offsets.local_start();
+        let start = log.offsets.first_readable();
         if log.segments.back().is_some_and(|active| active.base < start && active.bytes >= bytes_min) {
             log.roll(self.wall);
             self.run_queue.push(log);

@@ -178,7 +178,7 @@ impl LogSet {
         let unverified_start = recovered.unverified_start;
         let log = recovered.into_log(self.logs.next_id(), self.limits.bound(config));
         if let Some(start) = unverified_start {
-            self.startup.add_unverified(log.id, start..log.offsets.local_start());
+            self.startup.add_unverified(log.id, start..log.offsets.first_readable());
         }
 
         let id = self.insert(log);
@@ -221,7 +221,7 @@ impl LogSet {
     /// The log's first readable, durable and end offsets. All are zero for a deleted log.
     pub fn offsets(&self, id: LogId) -> LogOffsets {
         self.logs.get(id).map_or_else(LogOffsets::default, |log| LogOffsets {
-            start: log.offsets.local_start(),
+            start: log.offsets.first_readable(),
             durable: log.offsets.durable(),
             end: log.offsets.end(),
         })

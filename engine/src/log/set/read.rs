@@ -91,7 +91,7 @@ impl LogSet {
         timestamp: i64,
     ) -> impl Future<Output = Result<Option<TimeHit>, ReadError>> + 'static {
         let log = self.logs.get(id);
-        let start = log.map_or(0, |log| log.offsets.local_start());
+        let start = log.map_or(0, |log| log.offsets.first_readable());
         let in_memory = log.and_then(|log| log.find_time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.plan_time_lookup(timestamp));
         let is_truncating = log.is_some_and(|log| {

@@ -101,7 +101,7 @@ impl LogSet {
         let start = log.segments.get(choice.remove).map_or(log.offsets.end(), |next| next.base);
         let removed: Vec<_> = log.segments.iter().take(choice.remove).map(|segment| segment.base).collect();
         tracing::info!(log = %log.name.dir.display(), segments = ?removed, "removed by retention");
-        if start > log.offsets.local_start() {
+        if start > log.offsets.first_readable() {
             self.set_log_start(id, start);
         }
         true
@@ -205,7 +205,7 @@ fn choose_below(log: &Log, hold: Offset, wall: Wall) -> Choice {
 
 /// Whether the log's oldest segment is sealed and below the log start offset. The active segment always stays.
 fn is_oldest_obsolete(log: &Log) -> bool {
-    log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.offsets.local_start()
+    log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.offsets.first_readable()
 }
 
 /// A timestamp in the future keeps its segment, and all later ones, from expiring. Warns once for each such segment.

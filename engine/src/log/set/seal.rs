@@ -88,7 +88,7 @@ impl LogSet {
 
         let end = segment.end;
         self.events.push_back(StorageEvent::SegmentSealed { id, base, end });
-        if end <= log.offsets.local_start() && log.status.is_stable() && !self.is_closing.get() {
+        if end <= log.offsets.first_readable() && log.status.is_stable() && !self.is_closing.get() {
             self.delete_segments_below_start(id);
         }
     }
@@ -102,7 +102,7 @@ impl LogSet {
         // A segment below the log start offset must not wait for space for its index, because only its deletion may
         // free any.
         let may_delete = shortage == Shortage::DiskSpace && log.status.is_stable() && !self.is_closing.get();
-        let start = log.offsets.local_start();
+        let start = log.offsets.first_readable();
         if let Some(segment) = log.segment_mut(base).filter(|segment| may_delete && segment.end <= start) {
             segment.is_sealed = true;
             return self.delete_segments_below_start(id);

@@ -121,7 +121,7 @@ impl Shutdown {
             Vec::from_iter((0..self.set.dirs.len()).map(|dir| self.set.checkpoint_job(dir, None)));
 
         // A log that was read-only from the start has not been written to, so it does not prevent a clean shutdown.
-        if self.set.logs.iter().any(|log| log.status.is_unwritable() && !log.integrity.is_damaged()) {
+        if self.set.logs.iter().any(|log| log.status.is_unwritable() && !log.integrity.failed_recovery()) {
             return self.set.io.spawn(async move {
                 for checkpoint in unclean_checkpoints {
                     // The disk has probably failed, which is reported already.

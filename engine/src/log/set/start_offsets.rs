@@ -62,7 +62,7 @@ impl LogSet {
     pub fn advance_log_start(&mut self, id: LogId, new_start: i64) {
         let Some(log) = self.logs.get(id) else { return };
         let start = new_start.min(log.max_start());
-        if start > log.offsets.local_start() {
+        if start > log.offsets.first_readable() {
             self.set_log_start(id, start);
             self.delete_segments_below_start(id);
         }
@@ -90,7 +90,7 @@ impl LogSet {
     /// so that the next recovery also reports them as missing. `None` accepts their loss.
     pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
         let Some(log) = self.logs.get(id) else { return };
-        let local_start = log.offsets.local_start();
+        let local_start = log.offsets.first_readable();
         assert!(start.is_none_or(|start| start < local_start), "{start:?} is not below the log's start {local_start}");
         if start.unwrap_or(local_start) > log.offsets.log_start() {
             self.track_pending_start(id);

@@ -87,7 +87,7 @@ impl LogSet {
 
         // The first segment may have batches of the divergent epoch below the local log start offset, from which
         // recovery would rebuild that epoch's entry.
-        let start = log.offsets.local_start();
+        let start = log.offsets.first_readable();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);
         }
@@ -109,7 +109,7 @@ impl LogSet {
             return;
         }
 
-        let (to, end) = (to_offset.max(log.offsets.local_start()), log.offsets.end());
+        let (to, end) = (to_offset.max(log.offsets.first_readable()), log.offsets.end());
         if to >= end {
             log.epochs.truncate_suffix(end);
             self.events.push_back(StorageEvent::Truncated { id, end });

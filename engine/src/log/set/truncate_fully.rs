@@ -52,7 +52,7 @@ impl LogSet {
 
         log.truncation.restart_at = Some(offset);
         log.offsets.set_missing_start(None);
-        log.status = LogStatus::truncation_requested(log.offsets.local_start());
+        log.status = LogStatus::truncation_requested(log.offsets.first_readable());
         self.jobs.cleaner.stop(id);
         self.run_queue.push(log);
         Ok(())
@@ -75,7 +75,7 @@ impl LogSet {
         log.retention.obsolete = ObsoleteSegments::default();
         log.cleaner_checkpoint = CleanerCheckpoint::default();
         log.epochs = Epochs::default();
-        log.lower_end(log.offsets.local_start());
+        log.lower_end(log.offsets.first_readable());
         self.jobs.cleaner.reset_backoff(log.id);
         self.start_full_truncation_step(log, FullTruncationStep::DeleteFiles);
     }

@@ -13,11 +13,11 @@
 use log_types::Offset;
 use std::path::Path;
 
-/// `log_start <= local_start <= durable <= end`
+/// `log_start <= first_readable <= durable <= end`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offsets {
     log_start: Offset,
-    local_start: Offset,
+    first_readable: Offset,
     durable: Offset,
     end: Offset,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Offsets {
 impl Offsets {
     /// The offsets of a log whose records `start..end` are all on disk.
     pub(crate) fn new(start: i64, end: i64) -> Offsets {
-        Offsets { log_start: Offset(start), local_start: Offset(start), durable: Offset(end), end: Offset(end) }
+        Offsets { log_start: Offset(start), first_readable: Offset(start), durable: Offset(end), end: Offset(end) }
     }
 
     /// The log start offset: records below it were deleted on purpose. Checkpoints record this offset.
@@ -35,8 +35,8 @@ impl Offsets {
 
     /// The first offset that this replica can read. It exceeds the log start offset while the oldest segments are
     /// missing.
-    pub(crate) fn local_start(&self) -> i64 {
-        self.local_start.0
+    pub(crate) fn first_readable(&self) -> i64 {
+        self.first_readable.0
     }
 
     /// The offset below which every record is durable.
@@ -51,22 +51,22 @@ impl Offsets {
 
     /// The log start offset, if the segments from there to the first readable offset are missing.
     pub(crate) fn missing_start(&self) -> Option<i64> {
-        (self.log_start < self.local_start).then_some(self.log_start.0)
+        (self.log_start < self.first_readable).then_some(self.log_start.0)
     }
 
     /// Records that the segments from `start` to the first readable offset are missing. `None` accepts their loss.
     pub(crate) fn set_missing_start(&mut self, start: Option<i64>) {
-        self.log_start = start.map_or(self.local_start, Offset);
+        self.log_start = start.map_or(self.first_readable, Offset);
     }
 
     /// A repair has restored the missing oldest segments.
-    pub(crate) fn restore_local_start(&mut self) {
-        self.local_start = self.log_start;
+    pub(crate) fn restore_first_readable(&mut self) {
+        self.first_readable = self.log_start;
     }
 
     /// Retention or DeleteRecords has deleted the records below `start`, including any that were missing.
     pub(crate) fn advance_start(&mut self, start: i64) {
-        (self.log_start, self.local_start) = (Offset(start), Offset(start));
+        (self.log_start, self.first_readable) = (Offset(start), Offset(start));
     }
 
     pub(crate) fn advance_durable(&mut self, durable: i64) {
@@ -79,15 +79,19 @@ impl Offsets {
 
     /// Lowers every offset to at most `end`.
     pub(super) fn truncate_to(&mut self, end: i64) {
-        for offset in [&mut self.log_start, &mut self.local_start, &mut self.durable, &mut self.end] {
+        for offset in [&mut self.log_start, &mut self.first_readable, &mut self.durable, &mut self.end] {
             *offset = Offset(end).min(*offset);
         }
     }
 
     /// Panics if the offsets of the log in `dir` are out of order. The set calls it whenever it has processed a log.
     pub(crate) fn assert_order(&self, dir: &Path) {
-        let Offsets { log_start, local_start, durable, end } = *self;
-        assert!(log_start <= local_start && local_start <= durable && durable <= end, "{}: {self:?}", dir.display());
+        let Offsets { log_start, first_readable, durable, end } = *self;
+        assert!(
+            log_start <= first_readable && first_readable <= durable && durable <= end,
+            "{}: {self:?}",
+            dir.display()
+        );
     }
 }
 
@@ -97,7 +101,7 @@ mod tests {
 
     fn values(offsets: &Offsets) -> [i64; 4] {
         offsets.assert_order(Path::new("t-0"));
-        [offsets.log_start(), offsets.local_start(), offsets.durable(), offsets.end()]
+        [offsets.log_start(), offsets.first_readable(), offsets.durable(), offsets.end()]
     }
 
     #[test]
@@ -117,7 +121,7 @@ mod tests {
         assert_eq!((values(&offsets), offsets.missing_start()), ([4, 10, 20, 20], Some(4)));
 
         let mut restored = offsets;
-        restored.restore_local_start();
+        restored.restore_first_readable();
         assert_eq!((values(&restored), restored.missing_start()), ([4, 4, 20, 20], None));
 
         offsets.advance_start(12);

@@ -44,7 +44,7 @@ pub(crate) enum Integrity {
 
 impl Integrity {
     /// Whether recovery has left the log unwritable.
-    pub(crate) fn is_damaged(&self) -> bool {
+    pub(crate) fn failed_recovery(&self) -> bool {
         !matches!(self, Integrity::Intact)
     }
 

@@ -12,7 +12,7 @@ use std::rc::Rc;
 impl Log {
     /// See [`LogSet::read`](crate::log::LogSet::read).
     pub(crate) fn read(&self, from: i64, max_bytes: usize, upto: i64, at_least_one: bool) -> Read {
-        if from < self.offsets.local_start() || from > self.offsets.end() {
+        if from < self.offsets.first_readable() || from > self.offsets.end() {
             return Read::OutOfRange;
         }
 
@@ -29,8 +29,8 @@ impl Log {
             CacheRead::Miss => {
                 let segments = self.plan_offset_lookup(from);
                 let unreadable = self.unreadable_segment_error(from, upto);
-                let first_unwritten = self.first_unwritten_after(&segments).filter(|first| *first < upto);
-                let unwritten = match first_unwritten.map(|at| self.tail.read(at, upto, max_bytes, at_least_one)) {
+                let tail_cache_start = self.tail_cache_start_after(&segments).filter(|first| *first < upto);
+                let unwritten = match tail_cache_start.map(|at| self.tail.read(at, upto, max_bytes, at_least_one)) {
                     Some(CacheRead::Bytes(slices)) => slices,
                     Some(CacheRead::Nothing | CacheRead::Miss) | None => Vec::new(),
                 };
@@ -53,7 +53,7 @@ impl Log {
 
     /// Returns the offset at which a read continues in the tail cache if the `planned` segments have no batch. Returns
     /// `None` if the cache is empty, or if the plan may omit a segment or overlaps the cache.
-    fn first_unwritten_after(&self, planned: &[PlannedSegment]) -> Option<i64> {
+    fn tail_cache_start_after(&self, planned: &[PlannedSegment]) -> Option<i64> {
         let first = self.tail.first_offset()?;
         (planned.len() < PLAN_SEGMENTS_MAX && planned.iter().all(|segment| segment.end <= first)).then_some(first)
     }
@@ -110,7 +110,7 @@ impl Log {
 
     /// The first batch in the tail cache whose largest timestamp is at least `timestamp`.
     pub(crate) fn find_time_in_memory(&self, timestamp: i64) -> Option<TimeHit> {
-        let (batch, bytes) = self.tail.first_at_or_after(self.offsets.local_start(), timestamp)?;
+        let (batch, bytes) = self.tail.first_at_or_after(self.offsets.first_readable(), timestamp)?;
         Some(TimeHit {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset,
@@ -122,7 +122,7 @@ impl Log {
     /// The segments to search on disk for `timestamp`, oldest first.
     pub(crate) fn plan_time_lookup(&self, timestamp: i64) -> Vec<PlannedSegment> {
         let in_memory_from = self.tail.first_offset().unwrap_or(i64::MAX);
-        let on_disk = |segment: &&Segment| segment.base < in_memory_from && segment.end > self.offsets.local_start();
+        let on_disk = |segment: &&Segment| segment.base < in_memory_from && segment.end > self.offsets.first_readable();
         let segments: Vec<&Segment> = self.segments.iter().filter(on_disk).collect();
         let reaches = |segment: &&Segment| segment.max_timestamp >= timestamp;
         let (earlier, later) = segments.split_at(segments.iter().position(reaches).unwrap_or(segments.len()));

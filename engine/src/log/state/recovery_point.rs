@@ -41,13 +41,13 @@ impl Log {
             return recovery_point;
         }
         // A damaged log keeps its recovery point, or the next recovery would not notice what is missing.
-        if self.are_durable_batches_flushed() || self.integrity.is_damaged() {
+        if self.are_durable_batches_flushed() || self.integrity.failed_recovery() {
             return self.offsets.durable();
         }
 
         // Without an fsync before the acknowledgement, only sealed segments are certain to survive.
         let sealed = self.segments.iter().take_while(|segment| segment.is_sealed).last().map(|sealed| sealed.end);
-        let oldest = self.segments.front().map_or(self.offsets.local_start(), |oldest| oldest.base);
+        let oldest = self.segments.front().map_or(self.offsets.first_readable(), |oldest| oldest.base);
         sealed.unwrap_or(oldest).min(self.offsets.durable())
     }
 
@@ -66,7 +66,7 @@ impl Log {
     /// checksum of the damaged headers would make the next recovery accept those.
     fn recovered_header_checksum(&self) -> Option<(i64, (i64, u32))> {
         let hints = self.integrity.recovery_hints()?;
-        let durable = self.offsets.local_start()..=self.offsets.durable();
+        let durable = self.offsets.first_readable()..=self.offsets.durable();
         hints.recovery_point.filter(|offset| durable.contains(offset)).zip(hints.header_proof)
     }
 }

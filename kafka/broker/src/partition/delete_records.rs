@@ -51,7 +51,7 @@ impl<S: Storage> Partitions<S> {
     /// A higher log start offset has become durable. A DeleteRecords request may be waiting for that, here or at the leader.
     pub(crate) fn handle_log_start_checkpointed(&mut self, key: PartitionKey) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        if partition.tiered().is_some() && partition.offsets.missing_start().is_none() {
+        if partition.tiered().is_some() && partition.offsets.lost_segments_start().is_none() {
             partition.trim_aborted(&self.store);
         }
         if !partition.status.is_leader() {

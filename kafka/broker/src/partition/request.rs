@@ -265,7 +265,7 @@ impl<C> FetchResult<C> {
     /// Marks the empty result of a read whose segment local retention has deleted.
     pub(super) fn mark_moved_to_remote_tier(&mut self, params: &FetchParams) {
         if !params.is_from_follower() {
-            self.hint = FetchHint::AwaitsBucket;
+            self.hint = FetchHint::AwaitsRemoteRead;
         }
     }
 }
@@ -303,14 +303,14 @@ pub(crate) enum FetchHint {
     /// For a replica: the leader epoch in which unreadable batches were last dropped from this log (`repair/salvage.rs`).
     DataLossEpoch(LeaderEpoch),
     /// For the broker's own readers: the records are in remote storage, and a later read will return them.
-    AwaitsBucket,
+    AwaitsRemoteRead,
 }
 
 impl FetchHint {
     /// The value of `PreferredReadReplica`, if the hint sets one.
     pub(crate) fn encode(self) -> Option<i32> {
         match self {
-            FetchHint::None | FetchHint::AwaitsBucket => None,
+            FetchHint::None | FetchHint::AwaitsRemoteRead => None,
             FetchHint::PreferredReplica(value) | FetchHint::DataLossEpoch(LeaderEpoch(value)) => Some(value),
         }
     }

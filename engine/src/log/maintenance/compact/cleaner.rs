@@ -287,7 +287,7 @@ fn cleanable(log: &Log, upto: i64, wall: Wall, repairer: &Repairer) -> Option<Di
         return None;
     }
     // Tombstones must stay as long as a repair may bring back the records that they delete.
-    if log.integrity.is_damaged() || log.offsets.missing_start().is_some() || repairer.is_repairing(log.id) {
+    if log.integrity.failed_recovery() || log.offsets.missing_start().is_some() || repairer.is_repairing(log.id) {
         return None;
     }
 
@@ -301,7 +301,7 @@ fn cleanable(log: &Log, upto: i64, wall: Wall, repairer: &Repairer) -> Option<Di
         is_sealed: segment.is_sealed && segment.renaming_file.is_none() && segment.damage.borrow().is_empty(),
     };
     let candidates: Vec<_> = log.segments.iter().map(candidate).collect();
-    let (start, upto) = (log.offsets.local_start(), log.offsets.durable().min(upto));
+    let (start, upto) = (log.offsets.first_readable(), log.offsets.durable().min(upto));
     dirty_range(&candidates, start, log.cleaner_checkpoint.first_dirty, upto, wall, &log.config)
 }
 

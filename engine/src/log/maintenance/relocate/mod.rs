@@ -107,7 +107,7 @@ impl Relocator {
 
     /// Moves the log to the log directory `to`, and cancels a move to any other.
     pub(crate) fn request(&mut self, cx: &mut Context<'_>, log: &mut Log, to: &Path) -> Result<(), RelocateError> {
-        if log.status.is_unwritable_or_deleting() || log.integrity.is_damaged() {
+        if log.status.is_unwritable_or_deleting() || log.integrity.failed_recovery() {
             return Err(RelocateError::OutOfService);
         }
 

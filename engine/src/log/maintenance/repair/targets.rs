@@ -32,7 +32,7 @@ pub(crate) fn unreadable_offsets(log: &Log) -> Option<i64> {
 
 /// See [`LogSet::damaged_offsets`](crate::log::LogSet::damaged_offsets).
 pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<Vec<Range<i64>>> {
-    let (start, mut ranges) = (log.offsets.local_start(), Vec::new());
+    let (start, mut ranges) = (log.offsets.first_readable(), Vec::new());
     for segment in log.segments.iter().filter(|segment| segment.base < segment.end) {
         let damaged_ranges = segment.damage.borrow();
         if !segment.has_exact_damage_bounds && (!damaged_ranges.is_empty() || suspects.contains(log.id, segment.base)) {
@@ -47,7 +47,7 @@ pub(crate) fn damaged_offsets(log: &Log, suspects: &SuspectSegments) -> Option<V
 
 /// The first damage at or after the offset `cursor`, with the index of its segment.
 pub(super) fn next(log: &Log, suspects: &SuspectSegments, cursor: i64) -> Option<(Target, usize)> {
-    let is_read_only = log.integrity.is_damaged();
+    let is_read_only = log.integrity.failed_recovery();
     let misses_start = log.offsets.missing_start().is_some_and(|start| start >= cursor);
     if misses_start && !is_read_only && !log.segments.is_empty() {
         return Some((Target::Start, 0));
@@ -106,7 +106,8 @@ fn first_epoch_from(log: &Log, at: usize) -> Option<i32> {
             // Recovery indexes the header of a corrupt batch as it finds it.
             let damage = segment.damage.borrow();
             let is_corrupt = |offset: i64| damage.iter().any(|it| (it.base_offset..it.end_offset).contains(&offset));
-            let certain = index.epochs.iter().find(|(_, offset)| !(log.integrity.is_damaged() && is_corrupt(*offset)));
+            let certain =
+                index.epochs.iter().find(|(_, offset)| !(log.integrity.failed_recovery() && is_corrupt(*offset)));
             certain.map(|(epoch, _)| *epoch)
         }
     })
@@ -116,7 +117,7 @@ fn first_epoch_from(log: &Log, at: usize) -> Option<i32> {
 /// other replicas may need for their own repairs.
 pub(super) fn record_survey(log: &mut Log, survey: Survey) {
     let Some(at) = log.floor_segment(survey.index.base_offset) else { return };
-    let is_read_only = log.integrity.is_damaged();
+    let is_read_only = log.integrity.failed_recovery();
     if is_read_only && survey.damaged_ranges.is_empty() {
         return;
     }
@@ -145,5 +146,5 @@ pub(super) fn restore_start(log: &mut Log, rebuilt: &Rebuilt) {
     log.epochs.entries().iter().for_each(|&(epoch, offset)| epochs.assign(epoch, offset));
     epochs.truncate_prefix(start);
     log.epochs = epochs;
-    log.offsets.restore_local_start();
+    log.offsets.restore_first_readable();
 }

@@ -110,7 +110,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Reads for an upload to remote storage or for the backup. An empty result means that `range` has no records.
     /// Returns `None` if it has started a disk read for `purpose`.
-    pub(in crate::partition) fn read_for_bucket(
+    pub(in crate::partition) fn read_for_upload(
         &mut self,
         log: LogId,
         range: ReadRange,

@@ -63,7 +63,7 @@ impl<S: Storage> Partitions<S> {
         let is_suspect = checkpoint.is_suspect
             || new_log.config.durability != Durability::Fsync
             || checkpoint.high_watermark > Offset(bounds.end);
-        let completeness = Completeness::Unverified { is_suspect, is_partial_copy: checkpoint.is_partial_copy };
+        let completeness = Completeness::Unconfirmed { is_suspect, is_partial_copy: checkpoint.is_partial_copy };
 
         let (status, offsets) =
             (ReplicaStatus::new(health, completeness), ReplicaOffsets::new(bounds, checkpoint.high_watermark));

@@ -80,8 +80,8 @@ impl<S: Storage> Partitions<S> {
     fn handle_log_start_advanced(&mut self, key: PartitionKey, local_start: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         // Storage now forgets the missing segments, but a repair pass that is still running may have restored them.
-        if partition.offsets.missing_start().is_some() {
-            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
+        if partition.offsets.lost_segments_start().is_some() {
+            partition.offsets.resolve_lost_segments_start(self.store.offsets(partition.log));
             partition.repair.retry_now();
         }
 

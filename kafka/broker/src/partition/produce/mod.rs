@@ -140,7 +140,7 @@ impl<S: Storage> Partitions<S> {
 
     fn block_append(&mut self, key: PartitionKey, append: QueuedAppend<S::Chunk>) {
         if let Some(partition) = self.table.get_mut(&key) {
-            partition.purgatory.push_blocked_append(append.detach());
+            partition.purgatory.push_blocked_append(append.copy_small_records());
             self.appends.blocked.insert(key);
         }
     }
@@ -186,7 +186,7 @@ impl<S: Storage> Partitions<S> {
 
 impl<C: Chunk> QueuedAppend<C> {
     /// Copies a small record set before it waits, so that it does not pin a receive buffer many times its size.
-    fn detach(mut self) -> Self {
+    fn copy_small_records(mut self) -> Self {
         if let QueuedAppend::Produce(_, params) = &mut self
             && params.records.len() <= COPIED_RECORDS_BYTES_MAX
         {

@@ -94,7 +94,7 @@ impl<S: Storage> Partitions<S> {
             self.outputs.push_back(PartitionOutput::VerifyTransaction(request));
             PendingVerification { token, epoch, is_stale: false, appends: Vec::new() }
         });
-        in_flight.appends.push(append.detach());
+        in_flight.appends.push(append.copy_small_records());
         None
     }
 

@@ -247,7 +247,7 @@ impl<S: Storage> Partitions<S> {
         let gap = partition.remote_end()..partition.offsets.local_start();
         let has_peers = self.has_peers && partition.metadata.is_replicated();
         match decide_gap(&gap, has_peers, peers_start) {
-            Some(GapAction::Repair) if partition.offsets.missing_start() != Some(gap.start) => {
+            Some(GapAction::Repair) if partition.offsets.lost_segments_start() != Some(gap.start) => {
                 self.store.set_missing_start(partition.log, Some(gap.start.0));
                 partition.load_missing_start(&self.store, key.index);
                 self.handle_damage(key);

@@ -17,24 +17,24 @@ use protocol::ErrorCode;
 impl<S: Storage> Partitions<S> {
     /// The first offset that a replica should have, if it has lost it.
     pub(crate) fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
-        self.table.get(key)?.offsets.missing_start().map(|offset| offset.0)
+        self.table.get(key)?.offsets.lost_segments_start().map(|offset| offset.0)
     }
 
     /// Gives up the missing records below `offset`.
     pub(in crate::partition) fn advance_missing_start(&mut self, key: PartitionKey, offset: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
-        let Some(missing_start) = partition.offsets.missing_start() else { return };
+        let Some(missing_start) = partition.offsets.lost_segments_start() else { return };
 
         if self.store.missing_start(partition.log).is_none() {
             // Storage has restored the segments, or its log start offset has passed them.
-            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
+            partition.offsets.resolve_lost_segments_start(self.store.offsets(partition.log));
             partition.repair.retry_now();
         } else if missing_start < offset {
             // In a tiered log, storage's start lags behind a new log start offset.
             let local_start =
                 partition.offsets.local_start().min(Offset(self.store.offsets(partition.log).local_start));
             let still_missing = Some(offset).filter(|offset| *offset < local_start);
-            partition.offsets.set_missing_start(still_missing);
+            partition.offsets.set_lost_segments_start(still_missing);
             self.store.set_missing_start(partition.log, still_missing.map(|offset| offset.0));
             partition.repair.retry_now();
             tracing::info!(
@@ -51,7 +51,7 @@ impl<C> Partition<C> {
     /// Checks whether a log that was just opened has lost its oldest segments.
     pub(in crate::partition) fn load_missing_start(&mut self, store: &impl Storage, index: i32) {
         let Some(missing) = store.missing_start(self.log) else { return };
-        self.offsets.set_missing_start(Some(Offset(missing)));
+        self.offsets.set_lost_segments_start(Some(Offset(missing)));
         marks::reached!("follower: a log lacked its oldest segments");
         tracing::warn!(
             "{}-{index}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
@@ -90,7 +90,7 @@ impl<C> Partition<C> {
     /// and not a follower, whose higher log start offset would delete them everywhere once it leads.
     #[inline]
     pub(in crate::partition) fn may_restore_start(&self) -> bool {
-        self.offsets.missing_start().is_some()
+        self.offsets.lost_segments_start().is_some()
             && self.repair.status().is_some_and(|status| match status {
                 Status::Active | Status::Stalled | Status::Blocked => true,
                 // Kafka and older releases never supply the segments, even if they have them.

@@ -159,7 +159,7 @@ impl<S: Storage> Partitions<S> {
         }
 
         // If no peer has the oldest missing records, give those up, and start over with the ones that a peer does have.
-        let missing_start = partition.offsets.missing_start();
+        let missing_start = partition.offsets.lost_segments_start();
         let is_start_lost =
             matches!(result, Err(RepairError::NoCopy(offset)) if Some(Offset(*offset)) == missing_start);
         if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
@@ -185,8 +185,8 @@ impl<S: Storage> Partitions<S> {
         }
 
         let Some(partition) = self.table.get_mut(&key) else { return };
-        if partition.offsets.missing_start().is_some() && self.store.missing_start(partition.log).is_none() {
-            partition.offsets.resolve_missing_start(self.store.offsets(partition.log));
+        if partition.offsets.lost_segments_start().is_some() && self.store.missing_start(partition.log).is_none() {
+            partition.offsets.resolve_lost_segments_start(self.store.offsets(partition.log));
         }
         if !self.store.needs_repair(partition.log) {
             partition.repair.progress = None;

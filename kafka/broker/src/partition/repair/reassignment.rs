@@ -43,7 +43,7 @@ impl<C> Partition<C> {
         }
         (is_new_copy || store.is_verification_done(self.log) == Some(true))
             && self.status.health() == Health::Healthy
-            && self.offsets.missing_start().is_none()
+            && self.offsets.lost_segments_start().is_none()
             && !store.needs_repair(self.log)
     }
 }

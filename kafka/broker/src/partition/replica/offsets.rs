@@ -30,7 +30,7 @@ pub(crate) struct ReplicaOffsets {
     full_truncation: Option<Offset>,
     /// If the oldest segment files are lost, this is the local log start offset from before the loss. Storage reports it as
     /// `missing_start`. See `repair/missing_start.rs`.
-    missing_start: Option<Offset>,
+    lost_segments_start: Option<Offset>,
     log_start: Offset,
     /// The first offset on this broker's disks (KIP-405). Without tiered storage it equals `log_start`.
     local_start: Offset,
@@ -48,7 +48,7 @@ impl ReplicaOffsets {
         let offsets = ReplicaOffsets {
             is_tiered: false,
             full_truncation: None,
-            missing_start: None,
+            lost_segments_start: None,
             log_start: Offset(bounds.start),
             local_start: Offset(bounds.local_start),
             high_watermark: checkpointed_high_watermark.min(Offset(bounds.durable)).max(Offset(bounds.start)),
@@ -91,20 +91,20 @@ impl ReplicaOffsets {
     }
 
     #[inline]
-    pub(crate) fn missing_start(&self) -> Option<Offset> {
-        self.missing_start
+    pub(crate) fn lost_segments_start(&self) -> Option<Offset> {
+        self.lost_segments_start
     }
 
     /// The log start offset that the log would have if no segment files were lost.
     #[inline]
     pub(crate) fn log_start_before_loss(&self) -> Offset {
-        self.missing_start.map_or(self.log_start, |missing_start| missing_start.min(self.log_start))
+        self.lost_segments_start.map_or(self.log_start, |lost_segments_start| lost_segments_start.min(self.log_start))
     }
 
     /// The local log start offset that the log would have if no segment files were lost.
     #[inline]
     pub(crate) fn local_start_before_loss(&self) -> Offset {
-        self.missing_start.unwrap_or(self.local_start)
+        self.lost_segments_start.unwrap_or(self.local_start)
     }
 
     /// Whether `offset` is in the log, but below its local part.
@@ -198,7 +198,7 @@ impl ReplicaOffsets {
     /// Storage has begun to delete all records and restart the log at `new_start`. [`ReplicaOffsets::reload`] follows.
     pub(crate) fn begin_full_truncation(&mut self, new_start: Offset) {
         self.high_watermark = self.high_watermark.min(new_start);
-        (self.missing_start, self.full_truncation) = (None, Some(new_start));
+        (self.lost_segments_start, self.full_truncation) = (None, Some(new_start));
         self.check_order();
     }
 
@@ -206,9 +206,15 @@ impl ReplicaOffsets {
     pub(crate) fn reload(&mut self, bounds: LogBounds) {
         assert!(bounds.start <= bounds.durable && bounds.durable <= bounds.end, "unordered offsets: {bounds:?}");
         let ReplicaOffsets {
-            is_tiered, full_truncation, missing_start, log_start, recovered_end, high_watermark, ..
+            is_tiered,
+            full_truncation,
+            lost_segments_start,
+            log_start,
+            recovered_end,
+            high_watermark,
+            ..
         } = *self;
-        *self = ReplicaOffsets { missing_start, recovered_end, ..ReplicaOffsets::new(bounds, high_watermark) };
+        *self = ReplicaOffsets { lost_segments_start, recovered_end, ..ReplicaOffsets::new(bounds, high_watermark) };
 
         // Only a full truncation removes the remote tier from the log.
         if is_tiered {
@@ -222,15 +228,15 @@ impl ReplicaOffsets {
         self.recovered_end = self.log_end;
     }
 
-    /// The segment files from `missing_start` up to the local log start offset are lost. `None` gives their records up.
-    pub(crate) fn set_missing_start(&mut self, missing_start: Option<Offset>) {
-        self.missing_start = missing_start;
+    /// The segment files from `lost_segments_start` up to the local log start offset are lost. `None` gives their records up.
+    pub(crate) fn set_lost_segments_start(&mut self, lost_segments_start: Option<Offset>) {
+        self.lost_segments_start = lost_segments_start;
     }
 
     /// No segment files are missing any more: a repair has restored them, or the log start offset has passed them. This can lower
     /// the start offsets.
-    pub(crate) fn resolve_missing_start(&mut self, bounds: LogBounds) {
-        self.missing_start = None;
+    pub(crate) fn resolve_lost_segments_start(&mut self, bounds: LogBounds) {
+        self.lost_segments_start = None;
         if !self.is_tiered {
             self.log_start = Offset(bounds.start);
         }
@@ -299,7 +305,7 @@ mod tests {
         offsets.reload(bounds(10, 20, 20));
         assert_eq!((values(&offsets), offsets.recovered_end()), ([10, 10, 20, 20, 20], Offset(30)));
 
-        offsets.set_missing_start(Some(Offset(0)));
+        offsets.set_lost_segments_start(Some(Offset(0)));
         offsets.begin_full_truncation(Offset(50));
         offsets.reload(bounds(50, 50, 50));
         assert_eq!((values(&offsets), offsets.log_start_before_loss()), ([50; 5], Offset(50)));
@@ -313,9 +319,9 @@ mod tests {
         offsets.reload(bounds(30, 50, 50));
         assert_eq!(values(&offsets), [5, 30, 50, 50, 50]);
 
-        offsets.set_missing_start(Some(Offset(25)));
+        offsets.set_lost_segments_start(Some(Offset(25)));
         assert_eq!((offsets.log_start_before_loss(), offsets.local_start_before_loss()), (Offset(5), Offset(25)));
-        offsets.resolve_missing_start(bounds(25, 50, 50));
+        offsets.resolve_lost_segments_start(bounds(25, 50, 50));
         assert_eq!(values(&offsets), [5, 25, 50, 50, 50]);
 
         // Storage learns of a higher log start offset only later.

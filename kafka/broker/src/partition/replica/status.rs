@@ -14,9 +14,9 @@
 //! repairs:  Healthy <--- Damaged <--- Unwritable
 //! ```
 //!
-//! **[`LogActivity`]** is `Truncating` from a truncation request until storage has made the truncation durable.
+//! **[`TruncationState`]** is `Truncating` from a truncation request until storage has made the truncation durable.
 //!
-//! **[`Completeness`]** becomes `Verified` when the replica is in the ISR, and `Unverified` whenever its log is recovered from disk.
+//! **[`Completeness`]** becomes `Confirmed` when the replica is in the ISR, and `Unconfirmed` whenever its log is recovered from disk.
 //!
 //! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
 //! For a partition's only replica, `is_serving` ignores the health. If that is `LoadFailed`, requests still get KAFKA_STORAGE_ERROR.
@@ -49,7 +49,7 @@ pub(crate) enum Role {
 /// | `LogStatus` | In the broker |
 /// |---|---|
 /// | `Unwritable` | `Health::Unwritable` or worse, once `StorageEvent::Unwritable` has arrived |
-/// | `Truncating`, at the broker's request | [`LogActivity::Truncating`]; any health |
+/// | `Truncating`, at the broker's request | [`TruncationState::Truncating`]; any health |
 /// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail (see [`DiskState`](super::disk::DiskState)); any health |
 /// | `Switching` | Appends are blocked and retried; any health |
 /// | `Deleting` | The replica is closed |
@@ -74,8 +74,8 @@ pub(crate) enum Health {
 
 /// Whether storage is truncating the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LogActivity {
-    Ready,
+enum TruncationState {
+    Idle,
     /// Storage is truncating the log, so the log end offset is unknown.
     Truncating,
 }
@@ -84,8 +84,8 @@ enum LogActivity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Completeness {
     /// The replica has been in the ISR at least once since its log was recovered.
-    Verified,
-    Unverified {
+    Confirmed,
+    Unconfirmed {
         /// The tail of the log may have been lost, for example in a crash.
         is_suspect: bool,
         /// The log replaces one that was set aside.
@@ -99,7 +99,7 @@ pub(crate) enum Completeness {
 /// A follower can be elected while it truncates, a log can fail during its truncation, and a replica of any health stays the leader
 /// and in the ISR until the metadata says otherwise. Only transitions are restricted, and the methods assert that:
 ///
-/// - A replica opens as an `Unverified` follower that is not truncating, and is `Healthy`, `Unwritable` or `LoadFailed`.
+/// - A replica opens as an `Unconfirmed` follower that is not truncating, and is `Healthy`, `Unwritable` or `LoadFailed`.
 /// - It never becomes `LoadFailed` later.
 /// - No truncation begins while it is truncating or stepping down.
 /// - Only an `Unwritable` log is recovered again and becomes `Damaged`, and only a `Damaged` one becomes `Healthy`.
@@ -107,7 +107,7 @@ pub(crate) enum Completeness {
 pub(crate) struct ReplicaStatus {
     role: Role,
     health: Health,
-    activity: LogActivity,
+    truncation: TruncationState,
     completeness: Completeness,
     /// The last leader epoch in which the replica was in the ISR, or found no divergence from its leader's log.
     matched_epoch: LeaderEpoch,
@@ -120,11 +120,11 @@ impl ReplicaStatus {
             matches!(health, Health::Healthy | Health::Unwritable | Health::LoadFailed),
             "opened as {health:?}"
         );
-        debug_assert!(completeness != Completeness::Verified, "only ISR membership verifies a log");
+        debug_assert!(completeness != Completeness::Confirmed, "only ISR membership verifies a log");
         ReplicaStatus {
             role: Role::Follower(Follower::default()),
             health,
-            activity: LogActivity::Ready,
+            truncation: TruncationState::Idle,
             completeness,
             matched_epoch: LeaderEpoch::NONE,
         }
@@ -189,25 +189,25 @@ impl ReplicaStatus {
 
     #[inline]
     pub(crate) fn is_truncating(&self) -> bool {
-        self.activity == LogActivity::Truncating
+        self.truncation == TruncationState::Truncating
     }
 
     /// Whether the replica has been in the ISR since its log was recovered.
-    pub(crate) fn is_verified(&self) -> bool {
-        self.completeness == Completeness::Verified
+    pub(crate) fn has_been_in_isr(&self) -> bool {
+        self.completeness == Completeness::Confirmed
     }
 
     /// [`Completeness`] as it is reported to the controller.
     pub(crate) fn reported_completeness(&self) -> ReportedCompleteness {
         match self.completeness {
-            Completeness::Verified => ReportedCompleteness::Verified,
-            Completeness::Unverified { is_suspect: false, .. } => ReportedCompleteness::Recovered,
-            Completeness::Unverified { is_suspect: true, .. } => ReportedCompleteness::Suspect,
+            Completeness::Confirmed => ReportedCompleteness::Verified,
+            Completeness::Unconfirmed { is_suspect: false, .. } => ReportedCompleteness::Recovered,
+            Completeness::Unconfirmed { is_suspect: true, .. } => ReportedCompleteness::Suspect,
         }
     }
 
     pub(crate) fn is_partial_copy(&self) -> bool {
-        matches!(self.completeness, Completeness::Unverified { is_partial_copy: true, .. })
+        matches!(self.completeness, Completeness::Unconfirmed { is_partial_copy: true, .. })
     }
 
     pub(crate) fn matched_epoch(&self) -> LeaderEpoch {
@@ -235,7 +235,7 @@ impl ReplicaStatus {
 
     /// The metadata shows the replica in the ISR, under a leader of `leader_epoch`.
     pub(crate) fn confirm_in_sync(&mut self, leader_epoch: LeaderEpoch) {
-        self.completeness = Completeness::Verified;
+        self.completeness = Completeness::Confirmed;
         self.matched_epoch = leader_epoch;
     }
 
@@ -250,12 +250,12 @@ impl ReplicaStatus {
             !self.is_truncating() && !self.is_stepping_down(),
             "only a serving replica handles fetch responses"
         );
-        self.activity = LogActivity::Truncating;
+        self.truncation = TruncationState::Truncating;
     }
 
     /// The truncation is durable, and the log ends at `log_end`.
     pub(crate) fn finish_truncation(&mut self, log_end: Offset) {
-        self.activity = LogActivity::Ready;
+        self.truncation = TruncationState::Idle;
         match &mut self.role {
             Role::Leader(leader) | Role::SteppingDown(leader) => leader.handle_truncation(log_end),
             Role::Follower(follower) => follower.handle_truncation(log_end),
@@ -274,7 +274,7 @@ impl ReplicaStatus {
     pub(crate) fn handle_recovery(&mut self, log_end: Offset) {
         debug_assert_eq!(self.health, Health::Unwritable);
         // The same fault may have hit the end of the log, where it looks like a torn write.
-        self.completeness = Completeness::Unverified { is_suspect: true, is_partial_copy: self.is_partial_copy() };
+        self.completeness = Completeness::Unconfirmed { is_suspect: true, is_partial_copy: self.is_partial_copy() };
         if let Some(leader) = self.as_leader_mut() {
             leader.handle_truncation(log_end);
         }
@@ -297,7 +297,7 @@ impl ReplicaStatus {
 mod tests {
     use super::*;
 
-    const RECOVERED: Completeness = Completeness::Unverified { is_suspect: false, is_partial_copy: false };
+    const RECOVERED: Completeness = Completeness::Unconfirmed { is_suspect: false, is_partial_copy: false };
 
     fn is_serving(status: &ReplicaStatus) -> bool {
         status.is_serving(&PartitionMetadata::replicated())
@@ -349,8 +349,8 @@ mod tests {
     }
 
     #[test]
-    fn only_isr_membership_verifies_a_log() {
-        let partial_copy = Completeness::Unverified { is_suspect: false, is_partial_copy: true };
+    fn only_isr_membership_confirms_a_log() {
+        let partial_copy = Completeness::Unconfirmed { is_suspect: false, is_partial_copy: true };
         let mut status = ReplicaStatus::new(Health::Unwritable, partial_copy);
         status.confirm_log_matches(LeaderEpoch(1));
         assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Recovered, true));

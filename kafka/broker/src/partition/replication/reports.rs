@@ -156,7 +156,7 @@ fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &Met
         last_epoch: partition.last_epoch(store).0,
         end: partition.offsets.log_end().0,
         high_watermark: partition.offsets.high_watermark().0,
-        lacks_start: partition.offsets.missing_start().is_some(),
+        lacks_start: partition.offsets.lost_segments_start().is_some(),
         is_partial_copy: partition.status.is_partial_copy(),
         unreadable: unreadable.unwrap_or(0),
     }

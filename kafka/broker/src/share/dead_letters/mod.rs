@@ -104,7 +104,7 @@ impl DeadLetters {
         let Some((job, target)) = self.running.remove(&ticket) else { return };
         match fetched.code {
             // The records wait for the bucket without a time limit. Archiving them would lose their dead letters.
-            _ if fetched.hint == FetchHint::AwaitsBucket => {
+            _ if fetched.hint == FetchHint::AwaitsRemoteRead => {
                 self.schedule(Job { deadline_ms: None, ..job }, now.mono_ms + BACKOFF_MS);
             }
             // The next leader writes them.

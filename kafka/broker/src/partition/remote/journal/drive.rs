@@ -125,7 +125,7 @@ impl<S: Storage> Partitions<S> {
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
 
         let found =
-            if from < range.upto { self.read_for_bucket(log, range, DiskRead::Backup) } else { Some(Ok(Vec::new())) };
+            if from < range.upto { self.read_for_upload(log, range, DiskRead::Backup) } else { Some(Ok(Vec::new())) };
         if let Some(found) = found {
             self.handle_backup_read(found);
         }

@@ -179,7 +179,7 @@ impl<S: Storage> Partitions<S> {
             None => {}
             Some(Progress::Read(range)) => {
                 let purpose = |check| DiskRead::Upload(key, session.id(), check);
-                let Some(read) = self.read_for_bucket(log, range, purpose) else { return };
+                let Some(read) = self.read_for_upload(log, range, purpose) else { return };
                 self.add_to_extent(key, session, read);
                 timer.after(0);
             }

@@ -101,14 +101,14 @@ impl<S: Storage> Partitions<S> {
                 return RemoteRead::Continue(FetchParams { offset: local_start, last_fetched_epoch: -1, ..*params });
             }
             CacheRead::Gap => {}
-            CacheRead::Miss => result.hint = FetchHint::AwaitsBucket,
+            CacheRead::Miss => result.hint = FetchHint::AwaitsRemoteRead,
             CacheRead::Failed if marks::planted!("tiering: report a failed remote read as out of range") => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);
             }
             CacheRead::Failed => {
                 marks::reached!("tiering: a fetch met a failed download");
                 result = FetchResult::failed(ErrorCode::KafkaStorageError);
-                result.hint = FetchHint::AwaitsBucket;
+                result.hint = FetchHint::AwaitsRemoteRead;
             }
         }
         RemoteRead::Done(result)

@@ -62,7 +62,7 @@ pub(super) struct Divergence {
     /// Records below this offset may have superseded older ones in a compaction.
     pub(super) compacted_end: Offset,
     /// The log end offset after recovery, if the replica has not been in the ISR since.
-    pub(super) unverified_end: Option<Offset>,
+    pub(super) unconfirmed_end: Option<Offset>,
     /// An aborted transaction begins below `offset`, and has its marker at or above it.
     pub(super) splits_aborted_transaction: bool,
     /// This cluster follows another region, or once did.
@@ -117,7 +117,7 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
 
     // Records above this replica's high watermark may be committed too. After a restart the high watermark comes from a
     // checkpoint that is seconds old, and a follower always learns it one fetch after the leader.
-    let has_stale_high_watermark = log.unverified_end.is_some_and(|end| log.offset < end);
+    let has_stale_high_watermark = log.unconfirmed_end.is_some_and(|end| log.offset < end);
     if loses_committed || has_stale_high_watermark || log.allows_unclean_election {
         Truncation::KeepTruncated
     } else {
@@ -259,7 +259,7 @@ mod tests {
         log_start: Offset(10),
         high_watermark: Offset(50),
         compacted_end: Offset(0),
-        unverified_end: None,
+        unconfirmed_end: None,
         splits_aborted_transaction: false,
         has_followed_region: false,
         is_read_only: false,
@@ -278,8 +278,8 @@ mod tests {
 
         for (log, expected) in [
             (UNCOMMITTED, Discard),
-            (Divergence { unverified_end: Some(Offset(50)), ..UNCOMMITTED }, Discard),
-            (Divergence { unverified_end: Some(Offset(51)), ..UNCOMMITTED }, KeepTruncated),
+            (Divergence { unconfirmed_end: Some(Offset(50)), ..UNCOMMITTED }, Discard),
+            (Divergence { unconfirmed_end: Some(Offset(51)), ..UNCOMMITTED }, KeepTruncated),
             (Divergence { allows_unclean_election: true, ..UNCOMMITTED }, KeepTruncated),
             (COMMITTED, SetAsideLog),
             (Divergence { compacted_end: Offset(50), ..COMMITTED }, SetAsideLog),
@@ -306,7 +306,7 @@ mod tests {
             let bit = |index: u32| bits & (1 << index) != 0;
             let log = Divergence {
                 compacted_end: Offset(if bit(0) { 50 } else { 0 }),
-                unverified_end: bit(1).then_some(Offset(60)),
+                unconfirmed_end: bit(1).then_some(Offset(60)),
                 splits_aborted_transaction: bit(2),
                 can_set_aside: bit(3),
                 allows_unclean_election: bit(4),

@@ -72,7 +72,7 @@ impl<S: Storage> Partitions<S> {
         };
 
         // A replica that lacks its oldest segments stays out of the ISR while they are being restored.
-        if offsets.missing_start().is_some() && partition.is_repairing() && !partition.status.is_verified() {
+        if offsets.lost_segments_start().is_some() && partition.is_repairing() && !partition.status.has_been_in_isr() {
             return None;
         }
         // After a truncation, a tiered replica appends nothing until its lower log start offset is durable.
@@ -166,7 +166,7 @@ impl<S: Storage> Partitions<S> {
         if log_start > partition.offsets.log_start() {
             partition.delete_records_before(&mut self.store, log_start);
             self.progressed_followers.insert(key);
-        } else if partition.offsets.missing_start().is_some() {
+        } else if partition.offsets.lost_segments_start().is_some() {
             self.advance_missing_start(key, leader_start);
         }
         self.maybe_advance_high_watermark(key);

@@ -201,7 +201,7 @@ fn describe_divergence<S: Storage>(
         log_start: offsets.log_start(),
         high_watermark: offsets.high_watermark(),
         compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
-        unverified_end: (!partition.status.is_verified()).then_some(offsets.recovered_end()),
+        unconfirmed_end: (!partition.status.has_been_in_isr()).then_some(offsets.recovered_end()),
         splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
         has_followed_region: metadata.has_followed_region(),
         is_read_only: partition.region.is_read_only(),

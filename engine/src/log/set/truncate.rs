@@ -85,8 +85,8 @@ impl LogSet {
             next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
-        // The first segment may have batches of the divergent epoch below the local log start offset, from which
-        // recovery would rebuild that epoch's entry.
+        // If the divergent epoch begins exactly at the local log start offset, the first segment may still hold older
+        // batches of it. Recovery would put that epoch back in the leader epoch cache, so the segment must go too.
         let start = log.offsets.first_readable();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);

@@ -159,7 +159,7 @@ impl Log {
         self.config.durability == Durability::None
     }
 
-    /// Where in each write-back period this log is due.
+    /// This log's fixed offset into each write-back period, so that the logs are not all written back at once.
     pub(crate) fn stagger(&self) -> Stagger {
         Stagger::of(&self.topic_id, self.partition)
     }

@@ -263,7 +263,8 @@ impl SegmentWriter {
 
     /// Whether written bytes that were routed to this file await an fsync that can start now.
     pub(crate) fn needs_sync(&self) -> bool {
-        // A flush now would make nothing durable, and the write in flight needs another anyway.
+        // If the written bytes are already durable in the journal, wait for the write in flight, so that one fsync
+        // covers both.
         let is_early = !self.in_flight.is_empty()
             && self.written < self.segment_routed_upto
             && self.written <= self.power_safe_end();

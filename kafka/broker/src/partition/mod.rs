@@ -34,7 +34,7 @@
 //! | data loss epoch | The leader epoch in which a log was last salvaged |
 //! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
 //! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
-//! | revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
+//! | failover abort, revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
 //!
 //! `marks::planted!` is false in a normal build. It switches on a named bug, to check that the simulator finds it.
 

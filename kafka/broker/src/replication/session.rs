@@ -103,7 +103,8 @@ impl FetchSessionHandler {
         self.in_flight > 0 && self.last_joined_at > self.ended_count + 1
     }
 
-    /// Whether the partition has joined after the request that has ended last.
+    /// Whether the partition was added to this fetch session after the most recently completed request was sent. This
+    /// is unrelated to joining the ISR.
     pub(crate) fn is_joining(&self, key: &PartitionKey) -> bool {
         self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
     }

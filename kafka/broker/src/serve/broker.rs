@@ -1,5 +1,5 @@
-//! The [`Broker`] of one shard: its state, and the entry points that its host calls. The path of a request continues in
-//! `dispatch`.
+//! The [`Broker`] of one shard: its state, and its entry points. Their caller, the *host*, is the event loop that does
+//! the broker's I/O (`node/src/shard.rs`). The path of a request continues in `dispatch`.
 
 use crate::access::{AclCache, Audit};
 use crate::api;

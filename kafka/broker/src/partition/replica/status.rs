@@ -197,7 +197,7 @@ impl ReplicaStatus {
         self.completeness == Completeness::Confirmed
     }
 
-    /// [`Completeness`] as it is reported to the controller.
+    /// [`Completeness`] as it is reported to the controller. `Verified` there means `Confirmed`, not a checksum check.
     pub(crate) fn reported_completeness(&self) -> ReportedCompleteness {
         match self.completeness {
             Completeness::Confirmed => ReportedCompleteness::Verified,

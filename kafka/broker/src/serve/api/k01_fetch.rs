@@ -30,9 +30,10 @@
 //!
 //! Deviations: a batch that does not fit a limit is left out, never sent in part. `max_bytes` is divided among the
 //! shards that own the partitions, so a response may be smaller than that although there are more records. A consumer
-//! over its quota gets a smaller response and is then throttled, and gets no records only once its debt has reached the
-//! limit; Kafka responds without records at once. An unknown partition does not complete a delayed fetch that also has
-//! known ones. A large fetch is not delayed while `responses.bytes.max` is used up.
+//! over its quota gets a smaller response and is then throttled, whereas Kafka responds without records at once.
+//! Ringlog does that only once the consumer is over by a whole quota window, or by the longest throttle time. An
+//! unknown partition does not complete a delayed fetch that also has known ones.
+//! A large fetch is not delayed while `responses.bytes.max` is used up.
 
 mod delayed;
 mod legacy;

@@ -21,8 +21,8 @@ pub(crate) struct Follower {
     /// The time of the last append, while the log is a *fresh copy*: replicated from this leader since it was empty, without a long
     /// pause. Such a log cannot have missed a tombstone, so it accepts the offset gaps of compaction unchecked.
     fresh_append_ms: Option<u64>,
-    /// Where the leader's log would start if it had not lost its oldest segments. Only a leader with such a loss
-    /// includes a log start offset in an OFFSET_OUT_OF_RANGE response.
+    /// The leader's `lost_segments_start`: where its log would start if it had not lost its oldest segments. Only a
+    /// leader with such a loss includes a log start offset in an OFFSET_OUT_OF_RANGE response.
     leader_missing_start: Option<Offset>,
     /// The length of the last backoff; 0 after a success.
     backoff_ms: u64,

@@ -53,8 +53,9 @@ impl DelayedFetch {
         index: i32,
         position: &FetchPosition,
     ) -> Result<FetchParams, ErrorCode> {
-        // Another region fetches its low-traffic partitions through a separate fetcher, its "quiet queue".
-        // The response for that queue has the partitions with the fewest records, so all of them have to be read first.
+        // Only for replication between regions: the other region fetches its low-traffic partitions through a separate
+        // fetcher, its "quiet queue". That response is filled with the smallest results first, so the reads may exceed
+        // the request's `max_bytes`.
         let is_quiet_queue = matches!(self.sender, FetchSender::QuietObserver);
         Ok(FetchParams {
             offset: position.fetch_offset.0,

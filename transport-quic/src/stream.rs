@@ -169,7 +169,7 @@ impl Stream {
         }
 
         self.dispatch_requests(shared);
-        shared.counters.record_detached(self.channel.detach_queued(count));
+        shared.counters.record_frame_copy(self.channel.copy_queued_frames(count));
         self.account(shared);
         outcome
     }

@@ -135,7 +135,7 @@ impl Channel {
         for mut frame in frames.drain(..) {
             if is_small_receive {
                 // A long-lived frame is copied, so that it does not pin the receive buffer.
-                counters.record_detached(frame.detach(limits.short_lived_filter()));
+                counters.record_frame_copy(frame.detach(limits.short_lived_filter()));
             }
             self.enqueue(frame);
         }
@@ -170,9 +170,7 @@ impl Channel {
 
     /// Copies those of the newest `count` requests that are still queued out of their receive buffer, which they would
     /// pin. Returns the bytes copied.
-    ///
-    /// To *detach* a request means only this copy. The request stays queued, and its connection stays on this shard.
-    pub fn detach_queued(&mut self, count: usize) -> usize {
+    pub fn copy_queued_frames(&mut self, count: usize) -> usize {
         let first = self.queued.len().saturating_sub(count);
         let mut bytes = 0;
         for (_, frame) in self.queued.range_mut(first..) {

@@ -24,9 +24,9 @@ pub struct TransportCounters {
 }
 
 impl TransportCounters {
-    /// Counts bytes of frames that were *detached*: copied out of a receive buffer, which they would have pinned.
+    /// Counts bytes of frames that were copied out of a receive buffer, which they would have pinned.
     #[inline]
-    pub fn record_detached(&mut self, bytes: usize) {
+    pub fn record_frame_copy(&mut self, bytes: usize) {
         self.kept_bytes += bytes as u64;
     }
 

@@ -33,10 +33,10 @@ pub(crate) trait Coordinator {
     /// An [`Append`] is committed or has failed. Called exactly once for each.
     fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>);
 
-    /// When [`Coordinator::on_time`] is due, in monotonic milliseconds.
+    /// When [`Coordinator::handle_timers`] is due, in monotonic milliseconds.
     fn next_deadline(&self) -> Option<u64>;
 
-    fn on_time(&mut self, now: Now);
+    fn handle_timers(&mut self, now: Now);
 }
 
 /// The load state of a partition that the shard leads.

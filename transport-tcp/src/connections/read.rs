@@ -106,7 +106,7 @@ impl TcpTransport {
 
         // Requests that cannot be dispatched yet are copied out of the receive buffer, so that they do not pin it.
         if let Some(conn) = self.conns[slot].as_mut() {
-            self.counters.record_detached(conn.channel.detach_queued(count));
+            self.counters.record_frame_copy(conn.channel.copy_queued_frames(count));
         }
         outcome
     }

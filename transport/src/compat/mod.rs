@@ -319,9 +319,9 @@ impl Channel {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `detach_queued`")]
+    #[deprecated(note = "use `copy_queued_frames`")]
     pub fn settle(&mut self, count: usize) -> usize {
-        self.detach_queued(count)
+        self.copy_queued_frames(count)
     }
 
     #[doc(hidden)]

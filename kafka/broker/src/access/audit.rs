@@ -47,7 +47,7 @@ impl Audit {
             return tracing::debug!("{}", line(action, verdict));
         }
         self.1.update(|count| count + 1);
-        self.on_time(now_ms);
+        self.handle_timers(now_ms);
         let (window, line) = (&mut *self.0.borrow_mut(), line(action, verdict));
         if window.lines.is_empty() {
             window.until_ms = now_ms + WINDOW_MS;
@@ -73,7 +73,7 @@ impl Audit {
     }
 
     /// Writes the counts that are due.
-    pub(crate) fn on_time(&self, now_ms: u64) {
+    pub(crate) fn handle_timers(&self, now_ms: u64) {
         if self.deadline().is_some_and(|ms| ms <= now_ms) {
             let Window { lines, dropped, .. } = self.0.take();
             lines

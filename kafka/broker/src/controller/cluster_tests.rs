@@ -325,7 +325,7 @@ fn the_last_replica_in_sync_stays_eligible_when_it_steps_down() {
     cluster.plan.assign_directory(1, topic, 0, LOST_DIRECTORY).unwrap();
     cluster.expect(-1, &[], &[1, 2]);
     cluster.plan.assign_directory(1, topic, 0, disk(1)).unwrap();
-    cluster.compare(ReportedCompleteness::Verified, &[(1, 9)]);
+    cluster.compare(ReportedCompleteness::Confirmed, &[(1, 9)]);
     cluster.expect(1, &[1], &[2]);
     assert!(cluster.partition().leader_epoch > epoch);
 }

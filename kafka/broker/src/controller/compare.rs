@@ -213,7 +213,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     let eligible = || reported.iter().filter(|it| it.replica.is_eligible);
     let choice = |leader: &Candidate, is_clean: bool| {
         let behind = eligible()
-            .filter(|it| it.log.completeness != ReportedCompleteness::Verified && it.length() < leader.length());
+            .filter(|it| it.log.completeness != ReportedCompleteness::Confirmed && it.length() < leader.length());
         Ok(Choice { leader: leader.replica.id, is_clean, behind: behind.map(|it| it.replica.id).collect() })
     };
 
@@ -227,7 +227,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     let has_whole = eligible().any(|it| is_whole(&it));
     let pool = || reported.iter().filter(|it| it.can_lead() && !(has_whole && it.log.lacks_start));
     let is_trusted = |it: &&Candidate| {
-        it.log.completeness == ReportedCompleteness::Verified
+        it.log.completeness == ReportedCompleteness::Confirmed
             || marks::planted!("controller: elect without comparing logs")
     };
     let whole = || eligible().filter(|it| it.can_lead() && !it.log.lacks_start);
@@ -374,9 +374,9 @@ mod tests {
 
     #[test]
     fn an_unreachable_replica_yields_only_to_one_that_is_as_complete() {
-        let unreachable = Replica { is_unreachable: true, ..up(Verified, 9) };
+        let unreachable = Replica { is_unreachable: true, ..up(Confirmed, 9) };
         let late = Replica { is_active: true, ..DOWN };
-        assert_eq!(leader([unreachable, up(Verified, 5), DOWN], Policy::Clean), Some((2, true)));
+        assert_eq!(leader([unreachable, up(Confirmed, 5), DOWN], Policy::Clean), Some((2, true)));
         assert_eq!(leader([unreachable, up(Recovered, 8), up(Recovered, 9)], Policy::Clean), Some((3, true)));
         assert_eq!(leader([unreachable, up(Recovered, 8), stale(up(Recovered, 9))], Policy::Clean), Some((1, true)));
         assert_eq!(leader([fresh(unreachable), late, DOWN], Policy::Clean), None);
@@ -387,12 +387,12 @@ mod tests {
     fn after_a_recovery_only_an_operator_passes_over_a_survivor() {
         let elect =
             |replicas: [Replica; 3], policy| leader(replicas.map(|it| Replica { is_awaited: true, ..it }), policy);
-        let absent = [up(Verified, 5), up(Recovered, 5), stale(DOWN)];
+        let absent = [up(Confirmed, 5), up(Recovered, 5), stale(DOWN)];
         assert_eq!([Policy::Clean, Policy::Unclean].map(|policy| elect(absent, policy)), [None; 2]);
         assert_eq!(elect(absent, Policy::Forced), Some((1, false)));
 
         let (short, newer) = (stale(up(Recovered, 2)), stale(with(up(Recovered, 9), |log, _| log.last_epoch = 2)));
-        assert_eq!(elect([up(Verified, 5), short, newer], Policy::Clean), Some((3, true)));
+        assert_eq!(elect([up(Confirmed, 5), short, newer], Policy::Clean), Some((3, true)));
         assert_eq!(elect([up(Damaged, 5), short, short], Policy::Clean), None);
         assert_eq!(elect([up(Recovered, 5), stale(up(Unavailable, 0)), short], Policy::Clean), None);
         let committed = with(up(Recovered, 10), |log, _| log.high_watermark = 10);
@@ -412,8 +412,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_has_not_restarted_leads_at_once() {
-        assert_eq!(leader([DOWN, fresh(up(Verified, 9)), DOWN], Policy::Clean), Some((2, true)));
-        assert_eq!(leader([DOWN, stale(up(Verified, 9)), DOWN], Policy::Clean), None);
+        assert_eq!(leader([DOWN, fresh(up(Confirmed, 9)), DOWN], Policy::Clean), Some((2, true)));
+        assert_eq!(leader([DOWN, stale(up(Confirmed, 9)), DOWN], Policy::Clean), None);
     }
 
     #[test]

@@ -44,20 +44,20 @@ impl Fetchers {
 
         let (mut out_of_range, mut moved, mut deliveries) = (Positions::new(), Positions::new(), Vec::new());
         for (key, data) in partition_data(response) {
-            let read_from = fetcher.session.advance(&key, data);
+            let sent_position = fetcher.session.advance(&key, data);
             let is_assigned = fetcher.partitions.contains_key(&key);
             if region_queue.is_some() {
-                let next_offset = fetcher.session.next_offset(&key).filter(|_| read_from.is_some() && is_assigned);
+                let next_offset = fetcher.session.next_offset(&key).filter(|_| sent_position.is_some() && is_assigned);
                 let is_behind = next_offset.is_some_and(|offset| offset < Offset(data.high_watermark));
                 deliveries.push(Delivery { key, bytes: data.records.len(), is_behind });
             }
             // The partition has moved to another fetcher, or has returned to this one, since the request was sent.
-            if !is_assigned || fetcher.session.is_joining(&key) {
+            if !is_assigned || fetcher.session.is_newly_added(&key) {
                 continue;
             }
 
             // The replica appends or truncates, unless its position has changed since the request was sent.
-            let is_applied = read_from
+            let is_applied = sent_position
                 .as_ref()
                 .is_some_and(|position| partitions.handle_fetch_response(cx.now, key, position, data));
             if has_error_or_divergence(data) {
@@ -68,7 +68,7 @@ impl Fetchers {
                 fetcher.stop_pipelining();
             }
 
-            let Some(position) = read_from else { continue };
+            let Some(position) = sent_position else { continue };
             if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 out_of_range.push((key, position));
             } else if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {

@@ -244,7 +244,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         let is_left_out = |partition: &PartitionKey| {
             fetcher.partitions.contains_key(partition)
                 && !fetcher.session.is_in_last_request(partition)
-                && !fetcher.session.is_joining(partition)
+                && !fetcher.session.is_newly_added(partition)
         };
         if self.progressed.iter().any(is_left_out) {
             fetcher.stop_pipelining();

@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// The classic group protocol (KIP-62, 345, 394, 429) over the partitions of `__consumer_offsets` that this shard owns.
 ///
 /// It touches nothing but itself. Tell it which partitions are its own (`set_partition_count`, `begin_load`, `replay`,
-/// `finish_load`), then for every turn: hand in requests, call [`Coordinator::on_time`] when
+/// `finish_load`), then for every turn: hand in requests, call [`Coordinator::handle_timers`] when
 /// [`Coordinator::next_deadline`] has passed, drain [`Coordinator::poll_output`], and report every append it asked for
 /// with [`Coordinator::appended`], those of one partition in their order.
 ///
@@ -105,13 +105,13 @@ impl Coordinator {
         self.fx.image = image;
     }
 
-    /// When [`Coordinator::on_time`] has something to do, in monotonic milliseconds.
+    /// When [`Coordinator::handle_timers`] has something to do, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.fx.timers.next_deadline()
     }
 
     /// Acts on every deadline that has passed.
-    pub(crate) fn on_time(&mut self, now: Now) {
+    pub(crate) fn handle_timers(&mut self, now: Now) {
         self.fx.now = now;
         // Each firing sets at most one timer, and none at or before now but with a timeout of 0 ms: those wait a turn.
         for _ in 0..self.fx.timers.count_due(now.mono_ms) {

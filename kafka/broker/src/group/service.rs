@@ -280,8 +280,8 @@ impl Coordinator for Groups {
         self.coordinator.next_deadline()
     }
 
-    fn on_time(&mut self, now: Now) {
-        self.coordinator.on_time(now);
+    fn handle_timers(&mut self, now: Now) {
+        self.coordinator.handle_timers(now);
     }
 }
 

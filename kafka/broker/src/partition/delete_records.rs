@@ -43,7 +43,7 @@ impl<S: Storage> Partitions<S> {
             partition.purgatory.expedite_follower_fetches();
         }
 
-        self.advance_missing_start(key, offset);
+        self.advance_lost_segments_start(key, offset);
         self.maybe_advance_high_watermark(key);
         self.wake_delayed_fetches(key);
     }

@@ -54,7 +54,7 @@ pub(crate) struct LogState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReportedCompleteness {
     /// The replica has been in the ISR at least once since its log was recovered.
-    Verified = 0,
+    Confirmed = 0,
     /// The log was read from disk after a clean shutdown, and recovery found nothing wrong.
     Recovered = 1,
     /// The log's tail may be missing: it was not shut down cleanly, recovery truncated it, it ends below its high watermark, or its
@@ -133,7 +133,7 @@ pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError
 
 fn decode_log(reader: &mut Reader<'_>) -> Result<LogState, DecodeError> {
     let completeness = match reader.i8()? {
-        0 => ReportedCompleteness::Verified,
+        0 => ReportedCompleteness::Confirmed,
         1 => ReportedCompleteness::Recovered,
         2 => ReportedCompleteness::Suspect,
         4 => ReportedCompleteness::Damaged,

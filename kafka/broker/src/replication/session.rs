@@ -105,7 +105,7 @@ impl FetchSessionHandler {
 
     /// Whether the partition was added to this fetch session after the most recently completed request was sent. This
     /// is unrelated to joining the ISR.
-    pub(crate) fn is_joining(&self, key: &PartitionKey) -> bool {
+    pub(crate) fn is_newly_added(&self, key: &PartitionKey) -> bool {
         self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
     }
 
@@ -213,7 +213,7 @@ impl FetchSessionHandler {
             self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.joined_at <= self.ended_count)?;
         let expected = entry.expected.as_mut().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
         self.dirty.insert(*key);
-        let read_from = expected.clone();
+        let sent_position = expected.clone();
 
         if has_error_or_divergence(data) {
             expected.fetch_offset = INVALID_OFFSET;
@@ -224,7 +224,7 @@ impl FetchSessionHandler {
                 end_of_batches(records).map_or((INVALID_OFFSET, -1), |end| (end.offset.0, end.epoch.0));
             self.last_response_had_records = true;
         }
-        Some(read_from)
+        Some(sent_position)
     }
 
     /// Makes the next request a full fetch. It is needed after a partition's data was discarded, because within a session the leader

@@ -353,8 +353,8 @@ impl<S: Storage> Broker<S> {
             }
         }
 
-        self.connections.on_time(connection_context!(self));
-        self.audit.on_time(self.now.mono_ms);
+        self.connections.handle_timers(connection_context!(self));
+        self.audit.handle_timers(self.now.mono_ms);
 
         self.partitions.evict_producers(self.now);
         self.partitions.drive_remote(self.now);
@@ -363,7 +363,7 @@ impl<S: Storage> Broker<S> {
 
         self.shares_on_time();
         for &kind in Coordinated::KINDS {
-            self.coordinators.of(kind).on_time(self.now);
+            self.coordinators.of(kind).handle_timers(self.now);
             self.drain_coordinator(kind);
         }
 

@@ -99,7 +99,7 @@ impl Connections {
     }
 
     /// Runs the expired timers of connections.
-    pub(super) fn on_time(&mut self, cx: &mut Context<'_, impl Chunk>) {
+    pub(super) fn handle_timers(&mut self, cx: &mut Context<'_, impl Chunk>) {
         self.close_stalled(cx);
         while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
             match entry.remove_entry() {

@@ -64,8 +64,8 @@ impl<S: Storage> Broker<S> {
 
     pub(super) fn shares_on_time(&mut self) {
         if self.shares.is_some() {
-            self.with_share_leader(|leader, cx| leader.on_time(cx));
-            self.with_share_requests(|requests, cx| requests.on_time(cx));
+            self.with_share_leader(|leader, cx| leader.handle_timers(cx));
+            self.with_share_requests(|requests, cx| requests.handle_timers(cx));
         }
     }
 

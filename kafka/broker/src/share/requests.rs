@@ -186,7 +186,7 @@ impl<C: Chunk> Requests<C> {
         }
     }
 
-    pub(crate) fn on_time(&mut self, cx: &mut Context<'_, C>) {
+    pub(crate) fn handle_timers(&mut self, cx: &mut Context<'_, C>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(ms, _)| *ms <= cx.now_ms) {
             self.update(cx, id, |_| {});
         }

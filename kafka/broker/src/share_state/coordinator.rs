@@ -289,7 +289,7 @@ impl Coordinator for ShareCoordinator {
         if self.dirty.is_empty() { Some(self.wake_ms).filter(|ms| *ms < u64::MAX) } else { Some(0) }
     }
 
-    fn on_time(&mut self, now: Now) {
+    fn handle_timers(&mut self, now: Now) {
         if now.mono_ms < self.wake_ms {
             return;
         }

@@ -135,7 +135,7 @@ impl Scene {
             let Some(at) = self.coordinator.next_deadline().filter(|at| *at <= end) else { break };
             self.now.wall_ms += at.saturating_sub(self.now.mono_ms) as i64;
             self.now.mono_ms = self.now.mono_ms.max(at);
-            self.coordinator.on_time(self.now);
+            self.coordinator.handle_timers(self.now);
             self.drain();
         }
         assert!(self.answered.iter().all(|times| *times == 1), "{count} joined, answered {:?} times", self.answered);

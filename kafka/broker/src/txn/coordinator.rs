@@ -127,7 +127,7 @@ pub(super) struct Held {
 /// See the module.
 ///
 /// Tell it which partitions are its own ([`TxnCoordinator::begin_load`], `replay`, `finish_load`), then for every turn: hand in
-/// questions, call [`TxnCoordinator::on_time`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
+/// questions, call [`TxnCoordinator::handle_timers`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
 /// Every question is answered exactly once.
 #[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
@@ -582,7 +582,7 @@ mod tests {
             assert_eq!(settle(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };
-        it.on_time(later);
+        it.handle_timers(later);
         assert_eq!(settle(&mut it, later), 1);
         assert_eq!(it.entries[&id].durable.as_ref().map(|it| it.state), Some(State::CompleteCommit));
         assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");

@@ -115,7 +115,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// When [`TxnCoordinator::on_time`] has something to do, in monotonic milliseconds.
+    /// When [`TxnCoordinator::handle_timers`] has something to do, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         let sweep_ms = (!self.entries.is_empty()).then_some(self.sweeps_ms.0.min(self.sweeps_ms.1));
         let timers = self.hold_timers.first().into_iter().chain(self.retry_timers.first());
@@ -128,7 +128,7 @@ impl TxnCoordinator {
     }
 
     /// Acts on every deadline that has passed.
-    pub(crate) fn on_time(&mut self, now: Now) {
+    pub(crate) fn handle_timers(&mut self, now: Now) {
         self.now = now;
         self.give_up_late();
         while let Some((_, id)) = self.deferred.pop_front_if(|(ms, _)| *ms <= now.mono_ms) {

@@ -205,7 +205,7 @@ impl Coordinator for Transactions {
         self.coordinator.next_deadline()
     }
 
-    fn on_time(&mut self, now: Now) {
-        self.coordinator.on_time(now);
+    fn handle_timers(&mut self, now: Now) {
+        self.coordinator.handle_timers(now);
     }
 }

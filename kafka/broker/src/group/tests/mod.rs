@@ -237,7 +237,7 @@ impl Scene {
             let step = next.saturating_sub(self.now.mono_ms);
             self.now.mono_ms += step;
             self.now.wall_ms += step as i64;
-            self.coordinator.on_time(self.now);
+            self.coordinator.handle_timers(self.now);
             self.pump();
         }
         self.now.wall_ms += (end - self.now.mono_ms) as i64;

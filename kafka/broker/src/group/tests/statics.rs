@@ -164,7 +164,7 @@ fn waiting_for_a_static_member_with_a_rebalance_timeout_of_0_takes_time() {
     s.coordinator.finish_load(s.now, 0);
     assert_eq!(s.leave(&[("n", None)]), Ok(vec![Ok(())]));
     for _ in 0..3 {
-        s.coordinator.on_time(s.now);
+        s.coordinator.handle_timers(s.now);
         s.pump();
     }
     assert_eq!(s.state(), "PreparingRebalance");

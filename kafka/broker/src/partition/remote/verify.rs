@@ -236,7 +236,7 @@ impl<S: Storage> Partitions<S> {
         partition.save_remote_state(&mut self.store);
         if is_enabled {
             let remote_end = partition.remote_end();
-            self.advance_missing_start(key, remote_end);
+            self.advance_lost_segments_start(key, remote_end);
         }
         Some(verdict)
     }
@@ -274,7 +274,7 @@ impl<S: Storage> Partitions<S> {
             self.advance_log_start(key, gap.end.0);
         } else if let Some(remote) = partition.tiered_mut() {
             remote.lost = Some(remote.lost.as_ref().map_or(gap.start, |lost| lost.start)..gap.end);
-            self.advance_missing_start(key, gap.end);
+            self.advance_lost_segments_start(key, gap.end);
             self.wake_delayed_fetches(key);
         }
     }

@@ -21,7 +21,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Gives up the missing records below `offset`.
-    pub(in crate::partition) fn advance_missing_start(&mut self, key: PartitionKey, offset: Offset) {
+    pub(in crate::partition) fn advance_lost_segments_start(&mut self, key: PartitionKey, offset: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let Some(missing_start) = partition.offsets.lost_segments_start() else { return };
 

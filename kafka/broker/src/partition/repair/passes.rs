@@ -167,7 +167,7 @@ impl<S: Storage> Partitions<S> {
                 self.check_manifest_for_lost_segments(key, Offset(oldest));
             } else {
                 **repair = Repair::new();
-                self.advance_missing_start(key, Offset(oldest));
+                self.advance_lost_segments_start(key, Offset(oldest));
             }
         } else if let Some(error) = result.as_ref().err().filter(|_| repair.status() != old_status) {
             let advice = if repair.status() == Status::Blocked {

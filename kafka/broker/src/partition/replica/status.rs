@@ -197,10 +197,10 @@ impl ReplicaStatus {
         self.completeness == Completeness::Confirmed
     }
 
-    /// [`Completeness`] as it is reported to the controller. `Verified` there means `Confirmed`, not a checksum check.
+    /// [`Completeness`] as it is reported to the controller.
     pub(crate) fn reported_completeness(&self) -> ReportedCompleteness {
         match self.completeness {
-            Completeness::Confirmed => ReportedCompleteness::Verified,
+            Completeness::Confirmed => ReportedCompleteness::Confirmed,
             Completeness::Unconfirmed { is_suspect: false, .. } => ReportedCompleteness::Recovered,
             Completeness::Unconfirmed { is_suspect: true, .. } => ReportedCompleteness::Suspect,
         }
@@ -357,6 +357,9 @@ mod tests {
         status.handle_recovery(Offset(0));
         assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Suspect, true));
         status.confirm_in_sync(LeaderEpoch(2));
-        assert_eq!((status.reported_completeness(), status.is_partial_copy()), (ReportedCompleteness::Verified, false));
+        assert_eq!(
+            (status.reported_completeness(), status.is_partial_copy()),
+            (ReportedCompleteness::Confirmed, false)
+        );
     }
 }

@@ -183,7 +183,7 @@ impl<C: Chunk> Leader<C> {
         }
     }
 
-    pub(crate) fn on_time<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>) {
+    pub(crate) fn handle_timers<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>) {
         while let Some((_, key)) = self.timers.first().filter(|(ms, _)| *ms <= cx.now.mono_ms).cloned() {
             self.settle(cx, &key);
         }

@@ -167,7 +167,7 @@ impl<S: Storage> Partitions<S> {
             partition.delete_records_before(&mut self.store, log_start);
             self.progressed_followers.insert(key);
         } else if partition.offsets.lost_segments_start().is_some() {
-            self.advance_missing_start(key, leader_start);
+            self.advance_lost_segments_start(key, leader_start);
         }
         self.maybe_advance_high_watermark(key);
     }

@@ -23,7 +23,7 @@ pub(crate) struct Follower {
     fresh_append_ms: Option<u64>,
     /// The leader's `lost_segments_start`: where its log would start if it had not lost its oldest segments. Only a
     /// leader with such a loss includes a log start offset in an OFFSET_OUT_OF_RANGE response.
-    leader_missing_start: Option<Offset>,
+    leader_lost_segments_start: Option<Offset>,
     /// The length of the last backoff; 0 after a success.
     backoff_ms: u64,
     backoff_until_ms: u64,
@@ -63,8 +63,8 @@ impl Follower {
         self.fresh_append_ms
     }
 
-    pub(super) fn leader_missing_start(&self) -> Option<Offset> {
-        self.leader_missing_start
+    pub(super) fn leader_lost_segments_start(&self) -> Option<Offset> {
+        self.leader_lost_segments_start
     }
 
     pub(super) fn backoff_until_ms(&self) -> u64 {
@@ -80,7 +80,7 @@ impl Follower {
 
     /// The leader has returned OFFSET_OUT_OF_RANGE with this log start offset, which is normally -1.
     pub(super) fn record_out_of_range(&mut self, log_start: Offset) {
-        self.leader_missing_start = Some(log_start).filter(|start| start.0 >= 0);
+        self.leader_lost_segments_start = Some(log_start).filter(|start| start.0 >= 0);
     }
 
     /// The log is still a fresh copy after an append at `now_ms`.

@@ -118,11 +118,11 @@ impl<S: Storage> Partitions<S> {
         }
 
         marks::reached!("follower: a log restarted at the leader's log start");
-        let leader_missing_start = partition.follower().and_then(Follower::leader_missing_start);
+        let leader_lost_segments_start = partition.follower().and_then(Follower::leader_lost_segments_start);
         let result = truncate_fully(&mut self.store, partition, leader_start, leader_start);
         if result.is_ok() {
             // The leader has lost these records rather than deleted them, so this may be their last copy.
-            if let Some(from) = leader_missing_start {
+            if let Some(from) = leader_lost_segments_start {
                 self.counters.records_set_aside += keep_truncated_tail(&mut self.store, partition, key.index, from);
             }
 

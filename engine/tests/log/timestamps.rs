@@ -1,8 +1,9 @@
-//! Timestamp lookups in batches whose header understates their max timestamp, as some producers send them and release
-//! 0.1 stored them. If this breaks, `offsetsForTimes` skips records.
+//! Timestamp lookups in unreadable segments, and in batches whose header understates their max timestamp, as some
+//! producers send them and release 0.1 stored them. If this breaks, `offsetsForTimes` skips records.
 
-use crate::rig::{Rig, limits, on_a_log_with, small};
-use engine::log::{LogConfig, LogId, LogLimits};
+use crate::rig::{Rig, limits, new_log, on_a_log_with, small, unscrubbed};
+use engine::io::sim::OpKind;
+use engine::log::{LogConfig, LogId, LogLimits, ReadError, StorageEvent};
 use records::batch::{BatchBuilder, patch, set_max_timestamp};
 
 /// The records of one batch, as milliseconds after its first.
@@ -37,4 +38,19 @@ fn a_timestamp_is_found_whatever_the_batch_header_claims() {
             }
         }
     });
+}
+
+/// A consumer that is told "no such offset" seeks to the end, and skips the records.
+#[test]
+fn a_lookup_in_an_unreadable_segment_is_an_error() {
+    let (world, mut rig, id) = new_log(1, small(), unscrubbed());
+    rig.write_many(id, 3, 1, 100);
+    rig.pass(1_000);
+
+    world.faults(|faults| faults.fail_nth(OpKind::Read, 1, libc::EIO));
+    rig.set().truncate_suffix(id, 2);
+    rig.until_event("the truncation to fail", |event| matches!(event, StorageEvent::Unwritable { .. }));
+
+    let task = rig.set().lookup_timestamp(id, 0);
+    assert!(matches!(rig.run(task), Err(ReadError::Io { .. })));
 }

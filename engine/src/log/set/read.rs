@@ -84,7 +84,8 @@ impl LogSet {
     /// Finds the first batch whose largest timestamp is at least `timestamp`, in milliseconds. Await the result in a
     /// task.
     ///
-    /// The caller finds the record within the batch, and checks it against the high watermark.
+    /// The caller finds the record within the batch, and checks it against the high watermark. A segment that cannot be
+    /// read now is an error, never "not found".
     pub fn lookup_timestamp(
         &mut self,
         id: LogId,
@@ -94,15 +95,12 @@ impl LogSet {
         let start = log.map_or(0, |log| log.offsets.first_readable());
         let in_memory = log.and_then(|log| log.find_time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.plan_time_lookup(timestamp));
-        let is_truncating = log.is_some_and(|log| {
-            log.status.is_truncating() && log.segments.back().is_some_and(|last| !last.is_live.get())
-        });
+        let unreadable = log.and_then(|log| log.time_lookup_error());
 
         let reader = self.disk_reader(id);
         async move {
-            // The segment that is being truncated is in no plan, so "not found" could be wrong. The pause is a backoff
-            // for the caller's retry.
-            if is_truncating {
+            // A segment is being truncated. The pause is a backoff for the caller's retry.
+            if matches!(unreadable, Some(ReadError::STALE_PLAN)) {
                 reader.io.sleep_until(reader.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
                 return Err(ReadError::STALE_PLAN);
             }
@@ -112,7 +110,7 @@ impl LogSet {
                     return Ok(hit);
                 }
             }
-            Ok(in_memory)
+            unreadable.map_or(Ok(in_memory), Err)
         }
     }
 

@@ -58,15 +58,24 @@ impl Log {
         (planned.len() < PLAN_SEGMENTS_MAX && planned.iter().all(|segment| segment.end <= first)).then_some(first)
     }
 
-    /// See [`ReadPlan::unreadable`]. A truncation soon makes its segment readable again, unless it has failed.
+    /// See [`ReadPlan::unreadable`].
     fn unreadable_segment_error(&self, from: i64, upto: i64) -> Option<ReadError> {
         let mut segments = self.segments.iter().skip(self.floor_segment(from).unwrap_or(0)).take(PLAN_SEGMENTS_MAX);
-        let segment = segments.find(|segment| !segment.is_live.get() && segment.base < upto)?;
-        Some(if self.status.is_truncating() {
+        segments.find(|segment| !segment.is_live.get() && segment.base < upto).map(|segment| self.read_error(segment))
+    }
+
+    /// The error for a timestamp lookup that finds nothing on disk, if its plan omits a segment that cannot be read.
+    pub(crate) fn time_lookup_error(&self) -> Option<ReadError> {
+        self.segments.iter().find(|segment| !segment.is_live.get()).map(|segment| self.read_error(segment))
+    }
+
+    /// Why `segment` cannot be read. A truncation soon makes it readable again, unless the truncation has failed.
+    fn read_error(&self, segment: &Segment) -> ReadError {
+        if self.status.is_truncating() {
             ReadError::STALE_PLAN
         } else {
             ReadError::Io { file: segment.path.clone(), message: "the log must be recovered first".to_owned() }
-        })
+        }
     }
 
     /// The segments that may have the first batch at or after `from`. There are several because compaction leaves gaps.

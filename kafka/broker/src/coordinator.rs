@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Calling order for a partition: `begin_load`, `replay` for each batch, and `finish_load` or `fail_load`; `unload` at any time.
 pub(crate) trait Coordinator {
     /// The metadata has changed. Loads and unloads that follow from it come afterwards.
-    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>);
+    fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>);
 
     fn begin_load(&mut self, partition: i32);
 

@@ -17,8 +17,8 @@ impl Log {
         }
 
         // In any other state, the batches that are not durable yet may be about to be dropped.
-        let keeps_all = self.status.is_online() || self.status.is_switching();
-        let upto = upto.min(if keeps_all { self.offsets.end() } else { self.offsets.durable() });
+        let serves_non_durable = self.status.is_online() || self.status.is_switching();
+        let upto = upto.min(if serves_non_durable { self.offsets.end() } else { self.offsets.durable() });
         if from >= upto {
             return Read::End;
         }

@@ -28,7 +28,7 @@ impl Log {
     /// Whether every batch below the durable offset would survive a power failure. A change to `durability=fsync` does
     /// not cover the earlier batches until a flush has succeeded.
     pub(crate) fn are_durable_batches_flushed(&self) -> bool {
-        self.needs_fsync() && !self.writers.iter().any(SegmentWriter::owes_fsync)
+        self.needs_fsync() && !self.writers.iter().any(SegmentWriter::has_unsynced_acks)
     }
 
     pub(crate) fn recovery_point(&self) -> i64 {

@@ -89,7 +89,7 @@ pub(crate) struct SegmentWriter {
     /// The end of the last durable batch.
     durable: BatchEnd,
     /// Bytes below this position may have been acknowledged without an fsync.
-    acknowledged_early_upto: u64,
+    unsynced_acks_upto: u64,
     /// Bytes below this position become durable through this file. Those above go to the journal, or are not routed
     /// yet.
     segment_routed_upto: u64,
@@ -183,7 +183,7 @@ impl SegmentWriter {
             needs_lost_file_check: false,
             has_lost_file: false,
             durable: end,
-            acknowledged_early_upto: at,
+            unsynced_acks_upto: at,
             segment_routed_upto: at,
             write_back_upto: at,
             flush_upto: at,
@@ -278,8 +278,8 @@ impl SegmentWriter {
     }
 
     /// Whether a power failure could still drop batches that were acknowledged without an fsync.
-    pub(crate) fn owes_fsync(&self) -> bool {
-        self.power_safe_end() < self.acknowledged_early_upto
+    pub(crate) fn has_unsynced_acks(&self) -> bool {
+        self.power_safe_end() < self.unsynced_acks_upto
     }
 
     /// The appended bytes for which the flush policy has not yet chosen the journal or this file.
@@ -493,7 +493,7 @@ impl SegmentWriter {
         self.durable =
             self.last_batch_end(upto).filter(|end| end.position > self.durable.position).unwrap_or(self.durable);
         if !needs_fsync {
-            self.acknowledged_early_upto = self.durable.position;
+            self.unsynced_acks_upto = self.durable.position;
         }
 
         // A batch end is needed until its batch is both durable and written, which happens in either order.

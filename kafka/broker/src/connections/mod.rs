@@ -61,7 +61,7 @@ pub(crate) struct Conn {
     /// The requests that have no response yet: sequence number, API key, and arrival time in microseconds.
     pub(crate) in_flight: VecDeque<(u64, ApiKey, u64)>,
     /// When it first sent a request that only a leader or coordinator serves, in microseconds.
-    pub(crate) routed_since_us: Option<u64>,
+    pub(crate) first_leader_request_us: Option<u64>,
     /// The client is librdkafka, and has sent AddOffsetsToTxn but no EndTxn yet.
     pub(crate) is_committing_offsets: bool,
     /// The time of its last entry in [`Connections::stall_checks`].
@@ -89,7 +89,7 @@ impl Conn {
             auth: None,
             throttle: None,
             in_flight: VecDeque::new(),
-            routed_since_us: None,
+            first_leader_request_us: None,
             is_committing_offsets: false,
             stall_check_ms: 0,
             quorum_epoch: None,
@@ -117,7 +117,7 @@ impl Conn {
                 | ApiKey::StreamsGroupHeartbeat
                 | ApiKey::ShareFetch
         ) {
-            self.routed_since_us.get_or_insert(now_us);
+            self.first_leader_request_us.get_or_insert(now_us);
         }
         if key == EndTxn {
             self.is_committing_offsets = false;

@@ -70,7 +70,7 @@ pub(crate) enum FetchCall {
 
 /// The replica fetchers of one shard.
 ///
-/// Calling order: report changes with [`Fetchers::reassign`] and [`Fetchers::follow_image`], and responses with
+/// Calling order: report changes with [`Fetchers::reassign`] and [`Fetchers::apply_image`], and responses with
 /// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per tick of the broker.
 #[derive(Debug, Default)]
 pub(crate) struct Fetchers {
@@ -110,7 +110,7 @@ impl Fetchers {
     }
 
     /// Applies a metadata change that affects all partitions.
-    pub(crate) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
+    pub(crate) fn apply_image(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
         self.throttle.configure(new, Kind::ReplicationIn, now_ms);
         self.needs_full_reassignment |= !new.has_same_members(old);
     }

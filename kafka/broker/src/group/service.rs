@@ -230,7 +230,7 @@ impl Groups {
 }
 
 impl Coordinator for Groups {
-    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
+    fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         let count = Coordinated::Groups.partition_count(new);
         self.coordinator.follow(Arc::clone(new));
         self.coordinator.set_partition_count(count);

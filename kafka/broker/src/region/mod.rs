@@ -139,7 +139,7 @@ struct PeerTopic {
 
 /// One shard's link to the other region.
 ///
-/// Calling order: [`Region::follow_image`], [`Region::handle_response`] or [`Region::drive`], then [`Region::poll_event`] until it is `None`.
+/// Calling order: [`Region::apply_image`], [`Region::handle_response`] or [`Region::drive`], then [`Region::poll_event`] until it is `None`.
 #[derive(Debug, Default)]
 pub(crate) struct Region {
     peer: Option<Arc<Peer>>,
@@ -257,7 +257,7 @@ impl Region {
     }
 
     /// This shard has a newer image than `old`.
-    pub(crate) fn follow_image(&mut self, cx: &mut Context<'_>, old: &MetadataImage) {
+    pub(crate) fn apply_image(&mut self, cx: &mut Context<'_>, old: &MetadataImage) {
         let role = cx.image.region_role();
         let [peer, id] = [PEER, PEER_ID]
             .map(|key| cx.image.region_value(key).filter(|_| role != RegionRole::First).map(str::to_owned));
@@ -266,7 +266,7 @@ impl Region {
         self.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
         self.duties.is_outdated |= cx.image.is_region_frozen() != old.is_region_frozen();
         self.duties.has_checked_shadows = false;
-        self.backup.follow_image();
+        self.backup.apply_image();
         if cx.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
             self.duties.offsets.due_ms = 0; // The report repeats it.
         }

@@ -361,7 +361,7 @@ impl<S: Storage> Broker<S> {
         self.retry_blocked();
         self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
 
-        self.shares_on_time();
+        self.handle_share_timers();
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).handle_timers(self.now);
             self.drain_coordinator(kind);

@@ -37,7 +37,7 @@ impl<S: Storage> Broker<S> {
     /// Passes a new metadata image to the coordinators, before the shard opens and closes partitions for it.
     pub(super) fn apply_image_to_coordinators(&mut self, old: &MetadataImage) {
         for &kind in Coordinated::KINDS {
-            self.coordinators.of(kind).follow_image(self.now, old, &self.image);
+            self.coordinators.of(kind).apply_image(self.now, old, &self.image);
             self.drain_coordinator(kind);
         }
     }

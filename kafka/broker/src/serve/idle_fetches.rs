@@ -37,7 +37,7 @@ enum Body {
 
 impl Sessions {
     /// Fetch results also depend on ACLs and broker registrations, whose changes fire no watch.
-    pub(super) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage) {
+    pub(super) fn apply_image(&mut self, old: &MetadataImage, new: &MetadataImage) {
         if !new.has_same_members(old) || !Arc::ptr_eq(&new.clients().acls, &old.clients().acls) {
             self.revalidate();
         }

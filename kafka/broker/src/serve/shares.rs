@@ -62,7 +62,7 @@ impl<S: Storage> Broker<S> {
         true
     }
 
-    pub(super) fn shares_on_time(&mut self) {
+    pub(super) fn handle_share_timers(&mut self) {
         if self.shares.is_some() {
             self.with_share_leader(|leader, cx| leader.handle_timers(cx));
             self.with_share_requests(|requests, cx| requests.handle_timers(cx));

@@ -207,7 +207,7 @@ impl ShareCoordinator {
 }
 
 impl Coordinator for ShareCoordinator {
-    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
+    fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         self.image = Arc::clone(new);
         self.is_yielding = new.region_role() == RegionRole::Yielding;
         self.has_exact_epochs = has_exact_epochs(new);

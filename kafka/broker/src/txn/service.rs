@@ -159,7 +159,7 @@ impl Transactions {
 }
 
 impl Coordinator for Transactions {
-    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
+    fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         self.note_contested(now, new, old);
         let coordinator = &mut self.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(new);

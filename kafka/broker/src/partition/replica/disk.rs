@@ -3,7 +3,7 @@
 
 /// How long a move between log directories is assumed to continue after it was last seen. A redirected or restarted
 /// move has no future log while its old copy is deleted, which takes far less time.
-const MOVE_GAP_MS: u64 = 600_000;
+const MOVE_GRACE_MS: u64 = 600_000;
 
 /// The conditions are independent of each other.
 #[derive(Debug, Default)]
@@ -78,6 +78,6 @@ impl DiskState {
 
     /// A move to another directory has begun, or is still under way.
     pub(crate) fn record_move(&mut self, now_ms: u64) {
-        self.moving_until_ms = now_ms + MOVE_GAP_MS;
+        self.moving_until_ms = now_ms + MOVE_GRACE_MS;
     }
 }

@@ -86,7 +86,7 @@ impl Backup {
     }
 
     /// This shard has a newer image.
-    pub(super) fn follow_image(&mut self) {
+    pub(super) fn apply_image(&mut self) {
         self.settings = None;
     }
 

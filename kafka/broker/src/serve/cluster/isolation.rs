@@ -67,7 +67,7 @@ impl Connections {
     /// Closes the client connections that have reached [`CONNECTION_AGE_US`].
     pub(in crate::serve) fn disconnect_clients(&mut self, cx: &mut Context<'_, impl Chunk>, now_us: u64) {
         let old = self.by_id.iter_mut().filter_map(|(id, conn)| {
-            conn.routed_since_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;
+            conn.first_leader_request_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;
             (!conn.client.is_at_controller).then_some(*id)
         });
         for conn in old.collect::<Vec<_>>() {

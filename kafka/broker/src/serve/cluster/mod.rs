@@ -343,7 +343,7 @@ impl<S: Storage> Broker<S> {
             matches!(channel, Channel::BrokerToController | Channel::Forwarding) && Some(to) != controller
         });
         self.partitions.leader_throttle.configure(&self.image, Kind::ReplicationOut, self.now.mono_ms);
-        self.cluster.fetchers.follow_image(old, &self.image, self.now.mono_ms);
+        self.cluster.fetchers.apply_image(old, &self.image, self.now.mono_ms);
 
         let has_same_members = self.image.has_same_members(old);
 
@@ -390,7 +390,7 @@ impl<S: Storage> Broker<S> {
             self.coordinators.transactions.coordinator.ids = Block::default();
         }
 
-        self.with_region(|region, cx| region.follow_image(cx, old));
+        self.with_region(|region, cx| region.apply_image(cx, old));
         self.cluster.wake_ms = 0;
     }
 

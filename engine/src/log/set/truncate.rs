@@ -327,8 +327,8 @@ async fn truncation_task(io: Io, job: Box<TruncationJob>) -> LogOutcome {
     LogOutcome::Truncated { job, result }
 }
 
-/// Sleeps if `result` is a resource shortage. The sleep ends the failed attempt, and does not begin the retry: a retry
-/// carries the checkpoint of the moment it was started, and if it slept first, it could overwrite a newer one.
+/// Backs off if `result` is a resource shortage. The failed task sleeps before it reports its result, so that the retry
+/// can run at once. A retry captures the checkpoint when it is spawned: if it slept, it could overwrite a newer one.
 pub(super) async fn back_off_after_shortage(io: &Io, result: &io::Result<()>) {
     if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
         io.sleep_until(io.now().plus_millis(SHORTAGE_RETRY_MS)).await;

@@ -119,8 +119,8 @@ impl LogSet {
             return;
         }
 
-        // Flush whatever the setting at shutdown, before a rolled segment is sealed (its index is written), and on
-        // request, as when journaled batches are written back to their segment.
+        // Three cases force a flush regardless of the durability setting: a shutdown; a rolled segment, before it is
+        // sealed; and an explicit request, as when journaled batches are written back to their segment.
         let is_forced =
             self.is_closing.get() || (writer.is_rolled && writer.is_written()) || writer.is_flush_requested();
         match log.config.durability {

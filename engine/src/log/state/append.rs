@@ -100,7 +100,8 @@ impl Log {
         })
     }
 
-    /// Rolls unless the active segment may skip to `base_offset`. Returns whether it rolled.
+    /// The next batch starts at `base_offset`, above the log end offset. Rolls a new segment if the active one may not
+    /// contain that offset gap, and returns whether it did.
     pub(crate) fn roll_for_gap(&mut self, base_offset: i64, wall: Wall) -> bool {
         let rolls = self.segments.back_mut().is_some_and(|active| !gaps::allows_gap(active.index_mut(), base_offset));
         if rolls {

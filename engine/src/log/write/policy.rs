@@ -176,10 +176,10 @@ impl Linger {
 
 /// The minimum interval between small journal blocks. It is zero on a disk that does not stall.
 ///
-/// A token bucket, as in a hypervisor or a control group, serves requests at full speed and then none until its next
-/// period. Blocks would stay small, and use up the period's operations for few bytes. An interval of a multiple of the
-/// average stall time per block makes the blocks grow until stalls take only a small part of the time. On a disk that
-/// is uniformly slow, they grow without it.
+/// A disk with an IOPS limit, as a hypervisor or a cgroup imposes, is fast until the limit is reached, and then stalls
+/// until the next period. While it is fast, few batches accumulate per block, so small writes would use up the limit.
+/// Waiting between blocks makes them larger. The wait is a multiple of the average stall time per block, which keeps
+/// stalls to a small part of the time. A uniformly slow disk needs no wait: batches accumulate during each write.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Spacing {
     /// The lowest recent latency.

@@ -51,8 +51,8 @@ pub(crate) struct SegmentWriter {
     pub(crate) resizing: Resizing,
     /// Preallocation has failed on a full disk, so the file grows only by what its batches need.
     pub(crate) skips_preallocation: bool,
-    /// Since this file last grew, all shards have released their preallocated space, so waiting for that again is
-    /// futile.
+    /// On a full disk, a writer waits for all shards to release their unused preallocated space. This one has done so
+    /// since its file last grew, so a second wait would not help.
     pub(crate) has_awaited_release: bool,
     /// The file is known to have no unused preallocated space.
     pub(crate) is_shrunk: bool,

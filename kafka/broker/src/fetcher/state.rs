@@ -16,7 +16,8 @@ pub(super) enum Pipeline {
     Current,
     /// A partition was added, or its position has changed. The pipeline must drain before the next fetch.
     NeedsDrain,
-    /// The pipeline must drain, and the fetcher has made the leader complete them or has closed the connection.
+    /// Like `NeedsDrain`, but the fetcher has already told the leader to complete the fetches in flight, or has closed
+    /// the connection.
     Interrupted,
 }
 

@@ -1,8 +1,8 @@
 //! Transient conditions of the disk under one replica. They clear without a repair, unlike its
 //! [`Health`](super::status::Health).
 
-/// How long a move between log directories is assumed to continue after it was last seen. A redirected or restarted
-/// move has no future log while its old copy is deleted, which takes far less time.
+/// How long a move between log directories counts as in progress after it was last seen. When a move restarts or gets
+/// another destination, it has no future log until the old one is deleted. This period amply covers that time.
 const MOVE_GRACE_MS: u64 = 600_000;
 
 /// The conditions are independent of each other.

@@ -33,7 +33,7 @@ impl<S: Storage> Partitions<S> {
             partition.disk.clear_append_failure();
         }
         partition.compressed = compressed;
-        // The batch that waited for the registry may be failed below.
+        // Clear any wait for the schema registry, because a role change below may fail the append that is waiting.
         (partition.schemas, partition.schema_wait) = (SchemaRules::of(&topic.overrides), None);
         partition.metadata.update(topic, state, me, self.repairs.is_recopying(key));
         partition.repair.update_reassignment(state);

@@ -78,7 +78,8 @@ fn compare_with_log<S: Storage>(
         None => Source::Leader(partition.metadata.leader_epoch()),
     };
 
-    // The log may be deleted only for a batch that was committed without this replica.
+    // Only with replication between regions: a failover abort can make this replica delete its log and copy it again.
+    // That is safe only if the batch is below the leader's high watermark, and so was committed without this replica.
     let failover_aborts_committed = !batch.is_log_fresh
         && batch.is_committed
         && batch.producer_batch.as_ref().is_some_and(|it| partition.is_failover_abort_of_committed(store, it));

@@ -195,7 +195,8 @@ pub(super) enum BatchAction {
     RecopyAfterFailover,
     /// Copy the log again: it may have missed a tombstone or a marker.
     RecopyOutdated,
-    /// Like `RecopyOutdated`, but set the log aside, because the leader's only other copy may have undiscovered damage.
+    /// Like `RecopyOutdated`, but keep the old log in a `-stray` directory. Fewer than two other replicas are in sync,
+    /// so if the leader's log turns out to be damaged, this may be the last intact copy.
     SetAsideOutdated,
 }
 

@@ -85,7 +85,7 @@ impl<S: Storage> Partitions<S> {
         let mut position = FetchPartition {
             partition: key.index,
             current_leader_epoch: current_leader_epoch.0,
-            // A fetch with an outdated partition epoch does not get the follower into the ISR.
+            // A replica that must stay out of the ISR sends the stale partition epoch 0, so the leader does not add it.
             partition_epoch: if partition.disk.stays_out_of_isr() { 0 } else { partition.metadata.partition_epoch().0 },
             fetch_offset: offsets.log_end().max(follower.min_fetch_offset()).0,
             last_fetched_epoch: last_fetched_epoch.0,

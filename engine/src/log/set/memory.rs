@@ -167,3 +167,55 @@ fn evict_oldest_chunk(log: &mut Log) -> Option<usize> {
     let is_all_written = writers.iter().all(|writer| writer.is_written() && writer.has_no_io_in_flight());
     older.or_else(|| is_all_written.then(|| tail.evict_all()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::sim::SimWorld;
+    use crate::log::config::{LogConfig, LogName};
+    use crate::log::set::ShardDir;
+    use crate::shard::Io;
+    use records::batch::{BatchBuilder, BatchView};
+
+    fn append(set: &mut LogSet, id: LogId) {
+        let mut builder = BatchBuilder::new().position(set.offsets(id).end, 1);
+        builder.append(1000, None, Some(&b"value"[..]), &[]);
+        let bytes = builder.build();
+        set.append_as_follower(id, &BatchView::parse(&bytes).unwrap().0).unwrap();
+    }
+
+    /// Runs the event loop until an idle check has emptied the tail caches.
+    fn run_until_idle(io: &Io, set: &mut LogSet) {
+        for _ in 0..10_000 {
+            let mut completions = Vec::new();
+            io.turn(&mut completions);
+            completions.into_iter().for_each(|completion| set.handle(completion));
+            set.pump(io.now(), io.wall());
+            if set.tail_cache_bytes() == 0 {
+                return;
+            }
+            io.park(set.next_deadline());
+        }
+        panic!("the log did not become idle");
+    }
+
+    #[test]
+    fn a_rarely_written_log_does_not_grow_the_eviction_queue() {
+        let world = SimWorld::new(1);
+        world.write_file("/data/.keep", b"").unwrap();
+        let io = Io::new(Box::new(world.driver()));
+        let limits = LogLimits { idle_ms: 50, scrub_interval_ms: 0, ..LogLimits::default() };
+        let mut set = LogSet::new(io.clone(), limits, 0, vec![ShardDir { path: "/data".into(), incarnation: 1 }]);
+        let id = set.create(LogName { dir: "/data/t-0".into() }, [1; 16], 0, LogConfig::default(), 0);
+
+        for round in 0..3 {
+            append(&mut set, id);
+            set.prune_eviction_order();
+            assert_eq!(set.memory.eviction_order, [id], "round {round}: a cached chunk keeps its entry");
+
+            run_until_idle(&io, &mut set);
+            assert!(set.memory.eviction_order.is_empty(), "round {round}");
+        }
+        io.abandon_tasks();
+    }
+}

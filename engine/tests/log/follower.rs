@@ -321,6 +321,24 @@ fn a_truncation_may_fall_between_two_of_kafkas_segments() {
     assert_eq!(held(&mut rig, id), [(0, 1), (50, 2)]);
 }
 
+/// Kafka's compaction can leave a gap before an empty active segment. The backup journal would skip the offsets of an
+/// empty read.
+#[test]
+fn a_read_from_a_gap_finds_a_batch_that_is_not_written_yet() {
+    let world = SimWorld::new(1);
+    write_topic_id(&world, UID);
+    world.write_file("/data/t-0/00000000000000000000.log", &batch((0, 1), 200)).unwrap();
+    world.write_file("/data/t-0/00000000000000000050.log", b"").unwrap();
+    let (mut rig, id) = boot(&world);
+    assert_eq!(rig.set().offsets(id).end, 50);
+
+    // The read is planned before the next turn, while only the tail cache has the batch.
+    let unwritten = batch((50, 1), 200);
+    offer(&mut rig, id, &unwritten).unwrap();
+    let slices = rig.fetch(id, 1, 1 << 20).unwrap();
+    assert_eq!(Vec::from_iter(slices.iter().map(|slice| slice.to_vec())), [unwritten]);
+}
+
 #[test]
 fn full_truncation_completes_despite_a_shortage_at_any_step() {
     for (places, nth) in [&BATCHES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {

@@ -1,9 +1,9 @@
 //! What tiered storage needs of the engine: retention that waits for uploads, and the remote state file. If this breaks,
 //! a segment is deleted before it is uploaded, or a replica forgets the records that only the bucket has.
 
-use crate::rig::{Rig, limits, new_log, small};
+use crate::rig::{Rig, limits, new_log, small, unscrubbed};
 use engine::internal::RetentionHold;
-use engine::io::sim::SimWorld;
+use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 
 const CHECK_MS: u64 = 100;
@@ -67,6 +67,29 @@ fn the_snapshot_that_replaces_deleted_segments_survives_a_power_failure_without_
 
         let rig = rig.restart_after(SimWorld::crash, &world);
         assert_eq!(rig.recovered["t-0"].0, Some((end, b"state".to_vec())), "seed {seed}");
+    }
+}
+
+/// The change does not flush the earlier batches at once. If their flush fails, the snapshot must never be written.
+#[test]
+fn a_snapshot_after_a_change_to_fsync_waits_for_the_flush_of_earlier_batches() {
+    for flush_fails in [false, true] {
+        let config = LogConfig { durability: Durability::None, ..small() };
+        let (world, mut rig, id) = new_log(1, config, LogLimits { idle_ms: 60_000, ..unscrubbed() });
+        rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+        rig.write(id, 1, 5000);
+        rig.pass_and_finish(100);
+
+        if flush_fails {
+            world.faults(|faults| faults.fail_nth(OpKind::SyncData, 1, libc::EIO));
+        }
+        rig.set().set_config(id, small());
+        rig.set().write_snapshot(id, 1, b"state".to_vec());
+        rig.pass_and_finish(100);
+
+        assert_eq!(rig.set().is_unwritable(id), flush_fails);
+        let has_snapshot = world.read_file("/data/t-0/00000000000000000001.rsnap").is_ok();
+        assert_eq!(has_snapshot, !flush_fails, "the flush fails: {flush_fails}");
     }
 }
 

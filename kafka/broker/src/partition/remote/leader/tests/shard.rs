@@ -16,7 +16,7 @@ use crate::partition::produce::validate::AppendRules;
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::settings::BrokerSettings;
-use crate::store::{DirChoice, NewLog, ReadFault};
+use crate::store::{DirChoice, NewLog, ReadFault, StorageEvent};
 use crate::testing::{records, settings_with};
 use protocol::Uuid;
 use protocol::batch::{AbortedTransaction, BatchBuilder, Marker, iter_batches};
@@ -306,6 +306,25 @@ fn retention_makes_the_log_start_durable_then_trims_then_deletes() {
     assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![0, 2, 4]));
     shard.advance(3_600_000);
     assert_eq!((shard.take_operations().as_str(), shard.extents()), ("trim", vec![2, 4]));
+}
+
+#[test]
+fn local_retention_stops_at_the_newest_producer_snapshot() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(1);
+    shard.is_bucket_down = true;
+    shard.write_segments(1);
+
+    // As after a crash that has lost the snapshot of the second segment.
+    shard.partitions.table.get_mut(&KEY).unwrap().snapshots.handle_recovery(Some(Offset(2)));
+    shard.is_bucket_down = false;
+    shard.advance(60_000);
+    assert_eq!((shard.extents(), shard.partitions.store.upload_hold), (vec![0, 2], Some(2)));
+
+    // The second segment becomes due for deletion, which causes a new snapshot.
+    let event = StorageEvent::UploadHoldReached { id: shard.partitions.table[&KEY].log };
+    shard.partitions.handle_storage_event(shard.now, KEY, &event);
+    assert_eq!(shard.partitions.store.upload_hold, Some(4));
 }
 
 #[test]

@@ -22,6 +22,7 @@ pub(super) struct SegmentedStore {
     segments: Vec<SegmentInfo>,
     state_file: Vec<u8>,
     state_write: Option<(LogId, Vec<u8>)>,
+    pub(super) upload_hold: Option<i64>,
     pub(super) events: VecDeque<StorageEvent>,
 }
 
@@ -95,6 +96,10 @@ impl LogStorage for SegmentedStore {
         <Memory as LogStorage>::truncate_fully_and_start_at(&mut self.memory, id, offset)
     }
 
+    fn set_upload_hold(&mut self, _: LogId, offset: Option<i64>) {
+        self.upload_hold = offset;
+    }
+
     fn write_remote_state(&mut self, log: LogId, bytes: Vec<u8>) {
         self.state_write = Some((log, bytes));
     }
@@ -145,7 +150,6 @@ impl LogStorage for SegmentedStore {
         truncate_by_epoch(log: LogId, epoch: i32, end: i64) -> Result<(), AppendError>;
         advance_log_start(log: LogId, offset: i64);
         set_replication_hold(log: LogId, offset: i64);
-        set_upload_hold(log: LogId, offset: Option<i64>);
         compact(log: LogId, terms: CompactionTerms);
         set_peers_first_dirty_offset(log: LogId, offset: i64);
         set_keep_tombstones(log: LogId, keep: bool);

@@ -63,7 +63,7 @@ pub(crate) struct Conn {
     pub(crate) is_paused: bool,
     /// It has an entry in the transport's `frame_timers` heap.
     pub(crate) has_frame_timer: bool,
-    /// It is read despite an exhausted budget while it holds less than this many bytes.
+    /// The connection is read even if the memory budget is exhausted, as long as it holds fewer bytes than this.
     pub(crate) reserved_bytes: usize,
     /// When it last sent or received, for the idle timeout.
     pub(crate) last_active_at: Mono,

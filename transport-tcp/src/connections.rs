@@ -67,7 +67,7 @@ struct Listener {
     retry_at: Option<Mono>,
 }
 
-/// The connections of one shard. [`ServerTransport`] has the calling order.
+/// The connections of one shard. [`ServerTransport`] documents the order in which to call its methods.
 #[derive(Debug, Default)]
 pub struct TcpTransport {
     limits: Limits,
@@ -84,7 +84,7 @@ pub struct TcpTransport {
     is_stopping: bool,
     /// Slots of connections that may have a send, receive or close to start in [`ServerTransport::poll_op`].
     dirty: Vec<usize>,
-    /// Slots that wait for the budget.
+    /// Slots of connections that are not read until the memory budget has room again.
     paused: VecDeque<usize>,
     /// Idle timeouts. Entries of closed connections are removed lazily.
     idle_timers: BinaryHeap<Reverse<(Mono, ConnId)>>,
@@ -96,7 +96,7 @@ pub struct TcpTransport {
     ops: VecDeque<(Token, Op)>,
     /// Scratch space for decoding.
     frames: Vec<ReceivedFrame>,
-    /// Connections with a large frame to offer for a zero-copy receive in this turn.
+    /// Connections that have begun to receive a large frame, for which the caller may supply a zero-copy buffer.
     large_frames: VecDeque<ConnId>,
     /// The number of zero-copy frames that are not dispatched yet.
     zero_copy_count: usize,
@@ -273,9 +273,10 @@ impl ServerTransport for TcpTransport {
 
     fn poll_op(&mut self) -> Option<(Token, Op)> {
         if self.ops.is_empty() {
-            // The turn is over: frames without a zero-copy receive continue in their own buffers.
+            // This iteration of the event loop is over. Large frames that got no zero-copy buffer are received into
+            // ordinary ones.
             self.large_frames.clear();
-            self.resume();
+            self.resume_paused();
             while let Some(slot) = self.dirty.pop() {
                 self.advance(slot);
             }

@@ -15,7 +15,7 @@ pub const PRODUCERS_PER_PARTITION_MAX: usize = 100_000;
 pub(crate) const PRODUCER_BYTES: usize = 384;
 
 /// The estimated memory of the entry for a producer whose batch was not appended, in bytes.
-pub(crate) const PRODUCER_NOTE_BYTES: usize = 96;
+pub(crate) const PRODUCER_RETRY_ENTRY_BYTES: usize = 96;
 
 /// The estimated memory of an aborted transaction, including its list's spare capacity, in bytes.
 pub(crate) const ABORTED_BYTES: usize = 64;

@@ -41,8 +41,9 @@ where
                     return;
                 }
 
-                // Reading the clock twice would be a large part of a small Produce request's cost. Such requests cost
-                // about the same, so one sample stands for several.
+                // The request is timed for the `request_percentage` quota. Two clock reads would be a large part of a
+                // small Produce request's cost, so those are sampled, and each sample is charged `SAMPLE_INTERVAL`
+                // times.
                 let is_sampled = seq >= SAMPLE_INTERVAL
                     && frame.len() <= SAMPLED_BYTES_MAX
                     && crate::request_kinds::is_produce(&frame);
@@ -52,7 +53,7 @@ where
                     broker.handle_frame(conn, seq, EngineChunk::Slice(frame), now)
                 });
             }
-            // A large Produce request, whose records were received directly into a buffer leased from their log.
+            // A large Produce request, whose records were received directly into their log's write buffer (zero copy).
             // The broker gets the frame and the records separately.
             ZeroCopyFrame { conn, seq, head, rest } => {
                 if seq == 0 {

@@ -178,7 +178,7 @@ fn write_failure(event: &StorageEvent) -> Option<String> {
 fn log_storage_event(event: &StorageEvent) {
     match event {
         StorageEvent::Unwritable { error, .. } => {
-            // The log refuses appends, and its durable records stay readable. The message calls that "offline".
+            // The log is read-only from now on: its durable records stay readable. Operators see it as "offline".
             marks::reached!("node: a log became unwritable");
             tracing::error!("a partition is offline until a restart has verified it: {error}");
         }

@@ -68,12 +68,12 @@ where
             Read::OutOfRange => Err(ReadFault::OffsetOutOfRange),
             Read::Disk(plan) => {
                 // A truncation can take long, and must not hold up the other partitions of a fetch.
-                let may_give_up = plan.awaits_truncation() && matches!(request.wait, WaitLimit::Until(_));
+                let may_return_empty = plan.awaits_truncation() && matches!(request.wait, WaitLimit::Until(_));
                 let read = store.logs.read_disk(plan);
                 let (inbox, disk_reads) = (Rc::clone(&self.inbox), Rc::clone(&self.disk_reads));
                 return self.io.spawn(async move {
                     let result = match read.await {
-                        Err(ReadError::STALE_PLAN) if may_give_up => Ok(Vec::new()),
+                        Err(ReadError::STALE_PLAN) if may_return_empty => Ok(Vec::new()),
                         result => result,
                     };
                     disk_reads.borrow_mut().complete(cost_bytes);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 pub enum EngineChunk {
     /// An ordinary buffer.
     Slice(Slice),
-    /// A range of a batch that was received in place in a log's tail cache. The log can append the batch without a
-    /// copy if there is no other reference to it.
+    /// A range of a batch that was received directly into a buffer leased from a log's tail cache (the in-memory end of
+    /// the log). The log can append the batch without a copy if there is no other reference to it.
     Leased(Arc<Lease>, Range<usize>),
 }
 

@@ -4,7 +4,7 @@
 //! Its own job is to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the
 //! last run (`create`).
 //!
-//! A call such as `store.append(..)` in the broker arrives at the method of that name in those three modules.
+//! The broker's `store.append(..)` and similar calls are the methods of the same name in `log`, `repair` and `dirs`.
 
 mod chunk;
 mod create;

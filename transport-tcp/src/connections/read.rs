@@ -111,7 +111,7 @@ impl TcpTransport {
         outcome
     }
 
-    /// Reports the requests that can be dispatched now.
+    /// Queues an event for each received request that the connection's in-flight limits allow.
     pub(super) fn dispatch_requests(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
         while let Some((seq, received)) = conn.channel.next_frame(&self.limits) {
@@ -132,8 +132,9 @@ impl TcpTransport {
         };
         let is_budget_exhausted = self.budget.is_exhausted();
 
-        // A connection at its own limits resumes with its next response, and one over the shard's budget waits in
-        // `paused`. Either way the timeout of its partial frame is paused, because the delay is not the peer's.
+        // A connection at its per-connection limits resumes after its next response. If the shard's memory budget is
+        // exhausted, it waits in `paused`. In both cases the timeout of its partial frame is paused, because the peer
+        // did not cause the delay.
         if !conn.channel.can_read_request(&self.limits) {
             return conn.channel.frame_timeout_mut().pause();
         }
@@ -170,7 +171,7 @@ impl TcpTransport {
     }
 
     /// Retries the paused connections once memory is available.
-    pub(super) fn resume(&mut self) {
+    pub(super) fn resume_paused(&mut self) {
         if !self.budget.can_resume() {
             return;
         }

@@ -63,8 +63,8 @@ impl<S: Storage> Partitions<S> {
             return if is_restoring { self.try_append_restored(now, reply_to, key, params) } else { Err(error) };
         }
 
-        // On the schema registry's topic, an expected end offset makes an ordinary append conditional. On any other topic it marks
-        // mirrored batches, which keep their offsets.
+        // `expected_end_offset` is Ringlog's extension of Produce. On the schema registry's topic it makes an ordinary
+        // append conditional. On any other topic it marks mirrored batches, which keep their offsets.
         if params.expected_end_offset.is_some() || partition.rules.is_mirrored {
             match params.expected_end_offset.filter(|_| partition.schemas.is_registry && !partition.rules.is_mirrored) {
                 Some(expected_end) => partition.check_conditional_append(expected_end, &params.records, params.acks)?,
@@ -225,7 +225,7 @@ impl<C> Partition<C> {
             let is_duplicate = batch.is_some_and(|batch| matches!(self.producers.check(&batch), Ok(Some(_))));
             if !is_duplicate {
                 if let Some(batch) = &batch {
-                    self.producers.note_refusal(batch, now.wall_ms);
+                    self.producers.record_storage_rejection(batch, now.wall_ms);
                 }
                 return Err(storage_error(AppendError::Exhausted(Shortage::DiskSpace)));
             }
@@ -252,13 +252,13 @@ impl<C> Partition<C> {
             .map_err(|error| self.reject_invalid(records, error))
     }
 
-    /// Records that storage has refused a batch. Returns whether the replica check (`cluster/replica_check.rs`) should run
-    /// now: it takes a replica that cannot write out of the ISR, so that another leads.
+    /// Records a failed append. Returns whether the replica check (`cluster/replica_check.rs`) should run now: it
+    /// removes a replica that cannot write from the ISR, so that another becomes the leader.
     #[cold]
     fn record_refused_append(&mut self, info: &AppendInfo, now_ms: i64) -> bool {
         let needs_replica_check = self.metadata.is_replicated() && self.disk.record_append_failure();
         if let Some(batch) = &info.sequence {
-            self.producers.note_refusal(batch, now_ms);
+            self.producers.record_storage_rejection(batch, now_ms);
         }
         needs_replica_check
     }
@@ -276,10 +276,11 @@ impl<C> Partition<C> {
             {
                 error.code = ErrorCode::NotLeaderOrFollower;
             }
-            // The Java client and kafka-python split such a batch, and resend the parts with its sequence numbers.
+            // The Java client and kafka-python split such a batch and resend the parts with the same sequence numbers,
+            // so a retry is still expected.
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.first != batch.last => {}
             code if code == ErrorCode::OutOfOrderSequenceNumber || code.is_retriable() => {}
-            _ => self.producers.note_invalid(&batch),
+            _ => self.producers.record_invalid_batch(&batch),
         }
         error
     }

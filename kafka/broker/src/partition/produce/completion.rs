@@ -78,7 +78,8 @@ impl<S: Storage> Partitions<S> {
         self.maybe_advance_high_watermark(key);
     }
 
-    /// Storage lacked a resource to write the records from `log_end` on, and has dropped them. None of them was acknowledged.
+    /// Storage ran out of a resource, such as disk space, and has dropped the records from `log_end` on. None of them
+    /// was acknowledged.
     pub(crate) fn handle_records_dropped(&mut self, key: PartitionKey, log_end: Offset, cause: AppendError) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.offsets.drop_non_durable(log_end);
@@ -91,7 +92,8 @@ impl<S: Storage> Partitions<S> {
         } else if partition.metadata.is_replicated()
             && !marks::planted!("leader: keep leading after storage dropped records")
         {
-            // Followers fetch records before they are durable on the leader, so they may have these.
+            // Followers fetch records before they are durable on the leader, so they may have the dropped ones. New
+            // records at those offsets in the same leader epoch would make the logs diverge.
             partition.status.step_down();
             self.needs_replica_check = true;
         }

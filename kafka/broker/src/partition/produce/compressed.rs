@@ -19,7 +19,7 @@ pub(crate) struct CompressedBatchRules {
     /// decompressed batch is stricter anyway.
     record_bytes_max: Option<u32>,
     /// `compression.validate` is false.
-    trusts_producers: bool,
+    skips_record_validation: bool,
 }
 
 impl CompressedBatchRules {
@@ -30,7 +30,7 @@ impl CompressedBatchRules {
         let validates = topic.overrides.get(COMPRESSION_VALIDATE);
         CompressedBatchRules {
             record_bytes_max: record_bytes_max.filter(|bytes| (*bytes as usize) < limits.decompressed_bytes_max),
-            trusts_producers: validates.is_some_and(|value| value.trim().eq_ignore_ascii_case("false")),
+            skips_record_validation: validates.is_some_and(|value| value.trim().eq_ignore_ascii_case("false")),
         }
     }
 
@@ -43,14 +43,14 @@ impl CompressedBatchRules {
     #[inline]
     pub(super) fn depth(self, records: &[u8], rules: &AppendRules) -> Depth {
         let is_trusted =
-            self.trusts_producers && BatchView::parse(records).is_ok_and(|it| is_stored_as_is(&it.0, rules));
+            self.skips_record_validation && BatchView::parse(records).is_ok_and(|it| is_stored_as_is(&it.0, rules));
         if is_trusted { Depth::Shallow } else { Depth::Deep }
     }
 }
 
-/// Whether `batch` is compressed, nothing in the broker depends on its records, and its header is plausible. The
-/// largest timestamp is checked because some clients leave it unset. The record count is checked because share groups
-/// process every offset that a batch claims.
+/// Whether `batch` can be stored without decompressing it: it needs no recompression, the topic is not compacted, and
+/// its header is plausible. The max timestamp is checked because some clients leave it unset. The record count is
+/// checked because share groups process every offset that a batch claims.
 fn is_stored_as_is(batch: &BatchView<'_>, rules: &AppendRules) -> bool {
     batch.codec() != Codec::None
         && rules.codec.is_none_or(|(codec, _)| codec == batch.codec())

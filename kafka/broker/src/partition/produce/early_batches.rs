@@ -15,8 +15,8 @@ use std::hash::{BuildHasher, Hash};
 
 /// The batches that one shard has rejected because it did not know their partitions or topics yet.
 ///
-/// A `route` identifies the partition and a path to it that keeps batches in order. Only its hash is stored, because it may contain
-/// a topic name of any length. A collision costs one retry.
+/// `route` is any key under which a partition's batches arrive in order. Only its hash is stored, because it may
+/// contain a topic name of any length. A collision costs one retry.
 #[derive(Debug, Default)]
 pub(crate) struct EarlyBatches {
     /// By the hash of the route, and the producer id.
@@ -54,8 +54,8 @@ impl EarlyBatches {
         }
     }
 
-    /// Returns whether a batch for a known partition directly follows a rejected one. Any other batch ends the rejections, since the
-    /// producer is retrying then.
+    /// Returns whether `batch` must be rejected because its sequence directly follows that of a rejected batch. Any
+    /// other sequence means that the producer is retrying, and removes the entry.
     #[cold]
     pub(crate) fn rejects(&mut self, route: impl Hash, batch: &BatchSequence, now_ms: u64) -> bool {
         self.expire(now_ms);

@@ -31,7 +31,7 @@ use internal::AppendCallback;
 use protocol::ErrorCode;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The appends of one shard that wait to be retried or reported.
+/// One shard's appends that wait for a retry, and the results that have not been polled yet.
 #[derive(Debug, Default)]
 pub(super) struct AppendQueues {
     /// The partitions that have [blocked](Attempt::Blocked) appends.
@@ -76,8 +76,9 @@ impl<S: Storage> Partitions<S> {
         key: PartitionKey,
         mut params: ProduceParams<S::Chunk>,
     ) {
-        // An idempotent batch is tracked from its arrival. If it is rejected, the batches behind it must not overtake its retry.
-        // An early batch is one that arrives before its partition is known or open here.
+        // An idempotent batch is tracked from its arrival: if it is rejected, the producer's later in-flight batches
+        // must not be appended before its retry. `early_batches` tracks those that arrive before their partition is
+        // open here.
         if let Some(batch) = BatchSequence::peek(&params.records) {
             let Some(partition) = self.table.get_mut(&key) else {
                 self.early_batches.insert(key, &batch, now.mono_ms);
@@ -196,8 +197,8 @@ impl<C: Chunk> QueuedAppend<C> {
     }
 }
 
-/// The error for a batch that would overtake the retry of an earlier one. It is not OUT_OF_ORDER_SEQUENCE_NUMBER, on which
-/// librdkafka bumps its epoch.
+/// The retriable error for a batch that would be appended before the retry of an earlier one. It is not
+/// OUT_OF_ORDER_SEQUENCE_NUMBER, on which librdkafka bumps its epoch.
 #[cold]
 pub(crate) fn overtaking_error() -> ProduceError {
     let message = "an earlier batch of this producer was rejected: retry in order";

@@ -90,7 +90,7 @@ impl<C> Partition<C> {
             });
         let SchemaIdCheck { failures, failed_records, has_missing_id, .. } = check;
 
-        // A duplicate is in the log already, whatever has become of its schema.
+        // A duplicate is in the log already, so it is acknowledged even if its schema has since been deleted.
         let validation = result.map_err(|error| self.reject_invalid(records, error))?;
         if failures.is_empty() || matches!(validation, Validation::Duplicate(_)) {
             return Ok(Some(validation));

@@ -23,11 +23,12 @@ impl<S: Storage> Partitions<S> {
         decided_ms: Option<i64>,
     ) -> Result<Attempt, ProduceError> {
         let TxnMarkerParams { producer_id, epoch, marker, .. } = *params;
+        // A revocation is an abort marker, written after a region failover, that also aborts committed records.
         let is_revocation = revoked_from(marker, 0).is_some();
         let partition = self.partition(&key)?;
 
-        // A region that has become a follower ends only the transactions that it began itself, while its log still ends with its
-        // own records. Any other marker is acknowledged without being appended.
+        // In a cluster that now replicates another region, a marker is appended only if its transaction began with this
+        // cluster's own writes. Any other marker is acknowledged without being appended.
         let open = partition.producers.transactions.open_transaction(producer_id);
         if partition.region.is_read_only()
             && partition.leader().is_ok()
@@ -51,6 +52,7 @@ impl<S: Storage> Partitions<S> {
             marker
         };
 
+        // A commit marker's timestamp is the time at which the coordinator decided to commit.
         let timestamp_ms = decided_ms.filter(|_| marker.is_commit).unwrap_or(now.wall_ms);
         if self.append_unvalidated(key, &to_append.to_batch(producer_id, epoch, timestamp_ms))? == Attempt::Blocked {
             return Ok(Attempt::Blocked);
@@ -79,11 +81,11 @@ impl<C> Partition<C> {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 
-        let is_late = match self.producers.transactions.open_transaction(producer_id) {
+        let has_stale_epoch = match self.producers.transactions.open_transaction(producer_id) {
             Some(open) if bumps_epoch && epoch != i16::MAX => epoch <= open.epoch,
             Some(open) => epoch < open.epoch,
             None => self.producers.is_fenced(producer_id, epoch),
         };
-        if is_late { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
+        if has_stale_epoch { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
     }
 }

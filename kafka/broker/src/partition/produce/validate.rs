@@ -182,7 +182,7 @@ pub fn batch_sequence(batch: &BatchView<'_>) -> Option<BatchSequence> {
     })
 }
 
-/// The producer's own bytes, unless one of the module's three exceptions applies.
+/// The batch as received, or a copy if it must be recompressed or its timestamp must be set.
 #[inline(always)]
 fn bytes_to_append<'a>(
     batch: &BatchView<'a>,

@@ -1,7 +1,7 @@
 //! Memory accounting, expiration and eviction of one partition's producers.
 
 use super::{LastMarker, Producer, Producers};
-use crate::limits::{ABORTED_BYTES, PRODUCER_BYTES, PRODUCER_NOTE_BYTES, PRODUCERS_PER_PARTITION_MAX};
+use crate::limits::{ABORTED_BYTES, PRODUCER_BYTES, PRODUCER_RETRY_ENTRY_BYTES, PRODUCERS_PER_PARTITION_MAX};
 use crate::memory::Pool;
 use protocol::btree::CollectBTree;
 
@@ -22,7 +22,7 @@ impl Producers {
             now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_transaction(*id).is_some()
         });
         self.by_age = None;
-        self.expire_notes(now_ms, expiration_ms);
+        self.expire_retry_entries(now_ms, expiration_ms);
     }
 
     /// Recovery runs before the broker has a clock, and leaves the time of the producers' last appends at 0. Their expiration
@@ -32,7 +32,8 @@ impl Producers {
         self.by_age = None;
     }
 
-    /// The batches below `end` were committed without this replica, or read from a log without a snapshot.
+    /// Records that the batches below `end` were applied long after their append: by a follower that was catching up,
+    /// or from a log without a snapshot.
     pub(in crate::partition) fn record_catch_up_end(&mut self, end: i64) {
         self.catch_up_end = end;
     }
@@ -44,11 +45,11 @@ impl Producers {
         let newest = self.by_id.values().filter_map(|it| Some(it.marker?.offset)).max();
         let is_needed = move |it: LastMarker| Some(it.offset) == newest || it.revoked_from().is_some();
         self.iter()
-            .filter(move |(id, it)| self.may_forget(*id, it, cutoffs) && !it.marker.is_some_and(is_needed))
+            .filter(move |(id, it)| self.may_evict(*id, it, cutoffs) && !it.marker.is_some_and(is_needed))
             .map(|(id, it)| (it.seen_ms, id))
     }
 
-    fn may_forget(&self, id: i64, producer: &Producer, cutoffs: Cutoffs) -> bool {
+    fn may_evict(&self, id: i64, producer: &Producer, cutoffs: Cutoffs) -> bool {
         let is_old = match producer.batches.back() {
             None => producer.seen_ms <= cutoffs.fenced_ms,
             // The time of the append is unknown, so the batch's timestamp stands in for it, as it always does in Kafka.
@@ -70,8 +71,8 @@ impl Producers {
         self.update_memory_charge();
     }
 
-    /// Keeps only what a replica needs to continue a log from here, where all markers are committed: the open
-    /// transactions, and the producers that have one or that `live` has not expired.
+    /// Reduces the state to the snapshot that is uploaded to tiered storage, at an offset below which all markers are
+    /// committed. It keeps the open transactions, their producers, and the producers that are still in `live`.
     pub(in crate::partition) fn reduce_to_upload_state(&mut self, live: &Producers) {
         self.transactions.advance_high_watermark(i64::MAX);
         self.transactions.aborted = Default::default();
@@ -104,7 +105,7 @@ impl Producers {
 
     /// Updates the charge after the size of a map has changed.
     pub(super) fn update_memory_charge(&mut self) {
-        let bytes = self.by_id.len() * PRODUCER_BYTES + self.note_count() * PRODUCER_NOTE_BYTES;
+        let bytes = self.by_id.len() * PRODUCER_BYTES + self.retry_entry_count() * PRODUCER_RETRY_ENTRY_BYTES;
         self.charge.resize(bytes + self.transactions.aborted.len() * ABORTED_BYTES);
     }
 

@@ -57,14 +57,18 @@ impl<S: Storage> Partitions<S> {
     /// Logs one line for all transactions that their coordinators should have ended long ago.
     fn warn_of_hanging_transactions(&self, now: Now) {
         let settings = &self.settings;
-        let longest_ms = i64::from(settings.transaction_max_timeout_ms)
+        let timeout_ms = i64::from(settings.transaction_max_timeout_ms)
             .saturating_add_unsigned(settings.producer_id_expiration_check_interval_ms);
         let led = self.table.iter().filter(|(_, partition)| partition.status.is_leader());
         let mut hanging = led.flat_map(|(key, partition)| {
             let producers = &partition.producers;
-            let is_late =
-                move |id| producers.seen_ms(id).is_none_or(|seen_ms| now.wall_ms.saturating_sub(seen_ms) > longest_ms);
-            producers.transactions.open().filter(move |(id, _)| is_late(*id)).map(move |it| (key, &partition.name, it))
+            let is_overdue =
+                move |id| producers.seen_ms(id).is_none_or(|seen_ms| now.wall_ms.saturating_sub(seen_ms) > timeout_ms);
+            producers
+                .transactions
+                .open()
+                .filter(move |(id, _)| is_overdue(*id))
+                .map(move |it| (key, &partition.name, it))
         });
 
         if let Some((key, name, (producer_id, open))) = hanging.next() {

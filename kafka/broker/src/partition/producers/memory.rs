@@ -7,8 +7,8 @@
 //! | 9/8 | A leader refuses new transactions in a partition that has many aborted ones |
 //! | 3/2 | Markers cannot be refused, so producers are evicted even if they are not idle |
 //!
-//! An unknown producer may start at any sequence. So a producer is never evicted while its retry could be appended as a
-//! duplicate: see [`Cutoffs`].
+//! An unknown producer may start at any sequence, so the retry of an evicted producer would be appended twice.
+//! [`Cutoffs`] restricts eviction to the producers without that risk.
 
 use super::BatchSequence;
 use super::eviction::Cutoffs;
@@ -67,7 +67,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else { unreachable!("the caller has found the partition") };
         let (producers, memory) = (&mut partition.producers, &mut self.producer_memory);
 
-        let is_new = !producers.knows(batch.producer_id);
+        let is_new = !producers.is_known(batch.producer_id);
         let may_abort_more = producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.has_reserve(1);
         let begins_transaction = params.txn_verification.is_some()
             && producers.transactions.open_transaction(batch.producer_id).is_none()
@@ -85,7 +85,7 @@ impl<S: Storage> Partitions<S> {
             return self.submit_append(now, key, QueuedAppend::Produce(reply_to, params));
         };
 
-        // A retriable error comes first, because another broker may be the leader, and have free memory.
+        // A retriable error such as NOT_LEADER_OR_FOLLOWER takes precedence: the real leader may have free memory.
         let error = match partition.check_can_append(params.acks) {
             Ok(()) => ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()),
             Err(error) => {
@@ -123,10 +123,10 @@ impl<S: Storage> Partitions<S> {
             if used >= max / 2 * 3 { (Cutoffs { fenced_ms: i64::MAX, ..idle }, max) } else { (idle, max / 4 * 3) };
 
         let mut candidates = Vec::new();
-        let mut with_notes = Vec::new();
+        let mut with_retry_entries = Vec::new();
         for (key, partition) in self.table.iter() {
             candidates.extend(partition.producers.evictable(cutoffs).map(|(seen_ms, id)| (seen_ms, id, *key)));
-            with_notes.extend(partition.producers.has_notes().then_some(*key));
+            with_retry_entries.extend(partition.producers.has_retry_entries().then_some(*key));
         }
         let count = (used - goal).div_ceil(PRODUCER_BYTES);
         if count < candidates.len() {
@@ -137,9 +137,9 @@ impl<S: Storage> Partitions<S> {
         for (_, id, key) in candidates {
             self.table.get_mut(&key).into_iter().for_each(|partition| partition.producers.evict(id));
         }
-        for key in with_notes {
+        for key in with_retry_entries {
             let Some(partition) = self.table.get_mut(&key) else { continue };
-            partition.producers.expire_notes(now.wall_ms, PRODUCER_IDLE_MS);
+            partition.producers.expire_retry_entries(now.wall_ms, PRODUCER_IDLE_MS);
         }
 
         let memory = &mut self.producer_memory;

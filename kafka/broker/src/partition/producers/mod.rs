@@ -153,7 +153,7 @@ pub(in crate::partition) struct LastMarker {
 }
 
 impl LastMarker {
-    /// The first offset that it revokes, if a region failover wrote it.
+    /// The first offset that the marker aborts, if it is a [revocation](protocol::region::revocation).
     fn revoked_from(self) -> Option<i64> {
         revoked_from(Marker { is_commit: false, coordinator_epoch: self.coordinator_epoch }, self.offset)
     }
@@ -321,8 +321,8 @@ impl Producers {
         }
     }
 
-    /// Applies `change` to a producer that has just written in `epoch`. A known one stays in place, because a transactional
-    /// producer gets a new epoch with every commit.
+    /// Applies `change` to a producer that has just written in `epoch`. An existing entry is updated in place even if
+    /// the epoch changes, because a transactional producer gets a new epoch with every commit.
     fn update(&mut self, id: i64, epoch: i16, seen_ms: i64, change: impl FnOnce(&mut Producer)) {
         let Some(known) = self.by_id.get_mut(&id) else {
             let mut new = Producer { epoch, seen_ms, batches: VecDeque::new(), marker: None };
@@ -339,7 +339,7 @@ impl Producers {
         }
         debug_assert!(
             !self.dropped.contains_key(&id) && !self.first_batches.contains_key(&id),
-            "a producer with batches has a note"
+            "a producer with batches has a retry entry"
         );
 
         if let Some(by_age) = &mut self.by_age {
@@ -371,7 +371,7 @@ impl Producers {
     }
 
     /// Whether a batch of the producer has arrived here before.
-    pub(in crate::partition) fn knows(&self, producer_id: i64) -> bool {
+    pub(in crate::partition) fn is_known(&self, producer_id: i64) -> bool {
         self.by_id.contains_key(&producer_id) || self.first_batches.contains_key(&producer_id)
     }
 

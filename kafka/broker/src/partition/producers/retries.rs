@@ -1,5 +1,5 @@
-//! Tracks the batches that arrived but were not appended, so that a producer's later batches cannot overtake the retry.
-//! The entries are called *notes*.
+//! Tracks the batches that arrived but were not appended, so that a producer's later batches are not appended before
+//! the retry. The *retry entries* are those of `first_batches`, `dropped` and `retrying` in [`Producers`].
 
 use super::{BatchSequence, Producers, SequenceError, is_after};
 use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
@@ -13,7 +13,7 @@ pub(super) const FIRST_BATCH_WAIT_MS: i64 = 300_000;
 pub(super) struct FirstBatch {
     epoch: i16,
     sequence: i32,
-    /// The number of later batches that have arrived since this one last did.
+    /// The number of batches with a higher sequence that have arrived since the last attempt of this one.
     overtaking_count: usize,
     /// The time of the first expiration check since the batch last arrived, in wall clock milliseconds.
     checked_ms: Option<i64>,
@@ -67,7 +67,7 @@ impl Producers {
     }
 
     /// `batch` is invalid and will not be retried, so later ones must not wait for it.
-    pub(in crate::partition) fn note_invalid(&mut self, batch: &BatchSequence) {
+    pub(in crate::partition) fn record_invalid_batch(&mut self, batch: &BatchSequence) {
         let first = self.first_batches.get(&batch.producer_id);
         if first.is_some_and(|first| (first.epoch, first.sequence) == (batch.epoch, batch.first)) {
             self.first_batches.remove(&batch.producer_id);
@@ -76,7 +76,7 @@ impl Producers {
     }
 
     /// Storage has refused `batch`. Those in flight behind it must neither be appended before its retry, nor get a fatal error.
-    pub(in crate::partition) fn note_refusal(&mut self, batch: &BatchSequence, now_ms: i64) {
+    pub(in crate::partition) fn record_storage_rejection(&mut self, batch: &BatchSequence, now_ms: i64) {
         self.expect_retry(batch.producer_id);
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
@@ -94,7 +94,8 @@ impl Producers {
         self.update_memory_charge();
     }
 
-    /// Whether an expected retry explains the sequence gap before `batch`. Each call counts, so a real gap is reported after a few retries.
+    /// Whether the sequence gap before `batch` may be due to a pending retry. Each call uses up one of a few allowed
+    /// attempts, so a real gap is reported in the end.
     ///
     /// A reused sequence is never tolerated: KafkaJS would retry its records on another partition instead of reporting the error.
     pub(in crate::partition) fn tolerate_gap(&mut self, batch: &BatchSequence) -> bool {
@@ -123,13 +124,13 @@ impl Producers {
         }
     }
 
-    /// Whether there are notes on batches that were not appended.
-    pub(in crate::partition) fn has_notes(&self) -> bool {
-        self.note_count() > 0
+    /// Whether any retry is expected.
+    pub(in crate::partition) fn has_retry_entries(&self) -> bool {
+        self.retry_entry_count() > 0
     }
 
-    /// Removes the notes that have expired.
-    pub(in crate::partition) fn expire_notes(&mut self, now_ms: i64, expiration_ms: i64) {
+    /// Removes the retry entries that have expired.
+    pub(in crate::partition) fn expire_retry_entries(&mut self, now_ms: i64, expiration_ms: i64) {
         self.first_batches
             .retain(|_, first| now_ms.saturating_sub(*first.checked_ms.get_or_insert(now_ms)) < FIRST_BATCH_WAIT_MS);
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
@@ -137,7 +138,7 @@ impl Producers {
         self.update_memory_charge();
     }
 
-    pub(super) fn note_count(&self) -> usize {
+    pub(super) fn retry_entry_count(&self) -> usize {
         self.first_batches.len() + self.dropped.len() + self.retrying.len()
     }
 }

@@ -8,7 +8,9 @@
 //!     open:    count u32 · count × { producer id i64 · epoch i16 · first offset i64 } ·
 //!     ended:   count u32 · count × { producer id i64 · epoch i16 · first offset i64 · offset of the marker i64 } ·
 //!     aborted: count u32 · count × { producer id i64 · first offset i64 · offset of the marker i64 · lowest first offset from here on i64 }
-//! ``` All integers are big-endian. Version 1 is written if the state has no transactions or markers. Storage adds a
+//! ```
+//!
+//! All integers are big-endian. Version 1 is written if the state has no transactions or markers. Storage adds a
 //! checksum and writes the file.
 
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};

@@ -39,7 +39,7 @@ fn peeking_reads_the_same_fields_as_decoding_the_header() {
 fn the_gap_behind_a_refused_batch_is_tolerated() {
     let mut producers = after(1);
     assert!(!producers.tolerate_gap(&seq(0, 20, 29)));
-    producers.note_refusal(&seq(0, 10, 19), 1000);
+    producers.record_storage_rejection(&seq(0, 10, 19), 1000);
     assert!(producers.tolerate_gap(&seq(0, 20, 29)));
 }
 

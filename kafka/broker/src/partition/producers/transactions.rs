@@ -33,15 +33,16 @@ pub struct Transactions {
     /// By producer id.
     open: BTreeMap<i64, OpenTransaction>,
     /// The first offsets of `open`.
-    open_firsts: BTreeSet<i64>,
+    open_first_offsets: BTreeSet<i64>,
     /// In the order of their markers.
     ended: VecDeque<Ended>,
     /// The first offsets of `ended`.
-    ended_firsts: BTreeSet<i64>,
+    ended_first_offsets: BTreeSet<i64>,
     /// In the order of their markers, like Kafka's transaction index. Each is paired with a lower bound for its own
     /// first offset and those of all later entries, so that a search can stop early.
     pub(in crate::partition) aborted: VecDeque<(AbortedTransaction, i64)>,
-    /// The offsets of revocations that are not committed. Snapshots omit them.
+    /// The offsets of the [revocations](protocol::region::revocation) at or above the high watermark. Snapshots omit
+    /// them.
     revocations: VecDeque<i64>,
     /// The log's first dirty offset at the last call of [`Transactions::trim`].
     pub(in crate::partition) first_dirty: i64,
@@ -75,34 +76,34 @@ impl Transactions {
     /// The first offset of the oldest transaction that is open, or whose marker is not committed.
     pub fn first_unstable(&self) -> Option<i64> {
         // An offset without its transaction would hold the last stable offset back forever.
-        assert!(self.open_firsts.len() <= self.open.len(), "a first offset outlives its open transaction");
-        assert!(self.ended_firsts.len() <= self.ended.len(), "a first offset outlives its ended transaction");
-        self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
+        assert!(self.open_first_offsets.len() <= self.open.len(), "a first offset outlives its open transaction");
+        assert!(self.ended_first_offsets.len() <= self.ended.len(), "a first offset outlives its ended transaction");
+        self.open_first_offsets.first().into_iter().chain(self.ended_first_offsets.first()).min().copied()
     }
 
     /// Applies a transactional batch at `offset`.
     pub(in crate::partition) fn add(&mut self, producer_id: i64, epoch: i16, offset: i64) {
         let open = self.open.entry(producer_id).or_insert(OpenTransaction { first: offset, epoch });
         open.epoch = epoch;
-        self.open_firsts.insert(open.first);
+        self.open_first_offsets.insert(open.first);
     }
 
     /// Applies a marker at offset `last`. The transaction need not have records in this partition.
     pub(in crate::partition) fn end(&mut self, producer_id: i64, last: i64, is_commit: bool) {
         let Some(txn) = self.open.remove(&producer_id) else { return };
         if !is_commit {
-            let lowest = self.open_firsts.first().copied().unwrap_or(txn.first);
+            let lowest = self.open_first_offsets.first().copied().unwrap_or(txn.first);
             self.aborted.push_back((AbortedTransaction { producer_id, first: txn.first, last }, lowest));
         }
-        self.open_firsts.remove(&txn.first);
+        self.open_first_offsets.remove(&txn.first);
         self.put_ended(Ended { producer_id, txn, last });
     }
 
     /// Applies a [revocation](protocol::region::revocation) at `last`, which aborts the producer's records from `first` on.
     pub(in crate::partition) fn revoke(&mut self, producer_id: i64, first: i64, last: i64) {
-        let lowest = self.open_firsts.first().map_or(first, |open| first.min(*open));
+        let lowest = self.open_first_offsets.first().map_or(first, |open| first.min(*open));
         if let Some(txn) = self.open.remove(&producer_id) {
-            self.open_firsts.remove(&txn.first);
+            self.open_first_offsets.remove(&txn.first);
             self.put_ended(Ended { producer_id, txn, last });
         }
         self.revocations.push_back(last);
@@ -126,7 +127,7 @@ impl Transactions {
     }
 
     pub(in crate::partition) fn put_ended(&mut self, ended: Ended) {
-        self.ended_firsts.insert(ended.txn.first);
+        self.ended_first_offsets.insert(ended.txn.first);
         self.ended.push_back(ended);
     }
 
@@ -134,7 +135,7 @@ impl Transactions {
     pub(crate) fn advance_high_watermark(&mut self, high_watermark: i64) {
         while self.revocations.pop_front_if(|last| *last < high_watermark).is_some() {}
         while let Some(ended) = self.ended.pop_front_if(|ended| ended.last < high_watermark) {
-            self.ended_firsts.remove(&ended.txn.first);
+            self.ended_first_offsets.remove(&ended.txn.first);
         }
     }
 
@@ -142,7 +143,7 @@ impl Transactions {
     /// an unclean election truncates a marker below the high watermark. If that was a commit marker, its transaction stays committed.
     pub(in crate::partition) fn truncate_to(&mut self, end: i64) {
         self.open.retain(|_, open| open.first < end);
-        self.open_firsts.split_off(&end);
+        self.open_first_offsets.split_off(&end);
         while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
             // The records that a truncated revocation aborted are committed again. If it ended an open transaction, the
             // next loop reopens that one.
@@ -152,7 +153,7 @@ impl Transactions {
             }
         }
         while let Some(Ended { producer_id, txn, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
-            self.ended_firsts.remove(&txn.first);
+            self.ended_first_offsets.remove(&txn.first);
             if txn.first < end && !marks::planted!("partition: do not reopen a truncated transaction") {
                 self.add(producer_id, txn.epoch, txn.first);
             }
@@ -161,7 +162,7 @@ impl Transactions {
         // Otherwise the next records at these offsets would be held back, or skipped as aborted.
         assert!(self.open.values().all(|open| open.first < end), "a transaction is open beyond the log end {end}");
         assert!(
-            self.open_firsts.last().is_none_or(|first| *first < end),
+            self.open_first_offsets.last().is_none_or(|first| *first < end),
             "an unstable offset beyond the log end {end}"
         );
         assert!(!self.has_aborted_from(end), "an abort marker beyond the log end {end}");
@@ -190,9 +191,9 @@ impl Transactions {
         found
     }
 
-    /// Like [`Transactions::aborted_in_range`], with one entry for each of `batches` at which a consumer must begin to
-    /// skip. Revoked ranges overlap, and KafkaJS consumes one entry per record, so it would apply the entries of the
-    /// ordinary list too late.
+    /// Like [`Transactions::aborted_in_range`], but with one entry per run of a producer's aborted batches in
+    /// `batches`. The ranges of revocations overlap, and KafkaJS consumes only one entry per record, so it would apply
+    /// the entries of the ordinary list too late.
     pub(in crate::partition) fn aborted_runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
         let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
         Self::aborted_runs_of(self.aborted_in_range(from, upto), batches)

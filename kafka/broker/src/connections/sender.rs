@@ -81,10 +81,10 @@ impl FetchSender {
             FetchSender::Consumer { .. } if !state.isr.contains(&this_broker) => Ok(FetchClient::LeaderOnlyConsumer),
             FetchSender::Consumer { ref rack } => {
                 let selects_by_rack = image.settings().cluster().selects_by_rack;
-                let is_nearer = |id: &i32| {
+                let is_preferred_replica = |id: &i32| {
                     selects_by_rack && image.rack(this_broker) != Some(rack) && image.rack(*id) == Some(rack)
                 };
-                Ok(FetchClient::Consumer { preferred_replica: state.isr.iter().copied().find(is_nearer) })
+                Ok(FetchClient::Consumer { preferred_replica: state.isr.iter().copied().find(is_preferred_replica) })
             }
             // The fetch is from an earlier process of that broker.
             FetchSender::Replica { id, broker_epoch }

@@ -70,7 +70,7 @@ impl Fetchers {
                 let expected =
                     followed_leader(cx, *key).or(observed_leader(cx, primary, *key).map(|(leader, _)| leader));
                 let actual = self.by_partition.get(key).map(|(leader, _)| *leader);
-                let is_unreachable = expected.is_some_and(|it| self.without_listener.contains(&it));
+                let is_unreachable = expected.is_some_and(|it| self.leaders_without_listener.contains(&it));
                 assert!(actual == expected || is_unreachable, "{key:?} is fetched from {actual:?}, not {expected:?}");
             }
         }
@@ -124,7 +124,7 @@ impl Fetchers {
         cluster: &ClusterSettings,
     ) -> bool {
         let has_address = leader_address(cx, primary, key).is_some();
-        if !has_address && self.without_listener.insert(leader) {
+        if !has_address && self.leaders_without_listener.insert(leader) {
             let listener = &cluster.inter_broker_listener_name;
             tracing::error!(
                 "broker {leader} has no listener {listener}, so nothing is replicated from it; see inter.broker.listener.name"
@@ -141,13 +141,13 @@ impl Fetchers {
         let broker_epoch = BrokerEpoch(if is_region { 0 } else { cx.image.broker_epoch(leader) });
 
         // A machine that has lost power does not close its connections, so the metadata has to show that its process is gone.
-        let is_gone = !(is_region || cx.image.is_alive(leader))
+        let is_leader_process_gone = !(is_region || cx.image.is_alive(leader))
             || (fetcher.leader_broker_epoch, &fetcher.leader_address) != (broker_epoch, &address);
-        let is_unwanted = |of| {
-            (of == channel && (is_gone || fetcher.partitions.is_empty()))
-                || (of == Channel::Acknowledgements && is_gone)
+        let should_close = |of| {
+            (of == channel && (is_leader_process_gone || fetcher.partitions.is_empty()))
+                || (of == Channel::Acknowledgements && is_leader_process_gone)
         };
-        cx.links.disconnect(&|to, of| *to == fetcher.leader_address && is_unwanted(of));
+        cx.links.disconnect(&|to, of| *to == fetcher.leader_address && should_close(of));
         (fetcher.leader_address, fetcher.leader_broker_epoch) = (address, broker_epoch);
     }
 
@@ -163,7 +163,7 @@ impl Fetchers {
             fetcher.partitions.remove(&key);
             fetcher.positions_to_refresh.remove(&key);
             if changes_queue && !fetcher.partitions.is_empty() {
-                fetcher.session.leave(key);
+                fetcher.session.remove_pipelined(key);
             } else {
                 fetcher.session.set_position(key, None);
             }
@@ -175,7 +175,7 @@ impl Fetchers {
         fetcher.positions_to_refresh.insert(key);
         let old_epoch = fetcher.partitions.insert(key, epoch);
         if changes_queue {
-            fetcher.join(key);
+            fetcher.take_over_partition(key);
         } else if old_epoch != Some(epoch) {
             // The new metadata may have removed the cause of earlier failures.
             (fetcher.backoff_ms, fetcher.backoff_until_ms) = (0, 0);

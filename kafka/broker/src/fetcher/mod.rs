@@ -83,7 +83,7 @@ pub(crate) struct Fetchers {
     schedulers: HashMap<i32, Scheduler>,
     durable_acks: DurableAcks,
     /// The leaders that lack the inter-broker listener. Each has been logged once.
-    without_listener: BTreeSet<i32>,
+    leaders_without_listener: BTreeSet<i32>,
     /// The partitions that may belong to another fetcher now.
     to_assign: BTreeSet<PartitionKey>,
     /// Any partition may belong to another fetcher now, because the brokers or the primary region's leaders have changed.

@@ -122,7 +122,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             plan = plan.with_window(scheduler.limits(queue));
             // A partition that was just added must not wait behind delayed fetches, so they are interrupted. With a
             // backlog, fetches are not delayed anyway.
-            if fetcher.session.has_queued_join() && !scheduler.is_backlogged(queue) {
+            if fetcher.session.has_queued_addition() && !scheduler.is_backlogged(queue) {
                 fetcher.stop_pipelining();
             }
         }
@@ -241,12 +241,12 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     /// queued fetches (`connections::follower_wait`).
     fn interrupt_if_outdated(&mut self, channel: Channel, fetcher: &mut Fetcher, plan: &FetchPlan) {
         // A partition that was left out of these fetches, such as during a truncation, can be fetched again once it has progressed.
-        let is_left_out = |partition: &PartitionKey| {
+        let is_omitted = |partition: &PartitionKey| {
             fetcher.partitions.contains_key(partition)
                 && !fetcher.session.is_in_last_request(partition)
                 && !fetcher.session.is_newly_added(partition)
         };
-        if self.progressed.iter().any(is_left_out) {
+        if self.progressed.iter().any(is_omitted) {
             fetcher.stop_pipelining();
         }
 

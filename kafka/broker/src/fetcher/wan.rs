@@ -56,13 +56,13 @@ impl Fetchers {
 
 impl Fetcher {
     /// Takes over a partition from another queue, if possible without draining the pipeline.
-    pub(super) fn join(&mut self, key: PartitionKey) {
+    pub(super) fn take_over_partition(&mut self, key: PartitionKey) {
         if self.session.is_in_last_request(&key) {
             // The partition is still in the leader's session, so the leader will not resend the data that was ignored while it was away.
             self.session.force_full_fetch();
             self.stop_pipelining();
         } else {
-            self.session.join(key);
+            self.session.add_pipelined(key);
         }
     }
 }

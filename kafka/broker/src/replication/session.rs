@@ -29,13 +29,13 @@ struct Entry {
     sent: Option<FetchPartition>,
     /// The position from which the next response was read. Only its [`offset_and_epochs`] is kept up to date.
     expected: Option<FetchPartition>,
-    /// The sequence number of the request with which the partition [joined](FetchSessionHandler::join) the pipeline; otherwise 0.
-    joined_at: u64,
+    /// The sequence number of the request with which the partition [joined](FetchSessionHandler::add_pipelined) the pipeline; otherwise 0.
+    added_at_seq: u64,
 }
 
 impl Entry {
     fn expects_desired_position(&self) -> bool {
-        self.joined_at == UNSENT
+        self.added_at_seq == UNSENT
             || self.desired.as_ref().map(offset_and_epochs) == self.expected.as_ref().map(offset_and_epochs)
     }
 }
@@ -62,8 +62,8 @@ pub(crate) struct FetchSessionHandler {
     in_flight: usize,
     /// The number of requests that have ended. Sequence numbers start at 1, so it is also that of the last one.
     ended_count: u64,
-    /// The highest `Entry::joined_at`.
-    last_joined_at: u64,
+    /// The highest `Entry::added_at_seq`.
+    last_added_at_seq: u64,
     /// The last request was a full fetch.
     is_full_fetch: bool,
     last_response_had_records: bool,
@@ -85,28 +85,28 @@ impl FetchSessionHandler {
     }
 
     /// Lets the next request add the partition even if it is pipelined, so that the pipeline need not drain first.
-    pub(crate) fn join(&mut self, key: PartitionKey) {
+    pub(crate) fn add_pipelined(&mut self, key: PartitionKey) {
         let entry = self.entries.entry(key).or_default();
         assert!(entry.sent.is_none(), "{key:?} is still in the leader's session");
-        (entry.joined_at, self.last_joined_at) = (UNSENT, UNSENT);
+        (entry.added_at_seq, self.last_added_at_seq) = (UNSENT, UNSENT);
         self.dirty.insert(key);
     }
 
     /// Lets the next request remove the partition even if it is pipelined. The partition's responses in flight are ignored.
-    pub(crate) fn leave(&mut self, key: PartitionKey) {
+    pub(crate) fn remove_pipelined(&mut self, key: PartitionKey) {
         self.set_position(key, None);
         self.entries.entry(key).and_modify(|entry| entry.expected = None);
     }
 
     /// Whether a partition has joined behind a request that is still in flight.
-    pub(crate) fn has_queued_join(&self) -> bool {
-        self.in_flight > 0 && self.last_joined_at > self.ended_count + 1
+    pub(crate) fn has_queued_addition(&self) -> bool {
+        self.in_flight > 0 && self.last_added_at_seq > self.ended_count + 1
     }
 
     /// Whether the partition was added to this fetch session after the most recently completed request was sent. This
     /// is unrelated to joining the ISR.
     pub(crate) fn is_newly_added(&self, key: &PartitionKey) -> bool {
-        self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
+        self.entries.get(key).is_some_and(|entry| entry.added_at_seq > self.ended_count)
     }
 
     /// The partition's position for the next request.
@@ -154,7 +154,7 @@ impl FetchSessionHandler {
         self.has_failed = false;
 
         let sequence = self.ended_count + self.in_flight as u64;
-        self.last_joined_at = self.last_joined_at.min(sequence);
+        self.last_added_at_seq = self.last_added_at_seq.min(sequence);
 
         let (mut listed, mut forgotten) = (Positions::new(), Vec::new());
         for key in std::mem::take(&mut self.dirty) {
@@ -167,10 +167,10 @@ impl FetchSessionHandler {
             entry.sent.clone_from(&entry.desired);
 
             // A pipelined request is read from where the previous response ends, except for a partition that it adds.
-            if !is_pipelined || entry.joined_at == UNSENT {
+            if !is_pipelined || entry.added_at_seq == UNSENT {
                 entry.expected.clone_from(&entry.desired);
             }
-            entry.joined_at = entry.joined_at.min(sequence);
+            entry.added_at_seq = entry.added_at_seq.min(sequence);
             assert!(entry.expects_desired_position(), "{key:?}: a request is pipelined behind another position");
             if entry.desired.is_none() {
                 self.entries.remove(&key);
@@ -210,7 +210,7 @@ impl FetchSessionHandler {
     /// `data` must be ignored.
     pub(crate) fn advance(&mut self, key: &PartitionKey, data: &PartitionData<'_>) -> Option<FetchPartition> {
         let entry =
-            self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.joined_at <= self.ended_count)?;
+            self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.added_at_seq <= self.ended_count)?;
         let expected = entry.expected.as_mut().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
         self.dirty.insert(*key);
         let sent_position = expected.clone();
@@ -326,14 +326,16 @@ mod tests {
         respond(session, &[]);
         session.build_request();
 
-        session.leave(KEY);
+        session.remove_pipelined(KEY);
         assert_eq!(session.build_request().forgotten_topics_data.len(), 1);
-        session.join(KEY);
+        session.add_pipelined(KEY);
         session.set_position(KEY, at(5));
-        assert!(session.expects_desired_positions() && session.build_request().continues && session.has_queued_join());
+        assert!(
+            session.expects_desired_positions() && session.build_request().continues && session.has_queued_addition()
+        );
 
         assert_eq!([respond(session, &batch(0)), respond(session, &[])], [None, None]);
-        assert!(!session.has_queued_join());
+        assert!(!session.has_queued_addition());
         assert_eq!(respond(session, &batch(5)), Some(5));
     }
 

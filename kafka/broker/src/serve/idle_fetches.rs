@@ -63,7 +63,7 @@ impl<S: Storage> Broker<S> {
             Body::Fired(fired) => self.handle_fired_watches(fired),
             Body::Join(joins) => {
                 for (reply_to, key, params) in joins {
-                    self.partitions.join_fetch(reply_to, key, params);
+                    self.partitions.add_to_delayed_fetch(reply_to, key, params);
                 }
                 self.drain_partitions();
             }

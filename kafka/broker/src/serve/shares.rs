@@ -52,7 +52,7 @@ impl<S: Storage> Broker<S> {
             } else {
                 self.effects.push_back(Effect::Send { to, msg: ShardMessage::Share(SharePayload(Box::new(message))) });
             }
-        } else if let Some(partition) = self.partitions.poll_changed_for_sharing() {
+        } else if let Some(partition) = self.partitions.poll_changed_for_share_groups() {
             self.with_share_leader(|leader, cx| leader.handle_change(cx, partition));
         } else if let Some(output) = shares.dead_letters.poll(self.now, &self.image) {
             self.act_on_dead_letters(output);

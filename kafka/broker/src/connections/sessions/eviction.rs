@@ -27,7 +27,8 @@ impl Sessions {
         while !self.memory_of(new).has_room(bytes) {
             let same_kind = self.by_id.iter().filter(|(_, it)| it.is_privileged == new.is_privileged);
             let least_recent = same_kind.min_by_key(|(_, it)| it.last_used_ms);
-            let Some((&victim, _)) = least_recent.filter(|(_, it)| is_old(it.last_used_ms, now_ms)) else {
+            let Some((&victim, _)) = least_recent.filter(|(_, it)| is_past_eviction_age(it.last_used_ms, now_ms))
+            else {
                 self.memory_of(new).warn(now_ms, MemoryLimit::FetchSessions, "a fetch gets no session");
                 return false;
             };
@@ -46,16 +47,17 @@ impl Sessions {
             return true;
         }
 
-        let unused =
-            same_kind().filter(|(_, it)| is_old(it.last_used_ms, now_ms)).min_by_key(|(_, it)| it.last_used_ms);
-        let smaller =
-            same_kind().filter(|(_, it)| !has_room && is_old(it.created_ms, now_ms) && it.len() < partition_count);
+        let unused = same_kind()
+            .filter(|(_, it)| is_past_eviction_age(it.last_used_ms, now_ms))
+            .min_by_key(|(_, it)| it.last_used_ms);
+        let smaller = same_kind()
+            .filter(|(_, it)| !has_room && is_past_eviction_age(it.created_ms, now_ms) && it.len() < partition_count);
         let Some((&victim, _)) = unused.or_else(|| smaller.min_by_key(|(_, it)| it.len())) else { return has_room };
         self.remove(victim);
         true
     }
 }
 
-fn is_old(since_ms: u64, now_ms: u64) -> bool {
+fn is_past_eviction_age(since_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(since_ms) > SESSION_EVICTION_MS
 }

@@ -73,13 +73,13 @@ impl IdleSessions {
 
     /// The sessions of followers that have not fetched within the peer timeout, which is the shortest timeout that
     /// applies to a caught-up follower.
-    fn silent_followers(&self, cluster: &ClusterSettings, now_ms: u64) -> Vec<SessionKey> {
-        let is_silent = |session: &IdleSession| {
+    fn timed_out_follower_sessions(&self, cluster: &ClusterSettings, now_ms: u64) -> Vec<SessionKey> {
+        let has_timed_out = |session: &IdleSession| {
             // The fetch that created the first watch may have waited for up to `replica.fetch.wait.max.ms`.
             let first_fetch_ms = session.created_ms.saturating_sub(cluster.replica_fetch_wait_max_ms);
             session.is_follower && now_ms >= session.heartbeat_ms.max(first_fetch_ms) + cluster.peer_timeout_ms()
         };
-        self.by_key.iter().filter(|(_, session)| is_silent(session)).map(|(key, _)| *key).collect()
+        self.by_key.iter().filter(|(_, session)| has_timed_out(session)).map(|(key, _)| *key).collect()
     }
 }
 
@@ -109,7 +109,7 @@ impl<S: Storage> Partitions<S> {
 
     /// Adds a partition whose watch has fired to a fetch that is already delayed. That request may be older than the change, so it
     /// does not count as a follower's acknowledgement.
-    pub(crate) fn join_fetch(&mut self, reply_to: ReplyTo, key: PartitionKey, mut params: FetchParams) {
+    pub(crate) fn add_to_delayed_fetch(&mut self, reply_to: ReplyTo, key: PartitionKey, mut params: FetchParams) {
         let Some(partition) = self.table.get(&key) else {
             return self.fail_fetch(reply_to, self.not_open_error());
         };
@@ -126,7 +126,7 @@ impl<S: Storage> Partitions<S> {
     /// Fires the watches of followers that have stopped fetching, which brings their partitions back into the replica
     /// check. Firing them earlier would add work to a broker that is merely slow.
     pub(in crate::partition) fn expire_idle_watches(&mut self, cluster: &ClusterSettings) {
-        for session in self.idle_sessions.silent_followers(cluster, self.now_ms) {
+        for session in self.idle_sessions.timed_out_follower_sessions(cluster, self.now_ms) {
             self.idle_sessions.watch_ids(session).into_iter().for_each(|id| self.fire_idle_watch(session, id));
         }
     }
@@ -168,9 +168,9 @@ impl<S: Storage> Partitions<S> {
             let invalid = due.filter(|watch| !watch.is_valid(&mut self.store, partition));
             let invalid = Vec::from_iter(invalid.map(|watch| (watch.session, watch.id)));
 
-            let has_others = invalid.len() < watches.len();
+            let has_remaining_watches = invalid.len() < watches.len();
             invalid.into_iter().for_each(|(session, id)| self.fire_idle_watch(session, id));
-            if has_others {
+            if has_remaining_watches {
                 self.table.subscribe(Subscriber::IdleWatches, &key);
             }
         }

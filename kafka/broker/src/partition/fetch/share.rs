@@ -68,7 +68,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Recompresses the batches that clients cannot read, and gives the aborted transactions their exact ranges.
-    pub(crate) fn prepare_for_sharing(
+    pub(crate) fn prepare_share_fetch_result(
         &mut self,
         key: PartitionKey,
         params: &FetchParams,
@@ -88,15 +88,15 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Makes [`Partitions::poll_changed_for_sharing`] return the partition after its next change.
-    pub(crate) fn watch_for_sharing(&mut self, key: PartitionKey) {
+    /// Makes [`Partitions::poll_changed_for_share_groups`] return the partition after its next change.
+    pub(crate) fn watch_for_share_groups(&mut self, key: PartitionKey) {
         // Subscribing would discard a change that other groups have not seen.
         if !self.table.changed(Subscriber::Shares).contains(&key) {
             self.table.subscribe(Subscriber::Shares, &key);
         }
     }
 
-    pub(crate) fn poll_changed_for_sharing(&mut self) -> Option<PartitionKey> {
+    pub(crate) fn poll_changed_for_share_groups(&mut self) -> Option<PartitionKey> {
         self.table.pop_changed(Subscriber::Shares)
     }
 }

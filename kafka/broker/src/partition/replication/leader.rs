@@ -74,9 +74,9 @@ impl<S: Storage> Partitions<S> {
             // A follower that stops fetching is removed from the ISR only after a leadership handover has had time to
             // happen. The timeout grows with `replica.lag.time.max.ms`, because on a slow link one response can take
             // long to arrive.
-            let silence_ms_max =
+            let fetch_timeout_ms =
                 (cluster.replica_lag_time_max_ms / 5).max(cluster.peer_timeout_ms() + 2 * REPLICA_CHECK_MS);
-            leader.mark_unreachable_followers(if can_hand_over { silence_ms_max } else { u64::MAX }, self.now_ms);
+            leader.mark_unreachable_followers(if can_hand_over { fetch_timeout_ms } else { u64::MAX }, self.now_ms);
 
             let (high_watermark, log_end) = (partition.offsets.high_watermark(), partition.offsets.log_end());
             let Some(followers) = leader.propose_isr(high_watermark, log_end, lag_ms_max, self.now_ms) else {

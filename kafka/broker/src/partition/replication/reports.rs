@@ -87,8 +87,8 @@ impl<S: Storage> Partitions<S> {
 
             let is_in_isr = state.isr.contains(&me);
             // The ISR has `min.insync.replicas` members without this replica.
-            let is_spare = state.isr.len() - usize::from(is_in_isr) >= topic.min_isr(state);
-            if partition.disk.is_full() && is_spare && !is_in_isr {
+            let others_meet_min_isr = state.isr.len() - usize::from(is_in_isr) >= topic.min_isr(state);
+            if partition.disk.is_full() && others_meet_min_isr && !is_in_isr {
                 partition.disk.stay_out_of_isr();
             } else {
                 partition.disk.allow_isr_membership();
@@ -107,11 +107,11 @@ impl<S: Storage> Partitions<S> {
                     continue;
                 }
                 Kind::Log(log_state(&self.store, partition, image))
-            } else if partition.disk.cannot_append() && is_spare && is_in_isr {
+            } else if partition.disk.cannot_append() && others_meet_min_isr && is_in_isr {
                 marks::reached!("follower: a replica that cannot write asked to leave the ISR");
                 Kind::LeaveIsr
-            } else if hands_over_unreachable(partition, key.index, state, me, now_ms, cluster)
-                || (state.leader == me && state.isr.len() > 1 && hands_over_damaged(partition, now_ms))
+            } else if requests_handover_if_unreachable(partition, key.index, state, me, now_ms, cluster)
+                || (state.leader == me && state.isr.len() > 1 && requests_handover_if_damaged(partition, now_ms))
             {
                 Kind::HandOver
             } else if is_intact {
@@ -163,7 +163,7 @@ fn log_state<S: Storage>(store: &S, partition: &Partition<S::Chunk>, image: &Met
 }
 
 /// Whether a leader that cannot repair its log requests a handover. Consumers and new replicas cannot read past its damage.
-fn hands_over_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
+fn requests_handover_if_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
     if !partition.repair.is_failing_locally() {
         return false;
     }
@@ -174,7 +174,7 @@ fn hands_over_damaged<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
 
 /// Whether a leader that no follower fetches from requests a handover. Followers that are still in the ISR or the ELR
 /// can reach the controller but not this leader, so the fault is probably the leader's.
-fn hands_over_unreachable<C>(
+fn requests_handover_if_unreachable<C>(
     partition: &mut Partition<C>,
     index: i32,
     state: &PartitionImage,

@@ -161,7 +161,7 @@ impl SharePartition {
                 acquisition.budget.bytes_min = 0;
                 break;
             };
-            cx.partitions.prepare_for_sharing(key, &ask, &mut fetched);
+            cx.partitions.prepare_share_fetch_result(key, &ask, &mut fetched);
             let Some(Ok((first, _))) = fetched.chunks.first().map(|piece| BatchView::parse(piece)) else {
                 (error, self.backoff_until_ms) = (fetched.code, now_ms + BACKOFF_MS);
                 break;
@@ -299,7 +299,7 @@ impl SharePartition {
             if self.is_first_woken {
                 cx.outbox.push_back((shard, ShareMessage::Wake(request)));
             } else {
-                cx.partitions.watch_for_sharing(self.key.partition);
+                cx.partitions.watch_for_share_groups(self.key.partition);
             }
         }
 

@@ -135,7 +135,7 @@ fn a_share_group_gets_the_aborted_transactions_of_the_block() {
 
     let (partitions, params) = (&mut rig.world.brokers[0].partitions, FetchParams::of_leader(0, 1 << 20, true));
     let mut result = partitions.read_from_memory(rig.key, &params).unwrap();
-    partitions.prepare_for_sharing(rig.key, &params, &mut result);
+    partitions.prepare_share_fetch_result(rig.key, &params, &mut result);
     assert_eq!(result.aborted, aborted);
 }
 

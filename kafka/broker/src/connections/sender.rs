@@ -13,13 +13,14 @@ const FETCH_FROM_FOLLOWER_SINCE: i16 = 11;
 /// From this version on, a follower sends its broker epoch (KIP-903).
 pub(crate) const REPLICA_STATE_SINCE: i16 = 15;
 
-/// A session keeps its consumer's rack, so a longer one is ignored. Kafka's strings have the same limit.
+/// A longer rack id is ignored, because a fetch session keeps it in memory. Kafka's strings have the same limit.
 const RACK_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The replica id of an observer, which is a partition leader in a follower region. It reads up to the high watermark, is never in the
 /// ISR, and may pipeline its fetches.
 pub(crate) const OBSERVER: i32 = -7_000;
-/// The rack id by which an observer marks the fetches of its quiet queue. Release 0.2 ignores it.
+/// The rack id by which an observer marks its fetches for low-traffic partitions (its quiet queue). Release 0.2 ignores
+/// it.
 pub(crate) const QUIET_RACK: &str = "quiet";
 
 /// The sender of a Fetch request.
@@ -86,7 +87,7 @@ impl FetchSender {
                 };
                 Ok(FetchClient::Consumer { preferred_replica: state.isr.iter().copied().find(is_preferred_replica) })
             }
-            // The fetch is from an earlier process of that broker.
+            // The broker epoch is stale: the follower has restarted since it sent this fetch.
             FetchSender::Replica { id, broker_epoch }
                 if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) =>
             {

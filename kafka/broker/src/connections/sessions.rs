@@ -61,7 +61,8 @@ pub(crate) struct Sessions {
     privileged_slots: usize,
     /// For consumers: this shard's share of `fetch.sessions.bytes.max`.
     pub(crate) memory: Pool,
-    /// The same amount again for share sessions. Their clients cannot do without a session, so they must not compete with consumers.
+    /// The same amount again for share sessions. Share consumers cannot fetch without a session, so they must not
+    /// compete with consumers.
     pub(crate) share_memory: Pool,
     /// Half that amount for the share partitions that this shard leads.
     pub(crate) share_partition_memory: Pool,
@@ -177,8 +178,8 @@ impl Sessions {
         }
         session.charge.resize(bytes);
 
-        // A heartbeat notifies the owners of the idle partitions that the follower has fetched. It follows the unwatch commands from
-        // above, so it does not count for partitions whose position has changed.
+        // A heartbeat tells the shards that own the idle partitions that the follower has fetched. It is queued after
+        // the `Unwatch` commands of this request, so it does not count for partitions whose position has changed.
         if let FetchSender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
         }

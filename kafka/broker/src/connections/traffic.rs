@@ -8,7 +8,7 @@ use crate::io::{Origin, ShardId};
 /// The bytes that each request counts in addition to its records, because every message between shards has a fixed cost.
 pub(crate) const REQUEST_BYTES: u64 = 1 << 10;
 
-/// The share of a window's bytes that one shard must have.
+/// The percentage of a window's bytes that one shard must account for before the connection moves to it.
 const SHARE_PERCENT: u64 = 90;
 
 /// The bytes of the current window. Only the shard of the window's first request is counted separately.

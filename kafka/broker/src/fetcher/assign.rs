@@ -40,7 +40,7 @@ impl Fetchers {
             return;
         }
 
-        // Fetcher numbers are freed first, so that the partitions that need one fill the gaps.
+        // Outdated assignments are released first, so that new ones are balanced against the remaining load.
         for key in &keys {
             let (followed, observed) = (followed_leader(cx, *key), observed_leader(cx, primary, *key));
             self.numbers.retain(key, followed);
@@ -133,7 +133,8 @@ impl Fetchers {
         has_address
     }
 
-    /// Points a fetcher at its leader's current process, and closes the connections that it no longer needs.
+    /// Updates a fetcher with its leader's current address and broker epoch, and closes the connections that it no
+    /// longer needs.
     fn update_connection(&mut self, cx: &mut Context<'_>, primary: Option<&Peer>, key @ (leader, channel): FetcherKey) {
         let address = leader_address(cx, primary, key).unwrap_or_default();
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
@@ -155,7 +156,8 @@ impl Fetchers {
     fn assign(&mut self, key: PartitionKey, assignment: Option<Assignment>) {
         let old = self.by_partition.remove(&key).filter(|old| assignment.is_none_or(|(new, _)| new != *old));
 
-        // A move between two WAN queues of one leader is frequent, and must not drain their pipelines.
+        // Moves between two cross-region fetchers (WAN queues) of one leader are frequent, and must not drain their
+        // pipelines.
         let changes_queue = old.zip(assignment).is_some_and(|(old, (new, _))| {
             old.0 == new.0 && old.1.cross_region_queue().is_some() && new.1.cross_region_queue().is_some()
         });

@@ -71,13 +71,13 @@ pub(crate) enum FetchCall {
 /// The replica fetchers of one shard.
 ///
 /// Calling order: report changes with [`Fetchers::reassign`] and [`Fetchers::apply_image`], and responses with
-/// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per tick of the broker.
+/// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per `Input::Tick`.
 #[derive(Debug, Default)]
 pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// The inverse of all `Fetcher::partitions`.
     by_partition: FxHashMap<PartitionKey, FetcherKey>,
-    /// Which of a leader's `num.replica.fetchers` fetchers each partition uses.
+    /// Which of a leader's `num.replica.fetchers` fetchers each partition uses: Kafka's fetcher id.
     numbers: FetcherNumbers,
     /// For each leader in the primary region: which WAN queue each partition uses, and how much each queue may request.
     schedulers: HashMap<i32, Scheduler>,
@@ -199,7 +199,7 @@ fn ping() -> Call {
     Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) }
 }
 
-/// Wraps a request that has its replica id in `replica_state`, and moves the id if the leader needs an older version.
+/// Wraps a request that has its replica id in `replica_state`. Below Fetch v15, the id moves to `replica_id`.
 fn fetch_call(request: FetchRequest<'static>) -> Call {
     Call::with_version_adapter(request, |request, version| {
         if version < REPLICA_STATE_SINCE {

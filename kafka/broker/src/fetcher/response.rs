@@ -95,7 +95,7 @@ impl Fetchers {
         let (leader, channel) = key;
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
 
-        // A queue that has become empty closes its own connection, which says nothing about the primary region.
+        // A fetcher without partitions closes its own connection. That failure says nothing about the primary region.
         if let Some(queue) = channel.cross_region_queue().filter(|_| !fetcher.partitions.is_empty()) {
             self.needs_region_refresh = true;
             self.schedulers.entry(leader).and_modify(|scheduler| scheduler.handle_failure(queue));

@@ -1,7 +1,8 @@
 //! Sends a fetcher's requests, with one function for each kind of leader.
 //!
-//! A delayed fetch waits only for the partitions that it has. When a fetcher gets a new partition, or a position changes, its fetches
-//! in flight are outdated, and each kind of leader needs a different way to end them early.
+//! A fetch that the leader has delayed waits only for the partitions that it requested. When a fetcher gets a new
+//! partition, or a position changes, its fetches in flight are outdated, and each kind of leader needs a different way
+//! to end them early.
 
 use super::plan::{FetchConfig, FetchPlan, Source};
 use super::state::{Fetcher, Pipeline};
@@ -44,7 +45,8 @@ pub(super) struct FetchRound<'a, 'cx, S: Storage> {
     partitions: &'a mut Partitions<S>,
     timer: &'a mut Timer,
     throttle: &'a Throttle,
-    /// The replicas that have progressed since the last round, such as by a truncation, or a higher durable or log start offset.
+    /// The follower replicas whose state has changed since the last round, such as by a truncation, or by a higher
+    /// durable offset or log start offset.
     progressed: &'a BTreeSet<PartitionKey>,
     config: FetchConfig,
     this_replica: ReplicaState,
@@ -174,7 +176,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             return;
         }
 
-        // Two consecutive fetches are never abandoned, or frequent changes could keep any from getting a response.
+        // The fetch after an abandoned one always runs to completion. Otherwise frequent changes could starve the
+        // fetcher.
         let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
         fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
         fetcher.awaiting_response_since_ms.get_or_insert(now_ms);
@@ -240,7 +243,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     /// Makes a Ringlog leader complete the fetches in flight if they are outdated. It sends ApiVersions, which overtakes
     /// queued fetches (`connections::follower_wait`).
     fn interrupt_if_outdated(&mut self, channel: Channel, fetcher: &mut Fetcher, plan: &FetchPlan) {
-        // A partition that was left out of these fetches, such as during a truncation, can be fetched again once it has progressed.
+        // The fetches in flight may omit a partition, for example one that was truncating. Once its state changes, it
+        // may be ready to fetch, so they are outdated.
         let is_omitted = |partition: &PartitionKey| {
             fetcher.partitions.contains_key(partition)
                 && !fetcher.session.is_in_last_request(partition)

@@ -58,7 +58,8 @@ impl Fetcher {
     /// Takes over a partition from another queue, if possible without draining the pipeline.
     pub(super) fn take_over_partition(&mut self, key: PartitionKey) {
         if self.session.is_in_last_request(&key) {
-            // The partition is still in the leader's session, so the leader will not resend the data that was ignored while it was away.
+            // The partition is still in the leader's session, so the leader will not resend the data that this fetcher
+            // ignored while another one had the partition.
             self.session.force_full_fetch();
             self.stop_pipelining();
         } else {

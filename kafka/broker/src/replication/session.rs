@@ -27,9 +27,11 @@ struct Entry {
     desired: Option<FetchPartition>,
     /// The position that the leader has from the last request.
     sent: Option<FetchPartition>,
-    /// The position from which the next response was read. Only its [`offset_and_epochs`] is kept up to date.
+    /// The position from which the leader reads the next response to arrive. Only its [`offset_and_epochs`] is kept up
+    /// to date.
     expected: Option<FetchPartition>,
-    /// The sequence number of the request with which the partition [joined](FetchSessionHandler::add_pipelined) the pipeline; otherwise 0.
+    /// The sequence number of the request that added the partition after [`FetchSessionHandler::add_pipelined`];
+    /// otherwise 0.
     added_at_seq: u64,
 }
 
@@ -98,13 +100,12 @@ impl FetchSessionHandler {
         self.entries.entry(key).and_modify(|entry| entry.expected = None);
     }
 
-    /// Whether a partition has joined behind a request that is still in flight.
+    /// Whether the request that adds a partition has to wait behind an earlier one that is still in flight.
     pub(crate) fn has_queued_addition(&self) -> bool {
         self.in_flight > 0 && self.last_added_at_seq > self.ended_count + 1
     }
 
-    /// Whether the partition was added to this fetch session after the most recently completed request was sent. This
-    /// is unrelated to joining the ISR.
+    /// Whether the partition was added to this fetch session after the most recently completed request was sent.
     pub(crate) fn is_newly_added(&self, key: &PartitionKey) -> bool {
         self.entries.get(key).is_some_and(|entry| entry.added_at_seq > self.ended_count)
     }

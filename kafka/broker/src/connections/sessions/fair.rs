@@ -1,11 +1,12 @@
 //! Start-time fair queuing for a follower region's session, so that backlogged partitions get equal bytes whatever their batch sizes.
 //!
-//! Each partition has a tag that grows by the bytes that it is sent, and the lowest tag is read first.
+//! Each partition has a tag, its virtual start time, which grows by the bytes sent for it. The partition with the
+//! lowest tag is read first.
 
 use super::TopicPartition;
 use std::collections::BTreeMap;
 
-/// Bytes that a new or idle partition is sent ahead of the backlogged ones.
+/// How many bytes a new or idle partition may send before it has to queue with the backlogged ones.
 const CREDIT_BYTES: i64 = 64 << 10;
 /// The limit on the bytes that a partition is charged for traffic from before the link was saturated.
 const DEBT_BYTES_MAX: i64 = 256 << 10;
@@ -15,8 +16,8 @@ pub(crate) struct FairQueue {
     tags: BTreeMap<TopicPartition, i64>,
     /// The tag that the backlogged partitions have reached.
     virtual_time: i64,
-    /// A backlogged partition that got nothing, because lighter ones preceded it and only the first batch of a response may exceed the
-    /// limit. It is read first next time.
+    /// A backlogged partition that got no records, because partitions with little traffic preceded it and only the
+    /// first batch of a response may exceed the limit. It is read first next time.
     skipped: Option<TopicPartition>,
 }
 

@@ -82,8 +82,8 @@ pub(crate) struct FetchOutcome {
     pub(crate) has_records: bool,
     /// For a follower: where those records end. A pipelined fetch continues there.
     pub(crate) records_end: Option<OffsetAndEpoch>,
-    /// The result has an error, a diverging epoch or an urgent update. This response and the next one include the partition, so that the
-    /// client also sees the condition end.
+    /// The result has an error, a diverging epoch or an update that must not be delayed (`FetchResult::is_urgent`).
+    /// This response and the next one include the partition, so that the client also sees the condition end.
     pub(crate) must_respond: bool,
 }
 

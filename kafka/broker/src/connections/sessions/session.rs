@@ -54,7 +54,7 @@ pub(crate) struct Session {
     /// In the order of reading. A partition that returns records moves to the end, so that full responses do not starve the others.
     active: BTreeMap<u64, TopicPartition>,
     next_read_order: u64,
-    /// Overrides that order for a follower region's bulk queue.
+    /// Overrides that order for an observer's session of high-traffic partitions.
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
     /// The active partitions that may become idle after the current response.
@@ -105,8 +105,9 @@ impl Session {
                 position.high_watermark = position.high_watermark.max(cached.high_watermark);
             } else {
                 cached.records_end = None;
-                // A quiet queue withholds a large backlog, such as after the observer has truncated. The response must still include the
-                // partition, because only that makes the observer move it to a bulk queue.
+                // An observer's fetch for low-traffic partitions gets no records of a partition that is far behind,
+                // such as after a truncation. The response must still include the partition, so that the observer sees
+                // the lag and moves it to a bulk queue.
                 cached.sent.take_if(|sent| is_quiet_queue && position.fetch_offset.0 < sent.high_watermark);
             }
             Some((partition.clone(), position))

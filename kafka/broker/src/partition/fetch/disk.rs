@@ -25,7 +25,7 @@ pub(in crate::partition) enum DiskRead<C> {
         reply_to: ReplyTo,
         key: PartitionKey,
         params: ListOffsetsParams,
-        /// No record below this offset is the result.
+        /// The search has ruled out all records below this offset.
         from: Offset,
     },
     Replay(LogId),
@@ -35,7 +35,7 @@ pub(in crate::partition) enum DiskRead<C> {
 }
 
 /// Decides whether an empty read means that the offsets have no records, because compaction or a repair has dropped
-/// them. Uploads to remote storage and the backup skip such offsets for good.
+/// them. Uploads to remote storage and the backup skip such offsets permanently.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::partition) struct GapCheck {
     /// The whole range was durable before the read. After a write failure, storage does not return non-durable records,

@@ -85,7 +85,8 @@ impl IdleSessions {
 
 impl<S: Storage> Partitions<S> {
     pub(crate) fn handle_watch_command(&mut self, session: SessionKey, command: WatchCommand) {
-        // A heartbeat must not count for a partition that has changed before it.
+        // Fire invalid watches first, so that a heartbeat does not mark the follower as caught up on a partition that
+        // has changed.
         self.check_idle_watches();
         match command {
             WatchCommand::Watch(id, key, fetch) => self.add_idle_watch(key, IdleWatch { session, id, fetch }),
@@ -123,8 +124,8 @@ impl<S: Storage> Partitions<S> {
         self.delayed_fetches.wake(reply_to, key);
     }
 
-    /// Fires the watches of followers that have stopped fetching, which brings their partitions back into the replica
-    /// check. Firing them earlier would add work to a broker that is merely slow.
+    /// Fires the watches of followers that have stopped fetching, so that the periodic replica check sees their
+    /// partitions again and can shrink the ISR. Firing them earlier would add work to a broker that is merely slow.
     pub(in crate::partition) fn expire_idle_watches(&mut self, cluster: &ClusterSettings) {
         for session in self.idle_sessions.timed_out_follower_sessions(cluster, self.now_ms) {
             self.idle_sessions.watch_ids(session).into_iter().for_each(|id| self.fire_idle_watch(session, id));
@@ -162,7 +163,8 @@ impl<S: Storage> Partitions<S> {
             let Some(partition) = self.table.get(&key) else { continue };
             let watches = partition.purgatory.idle_watches();
 
-            // Followers get all appends of a turn together, so their watches wait for `wake_followers`.
+            // Followers get all appends since the last `Input::Tick` together, so their watches wait for
+            // `wake_followers`.
             let awaits_follower_wake = self.followers_to_wake.contains(&key);
             let due = watches.iter().filter(|watch| !awaits_follower_wake || watch.follower().is_none());
             let invalid = due.filter(|watch| !watch.is_valid(&mut self.store, partition));

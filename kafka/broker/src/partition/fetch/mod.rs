@@ -113,7 +113,8 @@ impl<S: Storage> Partitions<S> {
             Ok(LogRead::Done(result)) => self.send_fetch_result(reply_to, params, result, budget),
             Ok(LogRead::Remote(range, result)) => self.fetch_remote(reply_to, key, params, range, result, budget),
             Ok(LogRead::NeedsDisk(log, range, result)) => {
-                // The read could wait for memory that an earlier read of this fetch holds until the response is sent.
+                // Waiting for memory could deadlock: an earlier read of this fetch holds its memory until the response
+                // is sent.
                 let must_not_wait_for_memory = budget.has_disk_read;
                 // A read that failed last time will probably fail again, so it must not use up the other partitions' budget.
                 if !self.table.get(&key).is_some_and(|partition| partition.disk.has_read_failed()) {

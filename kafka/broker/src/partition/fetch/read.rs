@@ -26,7 +26,8 @@ pub(super) fn read_records<S: Storage>(
     check_can_serve(partition, params)?;
     let (offsets, offset) = (&partition.offsets, Offset(params.offset));
 
-    // A client that has diverged gets no records. It must truncate first. Below the log start offset it gets an error instead.
+    // A client whose log has diverged gets no records, because it must truncate first. If its fetch offset is below the
+    // log start offset, it gets an error instead of the diverging epoch.
     let result = result_without_records(store, partition, params);
     if result.diverging_epoch.is_some() && offset >= offsets.log_start() {
         return Ok(LogRead::Done(result));
@@ -134,8 +135,8 @@ pub(in crate::partition) fn add_aborted_transactions<C: Chunk>(
     let Some(end) = last.map(|batch| batch.next_offset()) else { return };
 
     // A region failover may abort transactions that were already committed here, so their offset ranges can overlap,
-    // which some consumers mishandle. A region that has been a follower therefore lists one entry for each batch at
-    // which the consumer must start to skip records.
+    // which some consumers mishandle. A cluster that has ever followed another region therefore lists one entry for
+    // each batch at which the consumer must start to skip records.
     result.aborted = if partition.metadata.has_followed_region() {
         transactions.aborted_runs(&producer_batches(&result.chunks), end)
     } else {

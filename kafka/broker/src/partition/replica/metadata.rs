@@ -17,8 +17,8 @@ pub(crate) struct PartitionMetadata {
     is_being_added: bool,
     /// `unclean.leader.election.enable`.
     allows_unclean_election: bool,
-    /// The metadata has directory assignments (KIP-858). Only then can this replica be reported as lost, which must precede
-    /// setting its log aside.
+    /// The metadata has directory assignments (KIP-858). Only then can this replica be reported as lost, which is
+    /// required before its log is set aside (moved to a `-stray` directory).
     can_set_aside: bool,
     /// Fewer than two other replicas are in sync, so this log is set aside where it would otherwise be deleted.
     may_be_last_intact_copy: bool,
@@ -126,7 +126,8 @@ impl PartitionMetadata {
         generation_of(self.leader_epoch.0) > 0
     }
 
-    /// The first leader epoch of the current generation. Lower epochs belong to records of another region, or of an earlier role.
+    /// The first leader epoch of the current generation. Lower epochs belong to records of another region, or to those
+    /// from before this region last became a primary or a follower.
     pub(crate) fn region_generation_start(&self) -> LeaderEpoch {
         LeaderEpoch(first_epoch(generation_of(self.leader_epoch.0)))
     }

@@ -192,7 +192,8 @@ impl<C> Partition<C> {
 
     /// Discards the state that was derived from the batches at and above `log_end`, which storage has removed.
     pub(super) fn truncate_derived_state(&mut self, log_end: Offset) {
-        // With replication between regions, compaction and DeleteRecords are limited to an offset, which may now be truncated.
+        // With replication between regions, compaction and DeleteRecords stop at a limit, which may now be above the
+        // log end offset.
         self.region.reset_removal_limit();
         self.producers.truncate_to(log_end.0);
         self.snapshots.truncate_to(log_end);

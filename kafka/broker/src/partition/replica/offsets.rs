@@ -24,7 +24,7 @@ use log_types::{LogBounds, LogOffsets};
 /// The broker's copy of a log's offsets. It follows the broker's appends and storage's events, so requests need not query storage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaOffsets {
-    /// Storage's start is only the local one, and the log start offset comes from the remote state file.
+    /// If set, storage knows only the local log start offset. The log start offset comes from the remote state file.
     is_tiered: bool,
     /// The new log start offset, while storage is truncating the log fully.
     full_truncation: Option<Offset>,
@@ -228,7 +228,8 @@ impl ReplicaOffsets {
         self.recovered_end = self.log_end;
     }
 
-    /// The segment files from `lost_segments_start` up to the local log start offset are lost. `None` gives their records up.
+    /// The segment files from `lost_segments_start` up to the local log start offset are lost. `None` accepts the loss
+    /// as permanent.
     pub(crate) fn set_lost_segments_start(&mut self, lost_segments_start: Option<Offset>) {
         self.lost_segments_start = lost_segments_start;
     }

@@ -53,7 +53,8 @@ impl ProducerSnapshots {
     }
 
     pub(crate) fn take(&mut self, producers: &Producers, log_end: Offset) {
-        // A snapshot cannot distinguish a revocation from an ordinary abort, so recovery must read it from the log.
+        // A snapshot cannot distinguish a revocation (the abort marker of a region failover) from an ordinary abort, so
+        // recovery must read it from the log.
         if producers.transactions.has_uncommitted_revocation() {
             return;
         }

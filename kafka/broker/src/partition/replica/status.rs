@@ -37,8 +37,9 @@ pub(crate) enum Role {
     /// A replica is also a follower while the partition has no leader.
     Follower(Follower),
     Leader(Leader),
-    /// A leader whose storage has dropped records that followers may already have. Other records must not get the same offsets in
-    /// the same leader epoch, so it serves nothing until the controller starts a new epoch.
+    /// A leader whose storage has dropped records that followers may already have. Reusing their offsets in the same
+    /// leader epoch would make the logs diverge undetectably, so it serves nothing until the controller starts a new
+    /// epoch.
     SteppingDown(Leader),
 }
 

@@ -39,8 +39,8 @@ impl<S: Storage> Partitions<S> {
         Ok(())
     }
 
-    /// Wakes the followers' delayed fetches for the records that were appended in this turn. They are not durable on the leader
-    /// yet, so all replicas write them in parallel.
+    /// Wakes the followers' delayed fetches for the records that were appended since the last `Input::Tick`. They are
+    /// not durable on the leader yet, so all replicas write them in parallel.
     pub(crate) fn wake_followers(&mut self) {
         for key in std::mem::take(&mut self.followers_to_wake) {
             // `get_mut` marks the partition as changed, so fetch sessions that skip it as idle check it again.

@@ -107,7 +107,8 @@ impl<S: Storage> Partitions<S> {
             || cluster.directory_ids.is_empty()
             || directory_id == Some(&directory_of(state, self.settings.node_id));
 
-        // Storage has no event for the end of a move, or of the verification that a reassignment waits for.
+        // Storage sends no event when a log directory move or a reassignment's log verification ends, so both are
+        // polled.
         state.leader >= 0
             && is_directory_reported
             && !partition.disk.may_be_moving(self.now_ms)

@@ -41,7 +41,8 @@ impl<S: Storage> Partitions<S> {
             let is_lost = self.must_not_lead(partition, image, state)
                 || ((may_replace || partition.status.wants_handover()) && state.isr.iter().any(|id| *id != me));
 
-            // The last leader must not appear to have its records if it comes back with an empty disk.
+            // If the last leader restarts with an empty disk, reporting its directory would suggest that it still has
+            // its records.
             let may_report_directory = state.leader >= 0
                 || !partition.metadata.is_replicated()
                 || partition.offsets.log_end().0 > 0
@@ -60,7 +61,7 @@ impl<S: Storage> Partitions<S> {
         actions
     }
 
-    /// Whether a new copy is the remedy for this replica. A repair in place comes first.
+    /// Whether the log should be replaced by a new copy of the leader's. A repair in place is tried first.
     fn may_replace(&self, key: PartitionKey, partition: &Partition<S::Chunk>, state: &PartitionImage) -> bool {
         let is_needed_in_isr = || {
             partition.metadata.supports_replica_reports()

@@ -86,7 +86,6 @@ impl<S: Storage> Partitions<S> {
             }
 
             let is_in_isr = state.isr.contains(&me);
-            // The ISR has `min.insync.replicas` members without this replica.
             let others_meet_min_isr = state.isr.len() - usize::from(is_in_isr) >= topic.min_isr(state);
             if partition.disk.is_full() && others_meet_min_isr && !is_in_isr {
                 partition.disk.stay_out_of_isr();
@@ -188,7 +187,7 @@ fn requests_handover_if_unreachable<C>(
         Some(leader) if leader.is_isr_silent(for_ms, now_ms) => (handover, HANDOVER_INTERVAL_MS),
         Some(leader) if leader.is_isolated(for_ms, now_ms) => (resignation, RESIGNATION_INTERVAL_MS),
         _ => {
-            // Once replication works again, here or under the successor, the next fault is a new one and need not wait.
+            // Once replication works again, under this leader or the next, the rate limit is reset for the next fault.
             let is_replicating = match partition.status.role() {
                 Role::Leader(leader) | Role::SteppingDown(leader) => leader.has_isr_fetched(),
                 Role::Follower(follower) => follower.has_reached_leader() && state.isr.contains(&me),

@@ -22,8 +22,8 @@ struct FetchedBatch<'a> {
     producer_batch: Option<ProducerBatch>,
     /// The batch starts below the leader's high watermark.
     is_committed: bool,
-    /// The result of [`is_fresh_copy`] before the append. Such a log has no old records that a missed tombstone or a failover
-    /// abort could concern.
+    /// The result of [`is_fresh_copy`] before the append. A fresh copy has no old records, so it cannot be affected by
+    /// a missed tombstone or a failover abort.
     is_log_fresh: bool,
 }
 
@@ -168,7 +168,8 @@ fn stop_appending<S: Storage>(
     }
 }
 
-/// Fails if the two logs differ below their ends, because one of them has been [salvaged](crate::partition::repair::salvage).
+/// Fails if the two logs differ below their ends, because one of them has dropped unreadable batches (a
+/// [salvage](crate::partition::repair::salvage)).
 fn check_data_loss_epoch<C>(
     partition: &mut Partition<C>,
     response: &PartitionData<'_>,
@@ -198,7 +199,7 @@ fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
     partition.offsets.is_locally_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
 }
 
-/// Detects that `batch` has fewer records than there are offsets from the log end to its own end.
+/// Detects offsets without records, as compaction leaves them, between the log end offset and the end of `batch`.
 fn find_gap<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,

@@ -110,7 +110,8 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     }
 
     // Setting the log aside leaves this replica empty until it has copied the leader's. An unclean election could
-    // choose it meanwhile, and lose even the records that both logs share. So such a topic only truncates.
+    // choose it meanwhile, and lose even the records that both logs share. So with unclean elections enabled, the log
+    // is only truncated.
     if loses_committed && log.can_set_aside && !log.allows_unclean_election {
         return Truncation::SetAsideLog;
     }
@@ -158,7 +159,8 @@ pub(super) struct CompactionGap {
     pub(super) may_hide_failover_abort: bool,
     /// The time since the largest timestamp in the log, in milliseconds.
     pub(super) log_age_ms: Option<i64>,
-    /// The ages at which no newer tombstone or marker can have outlived `delete.retention.ms`, whatever the clock skew.
+    /// The values of `log_age_ms` for which no later tombstone or marker can have expired under `delete.retention.ms`,
+    /// allowing for clock skew.
     pub(super) safe_ages_ms: Range<i64>,
 }
 
@@ -166,11 +168,11 @@ impl CompactionGap {
     /// Whether the gap may have held a tombstone or a marker that the log needs. Without it a deleted key would come back, or an
     /// aborted transaction would count as part of its producer's next one.
     ///
-    /// Ringlog's replicas keep both while another replica is out of sync. That does not protect a disk that was
-    /// restored from a backup, a copy that was started under another leader, or a follower of Kafka. The missing
-    /// records were written after everything in this log, and were kept for `delete.retention.ms`, so a log that is
-    /// young enough is safe. Only committed records are compacted, so a replica that meets a gap could not have been
-    /// elected anyway.
+    /// Ringlog's replicas keep tombstones and markers while another replica is out of sync. That does not protect a
+    /// disk that was restored from a backup, a copy that was started under another leader, or a follower of Kafka. The
+    /// missing records were written after everything in this log, and were kept for `delete.retention.ms`, so a log
+    /// that is young enough is safe. Only committed records are compacted, so a replica that meets a gap could not have
+    /// been elected anyway.
     fn may_hide_deletion(&self) -> bool {
         // A promoted region's first batches are its failover aborts. Its settings at the time of their compaction are unknown.
         self.may_hide_failover_abort

@@ -27,7 +27,7 @@ pub(crate) struct Follower {
     /// The length of the last backoff; 0 after a success.
     backoff_ms: u64,
     backoff_until_ms: u64,
-    /// The current run of errors has been logged.
+    /// The current series of consecutive errors has been logged.
     has_warned: bool,
 }
 
@@ -37,7 +37,7 @@ impl Follower {
         Follower { min_fetch_offset, ..Follower::default() }
     }
 
-    /// What stays valid when an observer's source partition gets another leader.
+    /// The state after the partition that an observer replicates has changed its leader.
     pub(crate) fn under_new_leader(self) -> Follower {
         Follower::starting_at(self.min_fetch_offset)
     }
@@ -104,7 +104,8 @@ impl Follower {
         self.backoff_until_ms = now_ms + self.backoff_ms;
     }
 
-    /// Delays the next fetch exponentially. Returns true once per run of errors, when they have outlasted the longest backoff.
+    /// Delays the next fetch exponentially. Returns true if the caller should log a warning: once per series of errors,
+    /// after the backoff has reached its maximum.
     pub(super) fn back_off(&mut self, backoff_ms_max: u64, now_ms: u64) -> bool {
         let should_warn = self.backoff_ms == backoff_ms_max && !std::mem::replace(&mut self.has_warned, true);
         self.backoff_ms = (self.backoff_ms * 2).max(FETCH_BACKOFF_MS_MIN).min(backoff_ms_max);

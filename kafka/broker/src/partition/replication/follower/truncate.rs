@@ -46,7 +46,8 @@ pub(super) fn truncate_diverged<S: Storage>(
         return truncate_fully(store, partition, log_start, Offset(0)).map(|()| 0);
     }
 
-    // Storage cannot truncate into remote storage. So the log is emptied, and its next fetch finds a new start there.
+    // The truncation offset is below the local log start offset. So the log is truncated fully, and the next fetch
+    // determines where it restarts.
     if partition.offsets.is_remote(offset) {
         marks::reached!("tiering: a follower diverged below its local start");
         truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
@@ -162,8 +163,9 @@ impl<S: Storage> Partitions<S> {
             follower.cancel_backoff();
         }
         partition.reload_remote_state(&mut self.store);
-        // A single-node cluster truncates too, to continue a log that is in remote storage. It must not set the replication
-        // hold, which advances only in a cluster and would block retention forever.
+        // A single-node cluster truncates too, to continue a log that is in remote storage. It must not set the
+        // replication hold (the offset at which retention stops), which advances only with peers and would block
+        // retention forever.
         if self.has_peers {
             self.store.mark_replicated(partition.log);
             partition.update_replication_hold(&mut self.store);

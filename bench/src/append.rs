@@ -169,7 +169,7 @@ impl Log {
         for done in dones.into_iter().filter(|done| done.token.owner() == Owner::Log) {
             self.set.handle(done);
         }
-        self.set.pump(self.io.now(), self.io.wall());
+        self.set.poll(self.io.now(), self.io.wall());
         let mut said = false;
         while self.set.poll_storage_event().is_some() {
             said = true;

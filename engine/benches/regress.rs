@@ -124,7 +124,7 @@ impl Log {
         for done in self.dones.drain(..).filter(|done| done.token.owner() == Owner::Log) {
             self.set.handle(done);
         }
-        self.set.pump(self.io.now(), self.io.wall());
+        self.set.poll(self.io.now(), self.io.wall());
         while self.set.poll_storage_event().is_some() {}
     }
 

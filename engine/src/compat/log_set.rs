@@ -6,9 +6,16 @@ use crate::log::{
     Append, AppendError, AppendInfo, FutureLog, LeasedAppend, LogConfig, LogId, LogSet, ReadError, RecoveredLog,
     Shutdown, TimeHit, VerbatimError,
 };
+use crate::time::{Mono, Wall};
 use records::batch::BatchView;
 
 impl LogSet {
+    #[doc(hidden)]
+    #[deprecated(note = "use `poll`")]
+    pub fn pump(&mut self, now: Mono, wall: Wall) {
+        self.poll(now, wall);
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `add_recovered`")]
     pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {

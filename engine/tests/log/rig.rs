@@ -225,7 +225,7 @@ impl Rig {
             self.set().handle(done);
         }
         let (now, wall) = (self.io.now(), self.io.wall());
-        self.set().pump(now, wall);
+        self.set().poll(now, wall);
         while let Some(event) = self.set().poll_storage_event() {
             let is_damage = matches!(event, StorageEvent::CorruptionFound { .. });
             assert!(self.tolerates_damage || !is_damage, "nobody spoilt anything: {event:?}");

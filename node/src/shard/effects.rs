@@ -46,7 +46,7 @@ where
     fn drive_logs(&mut self, mono: Mono, now: Now) -> bool {
         // Retention and segment rolling use the system's wall clock, corrected if it is far from the cluster's.
         let wall = Wall(self.broker.image().time(now).wall_ms);
-        self.broker.store_mut().logs.pump(mono, wall);
+        self.broker.store_mut().logs.poll(mono, wall);
 
         let mut has_events = false;
         while let Some(event) = self.broker.store_mut().logs.poll_storage_event() {

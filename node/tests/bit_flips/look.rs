@@ -133,7 +133,7 @@ impl Shard {
             self.set.handle(done);
         }
         let (now, wall) = (self.io.now(), self.io.wall());
-        self.set.pump(now, wall);
+        self.set.poll(now, wall);
         while let Some(event) = self.set.poll_storage_event() {
             if let StorageEvent::CorruptionFound { file, damage, .. } = event {
                 self.damaged.push((file, damage.base_offset));

@@ -238,7 +238,7 @@ fn serve(io: &Io, partitions: &mut Partitions, inbox: Receiver<Message>) {
                 Err(_) => break,
             }
         }
-        partitions.pump();
+        partitions.poll();
 
         if inbox.is_none() && partitions.is_settled() {
             return;

@@ -20,7 +20,8 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Calling order, once per turn: the `handle_*` methods, [`Partitions::pump`], then park until [`Partitions::next_deadline`].
+/// Calling order, once per turn: the `handle_*` methods, [`Partitions::poll`], then park until
+/// [`Partitions::next_deadline`].
 pub(super) struct Partitions {
     pub(super) io: Io,
     pub(super) logs: LogSet,
@@ -80,8 +81,8 @@ impl Partitions {
                 for log in logs {
                     self.logs.set_config(log, retention.log_config());
                 }
-                // Pumping gives the logs the current time.
-                self.pump();
+                // Polling gives the logs the current time.
+                self.poll();
                 self.logs.check_retention();
                 self.retain_read_only();
                 reply.send(Ok(()));
@@ -95,14 +96,14 @@ impl Partitions {
     }
 
     /// Starts the disk I/O that is due, and replies to the requests that have completed.
-    pub(super) fn pump(&mut self) {
+    pub(super) fn poll(&mut self) {
         for Recovery { spec, result, reply } in self.recovered.take() {
             self.recoveries_running -= 1;
             reply.send(result.map(|log| self.adopt(&spec, log)));
         }
 
         self.burst.end_turn();
-        self.logs.pump(self.io.now(), self.io.wall());
+        self.logs.poll(self.io.now(), self.io.wall());
         let (mut has_sealed, mut has_start_moved) = (false, false);
         while let Some(event) = self.logs.poll_storage_event() {
             match event {

@@ -1,5 +1,5 @@
 //! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The
-//! next [`LogSet::pump`] starts to write it (`group_commit.rs`), and
+//! next [`LogSet::poll`] starts to write it (`group_commit.rs`), and
 //! [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be
 //! acknowledged.
 

@@ -78,7 +78,7 @@ impl LogSet {
         }
     }
 
-    /// Schedules the checkpoint that covers this log for the next pump.
+    /// Schedules the checkpoint that covers this log for the next poll.
     pub(super) fn schedule_checkpoint_now(&mut self, id: LogId) {
         if let Some(log) = self.logs.get_any(id) {
             self.dirs[log.dir.log_dir].checkpoint.schedule_now(self.now);

@@ -196,7 +196,7 @@ impl LogSet {
     }
 
     /// Starts to flush as many queued new logs as the bounds allow.
-    pub(super) fn pump_creations(&mut self) {
+    pub(super) fn poll_creations(&mut self) {
         while let Some(id) = self.creations.pop() {
             let Some(mut log) = self.logs.take(id) else { continue };
             if log.new_segment.as_ref().is_some_and(|segment| segment.queued.is_some()) {

@@ -95,12 +95,12 @@ impl DirState {
         LogDirQueues { path: self.path.clone(), scheduler, file_checks: self.file_checks.clone() }
     }
 
-    /// When the directory needs the next pump.
+    /// When the directory needs the next poll.
     pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
         let has_work = self.device.is_notified()
-            || self.journal.is_changed
+            || self.journal.needs_poll
             || self.journal.can_admit()
-            || self.write_backs.is_changed;
+            || self.write_backs.needs_poll;
         if has_work { Some(now) } else { self.checkpoint.deadline().into_iter().chain(self.journal.retry_at).min() }
     }
 }

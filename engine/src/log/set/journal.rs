@@ -5,7 +5,7 @@
 //! shard's share of the journal I/O, and `write_back.rs` later writes the batches to their segments.
 //!
 //! Any shard may write the block that holds a log's record. The completion therefore returns through the directory's
-//! shared state, from which the next [`LogSet::pump`] collects it (`handle_device_notification` in `pump.rs`).
+//! shared state, from which the next [`LogSet::poll`] collects it (`handle_device_notification` in `poll.rs`).
 
 mod file;
 
@@ -31,12 +31,12 @@ pub(super) struct ShardJournal {
     pub(super) status: Status,
     /// The blocks that must not be overwritten, because their batches are not synced in their segments yet.
     pub(super) pins: Pins,
-    /// The next [`LogSet::pump`] has something to submit or to report.
-    pub(super) is_changed: bool,
+    /// The next [`LogSet::poll`] has something to submit or to report.
+    pub(super) needs_poll: bool,
     pub(super) retry_at: Option<Mono>,
-    /// Empty between pumps, and kept for its capacity.
+    /// Empty between polls, and kept for its capacity.
     pub(super) completions: Vec<Completion>,
-    /// The records that the next [`LogSet::pump_journal`] submits.
+    /// The records that the next [`LogSet::poll_journal`] submits.
     outbox: RecordGroup,
     /// The number of records that have not completed.
     in_flight: usize,
@@ -110,7 +110,7 @@ impl ShardJournal {
     pub(super) fn record_unwritable(&mut self, log: &Log) {
         if !log.journal.pins.is_empty() && !self.unwritable.contains(&log.id) {
             self.unwritable.push(log.id);
-            self.is_changed = true;
+            self.needs_poll = true;
         }
     }
 
@@ -125,7 +125,7 @@ impl ShardJournal {
     fn count_in_flight(&mut self, log: &mut Log) {
         log.journal.in_flight += 1;
         self.in_flight += 1;
-        self.is_changed = true;
+        self.needs_poll = true;
     }
 
     fn release_pins(&mut self, log: &mut Log, is_released: impl Fn(&Pin) -> bool) {
@@ -133,7 +133,7 @@ impl ShardJournal {
             return;
         }
         let (id, schedule) = (log.id, (log.stagger(), self.status.flush_period()));
-        self.is_changed |= self.pins.release((id, &mut log.journal.pins), is_released, schedule);
+        self.needs_poll |= self.pins.release((id, &mut log.journal.pins), is_released, schedule);
         if log.journal.pins.is_empty() {
             self.unwritable.retain(|unwritable| *unwritable != id);
         }
@@ -151,7 +151,7 @@ impl DirState {
         match self.journal_phase() {
             Phase::Open => {
                 self.journal.outbox.push(log.id, record_header(log, RecordKind::Cancellation, base, 0), None, |_| {});
-                (log.journal.is_cancelling_creation, self.journal.is_changed) = (true, true);
+                (log.journal.is_cancelling_creation, self.journal.needs_poll) = (true, true);
                 self.journal.in_flight += 1;
             }
             Phase::Failing => self.journal.await_removal(log.id),
@@ -183,10 +183,10 @@ impl LogSet {
     }
 
     /// Submits the records in the outbox, reports the shard's pins, and starts the journal I/O that is due.
-    pub(super) fn pump_journal(&mut self, index: usize) {
+    pub(super) fn poll_journal(&mut self, index: usize) {
         let (dir, now) = (&mut self.dirs[index], self.now);
         let journal = &mut dir.journal;
-        if !std::mem::take(&mut journal.is_changed) && journal.retry_at.is_none_or(|at| at > now) {
+        if !std::mem::take(&mut journal.needs_poll) && journal.retry_at.is_none_or(|at| at > now) {
             return;
         }
         journal.retry_at = None;

@@ -1,11 +1,11 @@
 //! All partition logs of one shard, as one state machine: the counterpart of Kafka's `LogManager`.
 //!
 //! The *caller* is the set's owner: the broker's partition layer, or the embedded API. Its commands change state in
-//! memory and never wait. They queue the log, and [`LogSet::pump`] then starts the I/O that is due.
+//! memory and never wait. They queue the log, and [`LogSet::poll`] then starts the I/O that is due.
 //!
 //! | To follow | Read |
 //! |---|---|
-//! | A produce | `append`, `pump`, `group_commit`, then `write` or `journal` |
+//! | A produce | `append`, `poll`, `group_commit`, then `write` or `journal` |
 //! | A fetch | `read` |
 //! | A follower | `append_follower`, `truncate`, `truncate_fully` |
 //! | A segment's life | `create`, `preallocate`, `write_back`, `seal`, `retention` |
@@ -28,8 +28,8 @@ mod journal;
 mod markers;
 mod memory;
 mod ops;
+mod poll;
 mod preallocate;
-mod pump;
 mod read;
 mod remote_state;
 mod repair;
@@ -78,7 +78,7 @@ pub struct ShardDir {
 /// The partition logs of one shard.
 ///
 /// Calling order, in each iteration of the shard's event loop: [`LogSet::handle`] for each completion of `Owner::Log`,
-/// any commands and getters, [`LogSet::pump`], then [`LogSet::poll_storage_event`] until it returns `None`. Park no
+/// any commands and getters, [`LogSet::poll`], then [`LogSet::poll_storage_event`] until it returns `None`. Park no
 /// longer than [`LogSet::next_deadline`].
 pub struct LogSet {
     io: Io,
@@ -86,7 +86,7 @@ pub struct LogSet {
     shard: u16,
     devices: Devices,
     policy: FlushPolicy,
-    /// The time of the last pump.
+    /// The time of the last poll.
     now: Mono,
     wall: Wall,
     /// Set when the shutdown begins. Tasks check it too.
@@ -304,7 +304,7 @@ impl LogSet {
         self.events.pop_front()
     }
 
-    /// Queues the log for the next pump, even if it is being deleted.
+    /// Queues the log for the next poll, even if it is being deleted.
     fn queue_log(&mut self, id: LogId) {
         if let Some(log) = self.logs.get_any_mut(id) {
             self.run_queue.push(log);

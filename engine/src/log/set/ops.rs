@@ -104,7 +104,7 @@ impl PendingOps {
 }
 
 impl LogSet {
-    /// Handles a completion of `Owner::Log`. Call [`LogSet::pump`] next, and then poll for the resulting events.
+    /// Handles a completion of `Owner::Log`. Call [`LogSet::poll`] next, and then poll for the resulting events.
     pub fn handle(&mut self, done: OpCompletion) {
         let (purpose, group_commit) = self.ops.complete(done.token, &done.result);
         let bytes = done.result.as_ref().map_or(0, |bytes| *bytes as usize);

@@ -165,7 +165,7 @@ impl LogSet {
     }
 
     /// Notifies the other shards once this one has released its space.
-    pub(super) fn pump_space_release(&mut self, index: usize) {
+    pub(super) fn poll_space_release(&mut self, index: usize) {
         let (logs, dir) = (&self.logs, &mut self.dirs[index]);
         let Some(shrinking) = &mut dir.space.shrinking else { return };
         let is_shrinking = |log: &Log| log.writers.iter().any(SegmentWriter::is_shrinking);

@@ -98,7 +98,7 @@ impl Shutdown {
             return Some(Err(ShutdownError::Stuck));
         }
 
-        self.set.pump(now, wall);
+        self.set.poll(now, wall);
         while self.set.poll_storage_event().is_some() {}
         if self.is_finishing {
             return self.progress.result.take();
@@ -174,7 +174,7 @@ impl LogSet {
         self.ops.is_empty()
             && self.tasks.outcome_count() == 0
             && self.undrained_logs().next().is_none()
-            && self.dirs.iter().all(|dir| !dir.checkpoint.is_writing() && dir.tasks == 0 && !dir.journal.is_changed)
+            && self.dirs.iter().all(|dir| !dir.checkpoint.is_writing() && dir.tasks == 0 && !dir.journal.needs_poll)
     }
 
     /// The logs that have something to write, to flush or to finish.

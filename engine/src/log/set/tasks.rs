@@ -1,5 +1,5 @@
 //! File operations that take several steps run as tasks. A task changes no state of the set: it ends with one outcome,
-//! which the next pump handles.
+//! which the next poll handles.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -114,7 +114,7 @@ impl Tasks {
         Tasks { io: io.clone(), outcomes: Rc::default() }
     }
 
-    /// The outcomes that wait for the next pump.
+    /// The outcomes that wait for the next poll.
     pub(super) fn outcome_count(&self) -> usize {
         self.outcomes.borrow().len()
     }

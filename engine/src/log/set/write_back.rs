@@ -27,8 +27,8 @@ const QUEUE_URGENT: Range<usize> = 32..512;
 /// The write-backs of one shard in one log directory.
 #[derive(Default)]
 pub(super) struct ShardWriteBacks {
-    /// The next pump has to look for write-backs to start.
-    pub(super) is_changed: bool,
+    /// The next poll has to look for write-backs to start.
+    pub(super) needs_poll: bool,
     queue: VecDeque<LogId>,
     running: Vec<LogId>,
     /// The numbers of running and of waiting write-backs that were last reported to the device.
@@ -45,7 +45,7 @@ impl ShardWriteBacks {
     pub(super) fn request(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_queued, true) {
             self.queue.push_back(log.id);
-            self.is_changed = true;
+            self.needs_poll = true;
         }
     }
 
@@ -91,7 +91,7 @@ impl DirState {
         let before = std::mem::replace(&mut log.overdue_bytes, overdue);
         if overdue != before {
             sums.overdue_bytes = sums.overdue_bytes + overdue - before;
-            sums.is_changed |= overdue < before && !sums.blocked.is_empty();
+            sums.needs_poll |= overdue < before && !sums.blocked.is_empty();
             self.device.change_overdue_bytes(before, overdue);
         }
     }
@@ -118,14 +118,14 @@ impl LogSet {
     }
 
     /// Starts as many of the due write-backs as the device allows.
-    pub(super) fn pump_write_backs(&mut self, index: usize) {
+    pub(super) fn poll_write_backs(&mut self, index: usize) {
         let memory_urgency = self.memory_urgency();
         let (logs, write_backs) = (&self.logs, &mut self.dirs[index].write_backs);
         write_backs.running.retain(|id| logs.get_any(*id).is_some_and(is_writing_back));
 
         let has_any_ended = write_backs.running.len() < write_backs.reported_running;
         let needs_memory = memory_urgency.is_some() && write_backs.reported_waiting == 0;
-        if !(std::mem::take(&mut write_backs.is_changed) || has_any_ended || needs_memory) {
+        if !(std::mem::take(&mut write_backs.needs_poll) || has_any_ended || needs_memory) {
             return;
         }
         while self.start_write_backs(index, memory_urgency) {}

@@ -12,7 +12,7 @@ pub(crate) struct RunQueue {
 }
 
 impl RunQueue {
-    /// Queues the log for the next pump, unless it is queued already.
+    /// Queues the log for the next poll, unless it is queued already.
     pub(crate) fn push(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.is_queued, true) {
             self.ready.push_back(log.id);

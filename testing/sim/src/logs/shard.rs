@@ -73,7 +73,7 @@ impl Shard {
         self.io.turn(&mut dones);
         dones.into_iter().for_each(|done| self.set().handle(done));
         let (now, wall) = (self.io.now(), self.io.wall());
-        self.set().pump(now, wall);
+        self.set().poll(now, wall);
         let deadline = self.set().next_deadline();
         self.io.park(deadline);
     }

@@ -45,7 +45,7 @@ pub struct CompactionPace {
     pub bytes_per_s: Option<u64>,
 }
 
-/// Calling order: [`Cleaner::poll`] in every `LogSet::pump`, [`Cleaner::start`] when the caller responds, and
+/// Calling order: [`Cleaner::poll`] in every `LogSet::poll`, [`Cleaner::start`] when the caller responds, and
 /// [`Cleaner::handle`] for each [`Step`].
 pub(crate) struct Cleaner {
     /// When to choose the next log; `None` if the cleaner is disabled.

@@ -13,7 +13,7 @@ use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::time::Mono;
 use std::io;
 
-/// Calling order: [`FileChecker::poll`] in every `LogSet::pump`, and [`FileChecker::handle`] for each result.
+/// Calling order: [`FileChecker::poll`] in every `LogSet::poll`, and [`FileChecker::handle`] for each result.
 pub(crate) struct FileChecker {
     next_at: Mono,
     /// One round robin over the logs for each [`Depth`]: the index of the next log.

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Calling order: [`Scrubber::poll`] in every `LogSet::pump`.
+/// Calling order: [`Scrubber::poll`] in every `LogSet::poll`.
 pub(crate) struct Scrubber {
     /// When the next segment is due; `None` while one is being read, or if scrubbing is disabled.
     next_at: Option<Mono>,

@@ -50,7 +50,7 @@ pub(in crate::log::set) enum FileOutcome {
 impl DirState {
     /// The write of the block `sequence` has completed, with this latency.
     pub(in crate::log::set) fn handle_journal_write(&mut self, sequence: u64, result: io::Result<Duration>) {
-        self.journal.is_changed = true;
+        self.journal.needs_poll = true;
         match result {
             Ok(latency) => self.device.with(|state, _| state.journal.handle_block_written(sequence, latency)),
             Err(error) => self.fail_journal(&error),
@@ -172,7 +172,7 @@ impl LogSet {
     pub(in crate::log::set) fn handle_journal_file_outcome(&mut self, index: usize, outcome: FileOutcome) {
         let (dir, now) = (&mut self.dirs[index], self.now);
         let data = dir.path.display();
-        dir.journal.is_changed = true;
+        dir.journal.needs_poll = true;
         match outcome {
             FileOutcome::Created(Ok(created)) => dir.device.with(|state, _| state.journal.handle_created(created)),
             FileOutcome::Created(Err(error)) => {

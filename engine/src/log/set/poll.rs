@@ -1,5 +1,5 @@
-//! The log set's part of each event loop iteration, called a *pump*: it handles finished tasks and expired timers, and
-//! processes each queued log.
+//! The log set's part of each event loop iteration: it handles finished tasks and expired timers, and processes each
+//! queued log.
 
 use super::LogSet;
 use super::dirs::DirState;
@@ -9,8 +9,9 @@ use crate::log::state::{DeletionStep, Log, LogStatus, RunQueue, TruncationCause}
 use crate::time::{Mono, Wall};
 
 impl LogSet {
-    /// Does everything that is due: writes, flushes, sealing, retention, background jobs and checkpoints.
-    pub fn pump(&mut self, now: Mono, wall: Wall) {
+    /// Starts the work that is due: writes, flushes, sealing, retention, background jobs and checkpoints. It never
+    /// blocks. The resulting events come from [`LogSet::poll_storage_event`].
+    pub fn poll(&mut self, now: Mono, wall: Wall) {
         (self.now, self.wall) = (now, wall);
 
         // Each of these may queue logs.
@@ -18,7 +19,7 @@ impl LogSet {
         self.serve_descriptor_requests();
         for dir in 0..self.dirs.len() {
             self.handle_device_notification(dir);
-            self.pump_write_backs(dir);
+            self.poll_write_backs(dir);
         }
         self.run_queue.expire_timers(now, &mut self.logs);
         if self.retention_check_at <= now {
@@ -26,7 +27,7 @@ impl LogSet {
             self.check_retention();
         }
 
-        // Logs that have waited for the journal go first. A log that is queued again waits for the next pump.
+        // Logs that have waited for the journal go first. A log that is queued again waits for the next poll.
         (0..self.dirs.len()).for_each(|dir| self.admit_to_journal(dir));
         for _ in 0..self.run_queue.ready_count() {
             if let Some(id) = self.run_queue.pop() {
@@ -35,10 +36,10 @@ impl LogSet {
         }
 
         // The journal records of all logs are submitted together, so that they share one flush.
-        self.pump_creations();
+        self.poll_creations();
         for dir in 0..self.dirs.len() {
-            self.pump_journal(dir);
-            self.pump_space_release(dir);
+            self.poll_journal(dir);
+            self.poll_space_release(dir);
         }
 
         self.release_idle_resources();
@@ -46,7 +47,7 @@ impl LogSet {
         self.write_due_checkpoints();
     }
 
-    /// The latest time for the next [`LogSet::pump`].
+    /// The latest time for the next [`LogSet::poll`].
     pub fn next_deadline(&self) -> Option<Mono> {
         if self.run_queue.ready_count() > 0 || self.tasks.outcome_count() > 0 {
             return Some(self.now);
@@ -142,7 +143,7 @@ impl LogSet {
         if !device.take_notification() {
             return;
         }
-        (journal.is_changed, write_backs.is_changed) = (true, true);
+        (journal.needs_poll, write_backs.needs_poll) = (true, true);
         let (status, must_release, is_releasing) = device.with(|state, me| {
             state.journal.collect_completions(me, &mut journal.completions);
             (state.journal.status_for(me), state.release.begin(me), state.release.is_in_progress())

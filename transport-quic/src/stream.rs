@@ -9,9 +9,9 @@ use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{Connection, ReadError, StreamId, WriteError};
 use transport::channel::Channel;
+use transport::frame_timeout::FrameTimeout;
 use transport::inbound::{Inbound, ReceivedFrame};
 use transport::limits::SMALL_RECEIVE_BYTES_MAX;
-use transport::pace::FrameTimeout;
 use transport::replies::RequestOutcome;
 use transport::{CloseReason, ConnId};
 

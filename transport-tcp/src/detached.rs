@@ -12,8 +12,8 @@ use engine::time::Mono;
 use security::tls::config::Acceptor;
 use std::net::SocketAddr;
 use transport::channel::Channel;
+use transport::frame_timeout::FrameTimeout;
 use transport::inbound::Inbound;
-use transport::pace::FrameTimeout;
 use transport::{Limits, MigrationState, OpaqueState};
 
 /// A connection without its socket, and without requests in flight.

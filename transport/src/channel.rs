@@ -8,9 +8,9 @@
 
 use crate::counters::TransportCounters;
 use crate::event::CloseReason;
+use crate::frame_timeout::FrameTimeout;
 use crate::inbound::{Inbound, ReceivedFrame};
 use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
-use crate::pace::FrameTimeout;
 use crate::replies::{NoResponse, Replies, RequestOutcome};
 use crate::server::Control;
 use engine::mem::Slice;
@@ -35,7 +35,7 @@ enum LargeResponse {
 pub struct Channel {
     /// The frame decoder.
     pub inbound: Inbound,
-    /// The timeout for partial frames, which enforces a minimum transfer rate.
+    /// The frame timeout, which enforces a minimum transfer rate. Prefer [`Channel::frame_timeout`] to this field.
     pub pace: FrameTimeout,
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
@@ -57,10 +57,10 @@ pub struct Channel {
 
 impl Channel {
     /// Creates a channel without requests. After a migration, `inbound` may hold a partial frame.
-    pub fn new(inbound: Inbound, pace: FrameTimeout) -> Channel {
+    pub fn new(inbound: Inbound, frame_timeout: FrameTimeout) -> Channel {
         Channel {
             inbound,
-            pace,
+            pace: frame_timeout,
             replies: Replies::default(),
             queued: VecDeque::new(),
             large_response: LargeResponse::Idle,

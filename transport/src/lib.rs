@@ -7,16 +7,16 @@
 //! The interface: a [`Plugin`] binds sockets, and gives each shard a [`Binding`]. That opens a
 //! [`server::ServerTransport`], which serves accepted channels, and a [`Dialer`], which opens channels to other nodes.
 //!
-//! The shared parts: [`limits`] holds the bounds, [`inbound`] decodes frames, [`pace`] times out slow frames, and
-//! [`replies`] keeps responses in request order. [`channel`] combines them, and [`Budget`] bounds the memory of all
+//! The shared parts: [`limits`] holds the bounds, [`inbound`] decodes frames, [`frame_timeout`] times out slow frames,
+//! and [`replies`] keeps responses in request order. [`channel`] combines them, and [`Budget`] bounds the memory of all
 //! channels of a shard.
 
 pub mod channel;
 #[cfg(feature = "conformance")]
 pub mod conformance;
+pub mod frame_timeout;
 pub mod inbound;
 pub mod limits;
-pub mod pace;
 pub mod replies;
 pub mod resolver;
 pub mod server;

@@ -3,8 +3,8 @@
 pub(crate) mod released_transport;
 
 use crate::channel::Channel;
+use crate::frame_timeout::FrameTimeout;
 use crate::inbound::{Inbound, ReceivedFrame};
-use crate::pace::FrameTimeout;
 use crate::replies::{Replies, RequestOutcome};
 use crate::{Admission, Budget, CloseReason, ConnId, Limits, Namespace, TransportCounters};
 use engine::io::RecvInto;
@@ -27,10 +27,14 @@ pub(crate) mod in_root {
 
         pub use crate::channel::Channel as Wire;
     }
-}
 
-pub(crate) mod in_pace {
-    pub use crate::pace::FrameTimeout as Pace;
+    #[doc(hidden)]
+    #[deprecated(note = "use `frame_timeout`")]
+    pub mod pace {
+        //! The released path of [`crate::frame_timeout`].
+
+        pub use crate::frame_timeout::{FrameTimeout, FrameTimeout as Pace};
+    }
 }
 
 pub(crate) mod in_replies {

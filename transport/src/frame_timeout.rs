@@ -1,9 +1,6 @@
 //! The timeout for partial frames, which closes a peer that trickles bytes (a slowloris). Time during which reading is
 //! paused does not count against the peer.
 
-#[doc(hidden)]
-pub use crate::compat::in_pace::*;
-
 use crate::limits::{FRAME_BYTES_PER_MS_MIN, FRAME_GRACE_MS, STALLED_BYTES_PER_MS, STALLED_MS};
 use engine::time::Mono;
 
@@ -84,11 +81,11 @@ mod tests {
 
     /// When a frame that starts at 0 and receives `bytes` per second times out, in milliseconds.
     fn timed_out_at(bytes: usize) -> Option<u64> {
-        let mut pace = FrameTimeout::default();
-        pace.received(1, true, true, at(0));
+        let mut timeout = FrameTimeout::default();
+        timeout.received(1, true, true, at(0));
         (1..1000).map(|second| second * 1000).find(|now| {
-            let is_late = pace.deadline() <= at(*now);
-            pace.received(bytes, true, false, at(*now));
+            let is_late = timeout.deadline() <= at(*now);
+            timeout.received(bytes, true, false, at(*now));
             is_late
         })
     }
@@ -104,33 +101,33 @@ mod tests {
 
     #[test]
     fn a_new_frame_gets_a_new_grace_period() {
-        let mut pace = FrameTimeout::default();
-        pace.received(1, true, true, at(0));
-        pace.received(500, true, true, at(29_000));
-        assert_eq!((pace.begun_at(), pace.deadline()), (Some(at(29_000)), at(59_000)));
-        pace.received(500, false, true, at(30_000));
-        assert_eq!(pace.begun_at(), None);
+        let mut timeout = FrameTimeout::default();
+        timeout.received(1, true, true, at(0));
+        timeout.received(500, true, true, at(29_000));
+        assert_eq!((timeout.begun_at(), timeout.deadline()), (Some(at(29_000)), at(59_000)));
+        timeout.received(500, false, true, at(30_000));
+        assert_eq!(timeout.begun_at(), None);
     }
 
     #[test]
     fn a_filling_receive_extends_the_deadline() {
-        let mut pace = FrameTimeout::default();
-        pace.received(32 << 10, true, true, at(0));
-        pace.on_receive_started(2 << 20, at(0));
-        assert_eq!(pace.deadline(), at(131_072));
-        assert!(!pace.is_stalled(at(STALLED_MS - 1)) && pace.is_stalled(at(STALLED_MS)));
-        pace.on_receive_started(8 << 20, at(0));
-        assert!(!pace.is_stalled(at(STALLED_MS)), "8 MiB at 3 Mbit/s take longer");
+        let mut timeout = FrameTimeout::default();
+        timeout.received(32 << 10, true, true, at(0));
+        timeout.on_receive_started(2 << 20, at(0));
+        assert_eq!(timeout.deadline(), at(131_072));
+        assert!(!timeout.is_stalled(at(STALLED_MS - 1)) && timeout.is_stalled(at(STALLED_MS)));
+        timeout.on_receive_started(8 << 20, at(0));
+        assert!(!timeout.is_stalled(at(STALLED_MS)), "8 MiB at 3 Mbit/s take longer");
     }
 
     #[test]
     fn paused_time_does_not_count() {
-        let mut pace = FrameTimeout::default();
-        pace.received(1, true, true, at(0));
-        pace.pause();
-        assert!(!pace.is_stalled(at(29_000)));
-        pace.on_receive_started(0, at(29_000));
-        assert_eq!(pace.deadline(), at(59_000));
-        assert!(!pace.is_stalled(at(38_999)) && pace.is_stalled(at(39_000)));
+        let mut timeout = FrameTimeout::default();
+        timeout.received(1, true, true, at(0));
+        timeout.pause();
+        assert!(!timeout.is_stalled(at(29_000)));
+        timeout.on_receive_started(0, at(29_000));
+        assert_eq!(timeout.deadline(), at(59_000));
+        assert!(!timeout.is_stalled(at(38_999)) && timeout.is_stalled(at(39_000)));
     }
 }

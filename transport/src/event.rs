@@ -33,7 +33,7 @@ pub enum Event {
         /// Its bytes, without the length prefix.
         frame: Slice,
     },
-    /// As `Frame`, for a zero-copy receive: the frame was read directly into the caller's buffer. See
+    /// A zero-copy receive: as `Frame`, but the frame was read directly into the caller's buffer. See
     /// [`ServerTransport::receive_into`](crate::server::ServerTransport::receive_into).
     Placed {
         /// The channel that it arrived on.

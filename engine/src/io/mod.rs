@@ -343,7 +343,7 @@ pub trait Driver {
         let _ = files;
         Ok(())
     }
-    /// Whether connections can migrate to another driver of this kind.
+    /// Connection migration: whether a connection can move to another driver of this kind.
     fn hands_over(&self) -> bool {
         false
     }

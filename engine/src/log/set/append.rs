@@ -1,7 +1,6 @@
 //! Appends batches as the leader. An append only copies the batch into the log's tail cache and queues the log. The
 //! next [`LogSet::poll`] starts to write it (`group_commit.rs`), and
-//! [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be
-//! acknowledged.
+//! [`StorageEvent::Durable`](crate::log::StorageEvent::Durable) reports when it can be acknowledged.
 
 use super::LogSet;
 use crate::log::config::LogId;
@@ -34,7 +33,7 @@ impl LogSet {
         }
     }
 
-    /// Lends the next `len` bytes of the log's tail cache, so that a batch can be received from the socket in place.
+    /// Reserves the next `len` bytes of the log's tail cache for a zero-copy receive of a batch from its socket.
     ///
     /// Any other append revokes the lease, and [`LogSet::append_in_place`] then copies the batch. Returns `None` if the
     /// log would refuse such a batch now, or would roll for it.
@@ -43,7 +42,7 @@ impl LogSet {
         let log = self.logs.get_mut(id)?;
         log.status.check_appendable().ok()?;
 
-        // The batch's offsets and timestamps are not known yet, so those at the end of the log stand in.
+        // The batch is not received yet, so the roll check uses the log end offset and the segment's max timestamp.
         let (active, end) = (log.segments.back()?, log.offsets.end());
         if log.must_roll(active, len, end, active.max_timestamp, self.wall) {
             return None;

@@ -307,8 +307,8 @@ impl LogSet {
         }
     }
 
-    /// Returns true once a replay of the journal cannot write to the log's files. A truncation or a move waits for
-    /// that.
+    /// Returns true once a replay of the journal cannot write to the log's files. A truncation or a move to another log
+    /// directory waits for that.
     ///
     /// Until then, each call takes the next step: the log's journaled batches are flushed to their segments, and then
     /// an invalidation record cancels its earlier records.

@@ -27,7 +27,7 @@ impl LogSet {
             self.check_retention();
         }
 
-        // Logs that have waited for the journal go first. A log that is queued again waits for the next poll.
+        // Logs that were blocked by the journal's in-flight limit go first. A requeued log waits for the next poll.
         (0..self.dirs.len()).for_each(|dir| self.admit_to_journal(dir));
         for _ in 0..self.run_queue.ready_count() {
             if let Some(id) = self.run_queue.pop() {
@@ -64,7 +64,7 @@ impl LogSet {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Takes every step for one log that needs no waiting.
+    /// Advances one log's state machine as far as it can go without waiting for I/O.
     pub(super) fn process_log(&mut self, id: LogId) {
         let Some(mut log) = self.logs.take(id) else { return };
         RunQueue::begin_processing(&mut log);
@@ -96,12 +96,12 @@ impl LogSet {
     /// Writes and flushes as much as the log's state allows.
     fn advance_writes(&mut self, log: &mut Log) {
         match log.status {
-            // A requested truncation and a move work on the files, so those must first have every batch.
+            // A requested truncation or a move to another log directory starts only once every batch is written.
             LogStatus::Online
             | LogStatus::Truncating { cause: TruncationCause::Requested, is_started: false, .. }
             | LogStatus::Switching { is_started: false } => self.write_appended(log),
 
-            // After a shortage, only batches that the journal has made durable are still written.
+            // After a resource shortage, such as a full disk, only batches that are durable in the journal are written.
             LogStatus::Draining(need) => {
                 self.write_journaled(log);
                 if log.is_quiescent() {

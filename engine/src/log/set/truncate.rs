@@ -123,8 +123,8 @@ impl LogSet {
         }
     }
 
-    /// Makes the truncation that was just requested keep the batches that it removes. Returns the new `-stray`
-    /// directory that they go to, or `None` if nothing is being removed.
+    /// Saves the batches that the truncation just requested will remove, in a new `-stray` directory. Returns that
+    /// directory, or `None` if nothing is being removed.
     pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
         let log = self.logs.get_mut(id)?;
         let LogStatus::Truncating { cause: TruncationCause::Requested, is_started: false, .. } = log.status else {
@@ -136,15 +136,15 @@ impl LogSet {
 
     /// Starts the log's pending truncation, once no I/O on its files is in flight and the journal cannot undo it.
     pub(super) fn try_start_truncation(&mut self, log: &mut Log, cause: TruncationCause) {
-        // After a shortage, the unwritten batches are the very ones to remove.
+        // Only a requested truncation waits for all writes. One after a resource shortage drops the unwritten batches.
         let is_written = cause != TruncationCause::Requested || log.writers.iter().all(SegmentWriter::is_written);
         if !log.is_quiescent() || !is_written {
             return;
         }
         // A full truncation deletes by directory listing and rewrites the partition's checkpoint entry, so the deletion
         // of an earlier log of this partition must have finished.
-        let is_full = log.truncation.restart_at.is_some();
-        if (is_full && self.deletions.has_predecessor(log)) || !self.invalidate_journal_records(log) {
+        let is_full_truncation = log.truncation.restart_at.is_some();
+        if (is_full_truncation && self.deletions.has_predecessor(log)) || !self.invalidate_journal_records(log) {
             return;
         }
 
@@ -152,13 +152,13 @@ impl LogSet {
         *is_started = true;
         let to = *to;
         self.jobs.relocator.restart(log.id);
-        if is_full { self.start_full_truncation(log) } else { self.start_truncation(log, to) }
+        if is_full_truncation { self.start_full_truncation(log) } else { self.start_truncation(log, to) }
     }
 
     /// Drops the records from the offset `to` on in memory, and starts the scan for the batch that contains it.
     fn start_truncation(&mut self, log: &mut Log, to: i64) {
         let Some(at) = log.floor_segment(to) else { unreachable!("a truncation is not below the first segment") };
-        // Kafka's compaction leaves gaps between segments too.
+        // `to` may be in a gap between two segments, which Kafka's log cleaner can leave.
         let to = to.min(log.segments[at].end);
         log.truncation.old_recovery_point = Some(log.recovery_point());
         self.memory.discard_tail(log);
@@ -211,7 +211,7 @@ impl LogSet {
         log.lower_end(end);
         log.truncation.old_recovery_point = None;
 
-        // A producer snapshot above the new end must not be applied to the other records that will get these offsets.
+        // Producer snapshots above the new log end offset are stale, because their offsets will be reused.
         let snapshots = log.snapshots.truncate_to(end);
         plan.obsolete_files.extend(snapshots.into_iter().map(|offset| names::snapshot(&log.name.dir, offset)));
 
@@ -282,7 +282,7 @@ impl LogSet {
                 self.run_queue.push_at(probe_at, id);
                 self.events.push_back(StorageEvent::NonDurableDropped { id, from: end, shortage: need.shortage });
 
-                // The shortage had interrupted a requested truncation, which this one has included.
+                // This truncation also covers a requested one that the shortage interrupted, so report that one too.
                 if log.truncation.deferred_to.take().is_some() {
                     self.events.push_back(StorageEvent::Truncated { id, end });
                 }

@@ -123,8 +123,9 @@ impl LogSet {
             let run = async {
                 if let Some(checkpoint) = checkpoint {
                     let written = checkpoint.run(&io).await;
-                    let is_full = written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace));
-                    if is_full && deletes_files && has_dir && stray_dir.is_none() {
+                    let is_disk_full =
+                        written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::DiskSpace));
+                    if is_disk_full && deletes_files && has_dir && stray_dir.is_none() {
                         delete_all_but_newest(&io, &dir).await?;
                     }
                     written?;

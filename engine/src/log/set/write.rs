@@ -67,7 +67,7 @@ impl LogSet {
         }
     }
 
-    /// Syncs what a suspended log had written before the shortage.
+    /// Syncs what a log had written before a resource shortage suspended it.
     pub(super) fn flush_written(&mut self, log: &mut Log) {
         for index in 0..log.writers.len() {
             if let Some(file) = open_file(&log.writers[index]) {
@@ -148,7 +148,7 @@ impl LogSet {
         self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, group_commit, Op::SyncData { file });
     }
 
-    /// If an acknowledgement waits for the writer's next operation, makes background I/O on that disk yield to it.
+    /// Gives the writer's next operation priority over background I/O on its disk, if an acknowledgement waits for it.
     fn begin_group_commit(&self, log: &Log, index: usize) -> Option<InFlight> {
         let is_awaited = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
         is_awaited.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_group_commit(self.now))
@@ -275,7 +275,7 @@ impl LogSet {
                 gaps::create_gaps_file(&io, &dir).await?;
             }
             let file = OpenFile::open(&io, &path, mode).await?;
-            // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
+            // Opening a deleted file for writing recreates it empty. Only a replicated log can recover the batches.
             if file.len < written {
                 return if is_replicated { Ok(file) } else { Err(lost_file::error()) };
             }

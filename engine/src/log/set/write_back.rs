@@ -146,7 +146,8 @@ impl LogSet {
         journal_only_bytes.checked_sub(2 * quarter).map(|excess| excess * 1000 / quarter)
     }
 
-    /// Returns whether some of the slots that the device granted were not needed, and have to be returned.
+    /// Asks the device for write-back slots, and starts a write-back in each. Returns whether a slot was left unused,
+    /// which the next call gives back.
     fn start_write_backs(&mut self, index: usize, memory_urgency: Option<u64>) -> bool {
         let DirState { device, journal, write_backs, .. } = &mut self.dirs[index];
         let due = journal.pins.count_due(journal.status.position, *WRITE_BACKS.end());

@@ -26,6 +26,7 @@ struct Chunk {
     segment: i64,
     /// The position of its first byte in the segment file, a multiple of the block size.
     start: u64,
+    /// An append-only buffer, whose published bytes are shared with writes and fetches.
     tail: Tail,
     /// The length of the prefix that repeats the end of the previous chunk. Fetches skip it.
     carried_len: usize,
@@ -43,7 +44,7 @@ pub(crate) struct TailCache {
     chunks: VecDeque<Chunk>,
     /// The partial last block of the active segment, while no chunk holds it. The next direct write has to rewrite it.
     partial_block: Vec<u8>,
-    /// How many more appends must pass before the next lease, after one was revoked.
+    /// The backoff after a revoked lease: the number of appends until the next lease is granted.
     lease_pause: u32,
 }
 
@@ -84,7 +85,7 @@ impl Chunk {
         self.start + self.len as u64
     }
 
-    fn valid(&self) -> Slice {
+    fn used_bytes(&self) -> Slice {
         self.tail.slice(0..self.len)
     }
 
@@ -233,7 +234,7 @@ impl TailCache {
         match self.chunks.back().filter(|last| last.segment == segment) {
             Some(last) => {
                 assert!(last.end() == position, "a segment is appended to at its end");
-                last.valid()[last.len - partial_len..].to_vec()
+                last.used_bytes()[last.len - partial_len..].to_vec()
             }
             None => {
                 assert!(
@@ -258,7 +259,7 @@ impl TailCache {
         let mut found = Vec::new();
         let mut bytes_left = max_bytes;
         for chunk in self.chunks.iter().skip(begin) {
-            let bytes = chunk.valid();
+            let bytes = chunk.used_bytes();
             let start = if found.is_empty() { chunk.position_of(&bytes, from) } else { Some(chunk.carried_len) };
             let Some(start) = start else { continue };
             let whole = whole_batches(chunk, &bytes, start, upto, bytes_left, at_least_one && found.is_empty());
@@ -278,7 +279,7 @@ impl TailCache {
     /// `timestamp`.
     pub(crate) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(StoredBatch, Slice)> {
         self.chunks.iter().find_map(|chunk| {
-            let bytes = chunk.valid();
+            let bytes = chunk.used_bytes();
             let mut at = chunk.carried_len;
             while let Some(batch) = StoredBatch::at(&bytes[at..]) {
                 if batch.last_offset >= from && batch.max_timestamp >= timestamp && batch.len > HEADER_LEN {
@@ -290,8 +291,8 @@ impl TailCache {
         })
     }
 
-    /// The slices that write `range` of `segment`, and the position at which they end. With `pad`, for direct I/O,
-    /// `range` starts at a block boundary, and a partial last block is copied and padded with zeros.
+    /// The buffers for a vectored write of `range` of `segment`, and the position at which they end. With `pad`, for
+    /// direct I/O, `range` starts at a block boundary, and a partial last block is copied and padded with zeros.
     pub(crate) fn write_slices(&self, segment: i64, range: Range<u64>, pad: bool) -> (Vec<Slice>, u64) {
         let mut slices = Vec::new();
         let end = self.push_slices(segment, range, pad, &mut slices);
@@ -350,7 +351,7 @@ impl TailCache {
     pub(crate) fn evict_all(&mut self) -> usize {
         let Some(last) = self.chunks.back() else { return 0 };
         let partial_len = last.len % BLOCK_BYTES as usize;
-        let partial_block = last.valid()[last.len - partial_len..].to_vec();
+        let partial_block = last.used_bytes()[last.len - partial_len..].to_vec();
         let held = self.held_bytes();
         self.chunks.clear();
         self.partial_block = partial_block;

@@ -51,8 +51,8 @@ pub(crate) struct SegmentWriter {
     pub(crate) resizing: Resizing,
     /// Preallocation has failed on a full disk, so the file grows only by what its batches need.
     pub(crate) skips_preallocation: bool,
-    /// On a full disk, a writer waits for all shards to release their unused preallocated space. This one has done so
-    /// since its file last grew, so a second wait would not help.
+    /// Since the file last grew, the writer has already waited once for all shards to release their unused preallocated
+    /// space. If the disk is still full, a second wait would not help.
     pub(crate) has_awaited_release: bool,
     /// The file is known to have no unused preallocated space.
     pub(crate) is_shrunk: bool,
@@ -62,8 +62,8 @@ pub(crate) struct SegmentWriter {
     pub(crate) is_buffered: bool,
     /// The file belonged to a deleted segment, so old batches follow its end instead of zeros.
     pub(crate) is_recycled: bool,
-    /// The last block may hold leftover bytes after the segment's end: a crash can roll back a file's length and keep
-    /// its data, which growing the file would expose. The file is truncated before the next write.
+    /// The file must be truncated before the next write. A crash can roll back its length but leave stale bytes in its
+    /// last block, which growing the file would expose.
     pub(crate) has_unverified_tail: bool,
     /// The first batch starts above the base offset, and the file is not open yet. It must not be a recycled file, and
     /// `ringlog.gaps` must be durable before it is written.
@@ -90,8 +90,8 @@ pub(crate) struct SegmentWriter {
     durable: BatchEnd,
     /// Bytes below this position may have been acknowledged without an fsync.
     unsynced_acks_upto: u64,
-    /// Bytes below this position become durable through this file. Those above go to the journal, or are not routed
-    /// yet.
+    /// Bytes below this position are routed to this file, and do not wait for the journal. Those above go to the
+    /// journal, or are not routed yet.
     segment_routed_upto: u64,
     /// Journaled bytes below this position are being written back to this file, without a flush.
     write_back_upto: u64,
@@ -265,11 +265,11 @@ impl SegmentWriter {
     pub(crate) fn needs_sync(&self) -> bool {
         // If the written bytes are already durable in the journal, wait for the write in flight, so that one fsync
         // covers both.
-        let is_early = !self.in_flight.is_empty()
+        let awaits_write = !self.in_flight.is_empty()
             && self.written < self.segment_routed_upto
             && self.written <= self.power_safe_end();
         let is_blocked = self.is_syncing || self.resizing == Resizing::Shrinking;
-        self.synced < self.written.min(self.segment_routed_upto) && !is_blocked && !is_early
+        self.synced < self.written.min(self.segment_routed_upto) && !is_blocked && !awaits_write
     }
 
     /// The position up to which the file is synced.

@@ -23,8 +23,9 @@ use std::time::Duration;
 
 /// The journal of one log directory. A *member* is a shard that uses it, and `me` is the calling one.
 ///
-/// In a turn, a shard [collects](Journal::collect_completions) its completions, [updates](Journal::update_pins) its
-/// pins, [submits](Journal::submit) new records, and performs the steps from [`Journal::advance`].
+/// In each event loop iteration, a shard [collects](Journal::collect_completions) its completions,
+/// [updates](Journal::update_pins) its [pins](super::pins), [submits](Journal::submit) new records, and performs the
+/// steps from [`Journal::advance`].
 pub(crate) struct Journal {
     policy: FlushPolicy,
     state: State,
@@ -40,10 +41,10 @@ pub(crate) struct Journal {
 }
 
 enum State {
-    /// There is no file yet. It is created after `flushes_left` more small group commits, and not before `retry_at`.
+    /// There is no file yet. It is created after `commits_left` more small group commits, and not before `retry_at`.
     Absent {
         file_bytes: u64,
-        flushes_left: u32,
+        commits_left: u32,
         retry_at: Mono,
     },
     Creating {
@@ -109,7 +110,7 @@ impl Journal {
     /// A journal whose file is created after `flushes_min` small group commits, and grows to at most `file_bytes`.
     /// `None` disables it.
     pub(crate) fn new(file_bytes: Option<u64>, flushes_min: u32, policy: FlushPolicy) -> Journal {
-        let absent = |file_bytes| State::Absent { file_bytes, flushes_left: flushes_min, retry_at: Mono(0) };
+        let absent = |file_bytes| State::Absent { file_bytes, commits_left: flushes_min, retry_at: Mono(0) };
         let state = file_bytes.map_or(State::Off, absent);
         Journal {
             policy,
@@ -175,9 +176,9 @@ impl Journal {
     /// Counts a group commit that would have used the journal if it existed. If it returns a size, the caller creates
     /// the file.
     pub(crate) fn count_journal_demand(&mut self, now: Mono) -> Option<u64> {
-        let State::Absent { file_bytes, flushes_left, retry_at } = &mut self.state else { return None };
-        *flushes_left = flushes_left.saturating_sub(1);
-        let file_bytes = (*flushes_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
+        let State::Absent { file_bytes, commits_left, retry_at } = &mut self.state else { return None };
+        *commits_left = commits_left.saturating_sub(1);
+        let file_bytes = (*commits_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
         self.state = State::Creating { file_bytes };
         Some(file_bytes)
     }
@@ -210,7 +211,7 @@ impl Journal {
     pub(crate) fn handle_creation_failure(&mut self, transient_at: Option<Mono>) {
         let State::Creating { file_bytes } = self.state else { panic!("the journal was not being created") };
         let absent =
-            |now: Mono| State::Absent { file_bytes, flushes_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
+            |now: Mono| State::Absent { file_bytes, commits_left: 0, retry_at: now.plus_millis(JOURNAL_RETRY_MS) };
         self.change_state(transient_at.map_or(State::Off, absent));
     }
 
@@ -280,7 +281,7 @@ impl Journal {
         }
 
         if !can_write {
-            return self.hand_over(me);
+            return self.delegate_next_block(me);
         }
         while let Some(step) = self.next_block(me, now) {
             let is_write = matches!(step, Step::Write(..));
@@ -294,7 +295,7 @@ impl Journal {
 
     /// Completes the records of every block that is durable now that block `sequence` is written.
     pub(crate) fn handle_block_written(&mut self, sequence: u64, latency: Duration) {
-        // If the journal has failed meanwhile, the block counts as lost already.
+        // If the journal has failed meanwhile, the block's records have already been completed as not written.
         let State::Open(open) = &mut self.state else { return };
         open.spacing.observe(latency);
         for (position, block) in open.ring.completed(sequence) {
@@ -334,11 +335,11 @@ impl Journal {
         }
         let shard = &self.members[me.0];
         self.update_pins(me, PinSummary { is_stuck: shard.oldest().is_some(), ..shard.pins });
-        self.hand_over(me);
+        self.delegate_next_block(me);
     }
 
-    /// Passes the duty to write the next block from `me` to the owner of the oldest queued record.
-    fn hand_over(&mut self, me: Member) {
+    /// Wakes the owner of the oldest queued record, so that it writes the next block instead of `me`.
+    fn delegate_next_block(&mut self, me: Member) {
         if let State::Open(open) = &mut self.state {
             open.timer_owner.take_if(|timer_owner| *timer_owner == me);
         }
@@ -436,14 +437,14 @@ impl Journal {
             return None;
         }
 
-        // Write-back is late once the oldest pin has used half of the ring's slack.
+        // Write-back is late once the oldest pin is overdue by an eighth of the ring, which is an urgency of 500.
         open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
         let logs: usize = self.members.iter().map(|shard| shard.pins.logs).sum();
         let wanted_period = logs as u64 * self.policy.write_back_period();
-        let (is_small, factor) =
-            (status.flush_period() < wanted_period, if 2 * status.flush_period() < wanted_period { 4 } else { 2 });
+        let is_too_small = status.flush_period() < wanted_period;
+        let factor = if 2 * status.flush_period() < wanted_period { 4 } else { 2 };
         // A journal that is hardly used does not grow, because zeroing the added space would be wasted I/O.
-        open.is_growing = (open.is_write_back_late || is_small) && status.position >= from / 8;
+        open.is_growing = (open.is_write_back_late || is_too_small) && status.position >= from / 8;
         open.is_growing.then(|| Step::Grow {
             location: open.location.clone(),
             file_bytes,

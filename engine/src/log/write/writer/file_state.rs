@@ -17,8 +17,8 @@ pub(crate) enum CreationState {
     Allocated,
     /// As `Allocated`, and a creation record with the first batches was sent to the journal.
     Journaled,
-    /// The directory entry is durable, so the file may be written. Until the journal has a record that cancels the
-    /// creation record, only the journal makes batches durable.
+    /// The directory entry is durable, so the file may be written. The creation record is not cancelled yet, and until
+    /// it is, only batches in the journal count as durable.
     AwaitsCancellation,
     /// The file exists durably.
     Done,

@@ -32,7 +32,7 @@ pub(crate) struct NewSegment {
     pub(crate) marker: Option<PathBuf>,
     /// Limits how many partition directories are created concurrently.
     pub(crate) permit: Option<Permit>,
-    /// `Some` while it is queued for [`NewSegment::make_durable`], with whether that is urgent.
+    /// `Some(is_urgent)` while it is queued for [`NewSegment::make_durable`].
     pub(crate) queued: Option<bool>,
 }
 

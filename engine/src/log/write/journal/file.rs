@@ -86,15 +86,15 @@ pub(crate) async fn create(
     let nonce = io.random();
     // Skip the directory flushes if the directory exists: on the slow disks that need a journal most, each takes a
     // second.
-    let private = names::parent(&options.entry);
-    if file_ops::if_exists(file_ops::list(io, private).await)?.is_none() {
-        file_ops::create_private_dirs(io, names::parent(private)).await?;
+    let journal_dir = names::parent(&options.entry);
+    if file_ops::if_exists(file_ops::list(io, journal_dir).await)?.is_none() {
+        file_ops::create_private_dirs(io, names::parent(journal_dir)).await?;
     }
     let external = match &options.external_prefix {
         Some(prefix) => {
             // An earlier attempt may have left its link, which must not outlive its journal.
             file_ops::unlink(io, &options.entry).await?;
-            file_ops::sync_dir(io, private).await?;
+            file_ops::sync_dir(io, journal_dir).await?;
             Some(replace_external(io, prefix, nonce).await?)
         }
         None => None,

@@ -190,7 +190,7 @@ mod tests {
             let mut completions = Vec::new();
             io.turn(&mut completions);
             completions.into_iter().for_each(|completion| set.handle(completion));
-            set.pump(io.now(), io.wall());
+            set.poll(io.now(), io.wall());
             if set.tail_cache_bytes() == 0 {
                 return;
             }

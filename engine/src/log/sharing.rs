@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The index of a shard among those that share a device, in the order in which they joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Member(pub(crate) usize);
+pub(crate) struct ShardIndex(pub(crate) usize);
 
 /// Locks a mutex even if it is poisoned. A panic ends the broker, but in the library it ends one shard, and the others
 /// must still be able to shut down.

@@ -16,7 +16,7 @@ use crate::io::Waker;
 use crate::log::config::LogLimits;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::scheduler::DiskScheduler;
-use crate::log::sharing::{Member, lock};
+use crate::log::sharing::{ShardIndex, lock};
 use crate::log::write::journal::Journal;
 use crate::log::write::policy::FlushPolicy;
 use release::SpaceRelease;
@@ -128,13 +128,13 @@ impl Devices {
 
         let doorbell = Arc::new(Doorbell { is_notified: AtomicBool::new(true), waker });
         let mut state = lock(&device.state);
-        let member = Member(state.doorbells.len());
+        let shard = ShardIndex(state.doorbells.len());
         state.doorbells.push(Arc::clone(&doorbell));
-        state.journal.join(member);
-        state.write_backs.join(member);
-        state.release.join(member);
+        state.journal.join(shard);
+        state.write_backs.join(shard);
+        state.release.join(shard);
         drop(state);
-        DeviceHandle { device, member, doorbell }
+        DeviceHandle { device, shard, doorbell }
     }
 }
 
@@ -152,12 +152,12 @@ struct Device {
     overdue_bytes: AtomicU64,
 }
 
-/// The state under a device's lock. Each part is a pure state machine that lists the members to notify of a change.
+/// The state under a device's lock. Each part is a pure state machine that lists the shards to notify of a change.
 pub(crate) struct State {
     pub(crate) journal: Journal,
     pub(crate) write_backs: WriteBacks,
     pub(crate) release: SpaceRelease,
-    /// Indexed by [`Member`].
+    /// Indexed by [`ShardIndex`].
     doorbells: Vec<Arc<Doorbell>>,
 }
 
@@ -171,22 +171,22 @@ struct Doorbell {
 /// One shard's access to a device.
 pub(crate) struct DeviceHandle {
     device: Arc<Device>,
-    member: Member,
+    shard: ShardIndex,
     doorbell: Arc<Doorbell>,
 }
 
 impl DeviceHandle {
     /// Runs `change` under the device's lock, and then wakes the shards that it concerns.
-    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, Member) -> T) -> T {
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, ShardIndex) -> T) -> T {
         let mut guard = lock(&self.device.state);
-        let result = change(&mut guard, self.member);
+        let result = change(&mut guard, self.shard);
 
         let State { journal, write_backs, release, doorbells } = &mut *guard;
         let notified = journal.notified.drain(..).chain(write_backs.notified.drain(..));
         let mut to_wake = Vec::new();
-        for member in notified.chain(release.notified.drain(..)) {
-            let doorbell = &doorbells[member.0];
-            if !doorbell.is_notified.swap(true, Ordering::AcqRel) && member != self.member {
+        for shard in notified.chain(release.notified.drain(..)) {
+            let doorbell = &doorbells[shard.0];
+            if !doorbell.is_notified.swap(true, Ordering::AcqRel) && shard != self.shard {
                 to_wake.push(Arc::clone(doorbell));
             }
         }

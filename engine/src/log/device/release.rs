@@ -4,15 +4,15 @@
 //! A shard that runs out of space begins a round, or joins the one in progress. It tries again once every shard has
 //! finished.
 
-use crate::log::sharing::Member;
+use crate::log::sharing::ShardIndex;
 
 #[derive(Default)]
 pub(crate) struct SpaceRelease {
-    /// Indexed by [`Member`].
-    members: Vec<Progress>,
-    /// The number of members that are `Due` or `Begun`.
+    /// Indexed by [`ShardIndex`].
+    shards: Vec<Progress>,
+    /// The number of shards that are `Due` or `Begun`.
     unfinished: usize,
-    pub(super) notified: Vec<Member>,
+    pub(super) notified: Vec<ShardIndex>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,14 +25,14 @@ enum Progress {
 }
 
 impl SpaceRelease {
-    pub(super) fn join(&mut self, member: Member) {
-        assert_eq!(member.0, self.members.len(), "members join in order");
-        self.members.push(Progress::Done);
+    pub(super) fn join(&mut self, shard: ShardIndex) {
+        assert_eq!(shard.0, self.shards.len(), "shards join in order");
+        self.shards.push(Progress::Done);
     }
 
-    pub(super) fn leave(&mut self, me: Member) {
+    pub(super) fn leave(&mut self, me: ShardIndex) {
         self.finish(me);
-        self.members[me.0] = Progress::Left;
+        self.shards[me.0] = Progress::Left;
     }
 
     /// Begins a round, unless one is in progress.
@@ -40,24 +40,24 @@ impl SpaceRelease {
         if self.is_in_progress() {
             return;
         }
-        for progress in self.members.iter_mut().filter(|progress| **progress == Progress::Done) {
+        for progress in self.shards.iter_mut().filter(|progress| **progress == Progress::Done) {
             *progress = Progress::Due;
             self.unfinished += 1;
         }
         self.notify_all();
     }
 
-    /// Returns true once per round. The member must then release its space and call [`SpaceRelease::finish`].
-    pub(crate) fn begin(&mut self, me: Member) -> bool {
-        let is_due = self.members[me.0] == Progress::Due;
+    /// Returns true once per round. The shard must then release its space and call [`SpaceRelease::finish`].
+    pub(crate) fn begin(&mut self, me: ShardIndex) -> bool {
+        let is_due = self.shards[me.0] == Progress::Due;
         if is_due {
-            self.members[me.0] = Progress::Begun;
+            self.shards[me.0] = Progress::Begun;
         }
         is_due
     }
 
-    pub(crate) fn finish(&mut self, me: Member) {
-        if !matches!(std::mem::replace(&mut self.members[me.0], Progress::Done), Progress::Due | Progress::Begun) {
+    pub(crate) fn finish(&mut self, me: ShardIndex) {
+        if !matches!(std::mem::replace(&mut self.shards[me.0], Progress::Done), Progress::Due | Progress::Begun) {
             return;
         }
         self.unfinished -= 1;
@@ -71,7 +71,7 @@ impl SpaceRelease {
     }
 
     fn notify_all(&mut self) {
-        self.notified.extend((0..self.members.len()).map(Member));
+        self.notified.extend((0..self.shards.len()).map(ShardIndex));
     }
 }
 
@@ -81,12 +81,12 @@ mod tests {
 
     #[test]
     fn a_round_ends_when_every_running_shard_has_finished() {
-        let (mut release, [a, b, c]) = (SpaceRelease::default(), [0, 1, 2].map(Member));
-        [a, b, c].into_iter().for_each(|member| release.join(member));
+        let (mut release, [a, b, c]) = (SpaceRelease::default(), [0, 1, 2].map(ShardIndex));
+        [a, b, c].into_iter().for_each(|shard| release.join(shard));
         release.leave(c);
 
         release.request();
-        assert_eq!([a, a, c].map(|member| release.begin(member)), [true, false, false]);
+        assert_eq!([a, a, c].map(|shard| release.begin(shard)), [true, false, false]);
         release.finish(a);
         release.request();
         assert!(release.is_in_progress() && !release.begin(a), "a second request joins the round");

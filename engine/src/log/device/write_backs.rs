@@ -4,24 +4,24 @@
 //! the most urgent backlog.
 
 use crate::log::limits::WRITE_BACKS;
-use crate::log::sharing::Member;
+use crate::log::sharing::ShardIndex;
 use std::collections::VecDeque;
 
 #[derive(Default)]
 pub(crate) struct WriteBacks {
-    /// Indexed by [`Member`].
+    /// Indexed by [`ShardIndex`].
     shares: Vec<Share>,
-    /// The write-backs that are running or granted, over all members.
+    /// The write-backs that are running or granted, over all shards.
     used: usize,
-    /// The members that wait for more than they were granted.
-    queue: VecDeque<Member>,
-    pub(super) notified: Vec<Member>,
+    /// The shards that wait for more than they were granted.
+    queue: VecDeque<ShardIndex>,
+    pub(super) notified: Vec<ShardIndex>,
 }
 
 #[derive(Default)]
 struct Share {
     running: usize,
-    /// The write-backs that are reserved for the member until its next update.
+    /// The write-backs that are reserved for the shard until its next update.
     granted: usize,
     waiting: usize,
     /// From 0 to 1,000: see [`WriteBacks::update`].
@@ -29,32 +29,32 @@ struct Share {
 }
 
 impl WriteBacks {
-    pub(super) fn join(&mut self, member: Member) {
-        assert_eq!(member.0, self.shares.len(), "members join in order");
+    pub(super) fn join(&mut self, shard: ShardIndex) {
+        assert_eq!(shard.0, self.shares.len(), "shards join in order");
         self.shares.push(Share::default());
     }
 
-    pub(super) fn leave(&mut self, me: Member) {
+    pub(super) fn leave(&mut self, me: ShardIndex) {
         self.update(me, 0, 0, 0);
     }
 
-    /// Records that a member has `running` write-backs, and `waiting` logs that need one. Returns how many it may
+    /// Records that a shard has `running` write-backs, and `waiting` logs that need one. Returns how many it may
     /// start.
     ///
     /// `urgency` rises from 0 to 1,000 as its backlog approaches the point at which producers have to wait.
-    pub(crate) fn update(&mut self, me: Member, running: usize, waiting: usize, urgency: u64) -> usize {
+    pub(crate) fn update(&mut self, me: ShardIndex, running: usize, waiting: usize, urgency: u64) -> usize {
         let share = &mut self.shares[me.0];
         assert!(running <= share.running, "{running} write-backs run, and {} were allowed", share.running);
         let granted = share.granted.min(waiting);
         self.used -= (share.running - running) + (share.granted - granted);
         *share = Share { running, granted, waiting, urgency };
-        match (waiting > granted, self.queue.iter().position(|member| *member == me)) {
+        match (waiting > granted, self.queue.iter().position(|shard| *shard == me)) {
             (true, None) => self.queue.push_back(me),
             (false, Some(at)) => _ = self.queue.remove(at),
             _ => {}
         }
 
-        // Free slots go to the waiting members, one at a time.
+        // Free slots go to the waiting shards, one at a time.
         let limit = self.limit();
         while self.used < limit
             && let Some(next) = self.queue.pop_front()
@@ -74,7 +74,7 @@ impl WriteBacks {
     }
 
     fn limit(&self) -> usize {
-        let urgency = self.queue.iter().map(|member| self.shares[member.0].urgency).max().unwrap_or(0);
+        let urgency = self.queue.iter().map(|shard| self.shares[shard.0].urgency).max().unwrap_or(0);
         WRITE_BACKS.start() + (WRITE_BACKS.end() - WRITE_BACKS.start()) * urgency.min(1000) as usize / 1000
     }
 }
@@ -83,12 +83,12 @@ impl WriteBacks {
 mod tests {
     use super::*;
 
-    const A: Member = Member(0);
-    const B: Member = Member(1);
+    const A: ShardIndex = ShardIndex(0);
+    const B: ShardIndex = ShardIndex(1);
 
     fn two_shards() -> WriteBacks {
         let mut write_backs = WriteBacks::default();
-        [A, B].into_iter().for_each(|member| write_backs.join(member));
+        [A, B].into_iter().for_each(|shard| write_backs.join(shard));
         write_backs
     }
 

@@ -2,14 +2,14 @@
 
 use crate::log::config::LogId;
 use crate::log::format::journal::block::{Block, RECORD_HEADER_LEN, RecordHeader, RecordKind};
-use crate::log::sharing::Member;
+use crate::log::sharing::ShardIndex;
 use crate::mem::Slice;
 use std::collections::VecDeque;
 
 /// The submitted records of all shards, oldest first.
 #[derive(Default)]
 pub(super) struct Queue {
-    records: VecDeque<(Member, Record)>,
+    records: VecDeque<(ShardIndex, Record)>,
     /// The records' contents, in the same order. They share their memory with the tail caches.
     slices: VecDeque<Slice>,
     /// The space that the records need in a block, including their headers.
@@ -105,8 +105,8 @@ impl Queue {
         self.bytes as u64
     }
 
-    /// The member of each record, oldest first.
-    pub(super) fn owners(&self) -> impl Iterator<Item = Member> {
+    /// The shard of each record, oldest first.
+    pub(super) fn owners(&self) -> impl Iterator<Item = ShardIndex> {
         self.records.iter().map(|(owner, _)| *owner)
     }
 
@@ -116,7 +116,7 @@ impl Queue {
     }
 
     /// Moves the records of `group` to the queue, and returns their size without headers.
-    pub(super) fn append(&mut self, owner: Member, group: &mut RecordGroup) -> u64 {
+    pub(super) fn append(&mut self, owner: ShardIndex, group: &mut RecordGroup) -> u64 {
         let bytes: usize = group.records.iter().map(|record| record.len).sum();
         self.bytes += bytes + RECORD_HEADER_LEN * group.records.len();
         self.records.extend(group.records.drain(..).map(|record| (owner, record)));
@@ -125,7 +125,7 @@ impl Queue {
     }
 
     /// Takes the records that fit a block of `len_max` bytes, and returns them with the block's length.
-    pub(super) fn take(&mut self, len_max: u64) -> (RecordGroup, Vec<(Member, RecordTag)>, u64) {
+    pub(super) fn take(&mut self, len_max: u64) -> (RecordGroup, Vec<(ShardIndex, RecordTag)>, u64) {
         let (mut group, mut tags, mut bytes) = (RecordGroup::default(), Vec::new(), 0);
         let fits = |bytes: usize, record: &Record| Block::len_with(bytes + RECORD_HEADER_LEN + record.len) <= len_max;
         while let Some((owner, record)) = self.records.pop_front_if(|(_, record)| fits(bytes, record)) {
@@ -140,7 +140,7 @@ impl Queue {
 
     /// Removes and returns the queued records. With `keeps_control_records`, invalidations and cancellations stay
     /// queued.
-    pub(super) fn reject(&mut self, keeps_control_records: bool) -> Vec<(Member, RecordTag)> {
+    pub(super) fn reject(&mut self, keeps_control_records: bool) -> Vec<(ShardIndex, RecordTag)> {
         let (kept, rejected): (VecDeque<_>, _) =
             std::mem::take(self).records.into_iter().partition(|(_, record)| keeps_control_records && record.len == 0);
         (self.bytes, self.records) = (RECORD_HEADER_LEN * kept.len(), kept);

@@ -15,13 +15,13 @@ use super::ring::{BlockSlot, Ring};
 use super::status::{Completion, Phase, PinSummary, Status, Step};
 use crate::log::format::journal::block::Block;
 use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
-use crate::log::sharing::Member;
+use crate::log::sharing::ShardIndex;
 use crate::log::write::policy::{FlushPolicy, Spacing};
 use crate::time::Mono;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The journal of one log directory. A *member* is a shard that uses it, and `me` is the calling one.
+/// The journal of one log directory. In its methods, `me` is the calling shard.
 ///
 /// In each event loop iteration, a shard [collects](Journal::collect_completions) its completions,
 /// [updates](Journal::update_pins) its [pins](super::pins), [submits](Journal::submit) new records, and performs the
@@ -30,14 +30,14 @@ pub(crate) struct Journal {
     policy: FlushPolicy,
     state: State,
     queue: Queue,
-    /// Indexed by [`Member`].
-    members: Vec<MemberState>,
+    /// Indexed by [`ShardIndex`].
+    shards: Vec<ShardState>,
     /// The path prefix of the next journal file, if it is to be on another device.
     pub(crate) external_prefix: Option<PathBuf>,
     /// Whether the next journal file may hold creation records.
     pub(crate) allows_creations: bool,
-    /// The members to wake, because they have a completion to collect, a flush that is due, or a new [`Status`].
-    pub(crate) notified: Vec<Member>,
+    /// The shards to wake, because they have a completion to collect, a flush that is due, or a new [`Status`].
+    pub(crate) notified: Vec<ShardIndex>,
 }
 
 enum State {
@@ -77,8 +77,8 @@ struct Open {
     spacing: Spacing,
     /// When the last block was submitted.
     last_block_at: Mono,
-    /// The member that has set a timer for the earliest time of the next small block: see [`Spacing`].
-    timer_owner: Option<Member>,
+    /// The shard that has set a timer for the earliest time of the next small block: see [`Spacing`].
+    timer_owner: Option<ShardIndex>,
     /// Since when the ring has had no space for the next block.
     full_since: Option<Mono>,
     /// The ring has been full for so long that logs write to their segments instead, until it has space again.
@@ -93,12 +93,12 @@ struct Open {
 /// A block that is being written: the shard that writes it, and the owner of each record.
 #[derive(Default)]
 struct InFlight {
-    writer: Option<Member>,
-    tags: Vec<(Member, RecordTag)>,
+    writer: Option<ShardIndex>,
+    tags: Vec<(ShardIndex, RecordTag)>,
 }
 
 #[derive(Default)]
-struct MemberState {
+struct ShardState {
     completions: Vec<Completion>,
     /// The bytes of its records that have no completion yet.
     in_flight_bytes: u64,
@@ -116,16 +116,16 @@ impl Journal {
             policy,
             state,
             queue: Queue::default(),
-            members: Vec::new(),
+            shards: Vec::new(),
             external_prefix: None,
             allows_creations: false,
             notified: Vec::new(),
         }
     }
 
-    pub(crate) fn join(&mut self, member: Member) {
-        assert_eq!(member.0, self.members.len(), "members join in order");
-        self.members.push(MemberState::default());
+    pub(crate) fn join(&mut self, shard: ShardIndex) {
+        assert_eq!(shard.0, self.shards.len(), "shards join in order");
+        self.shards.push(ShardState::default());
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -155,11 +155,11 @@ impl Journal {
         }
     }
 
-    /// The status, with the bytes that the member may still submit: what is left of the limit on bytes in flight, or of
+    /// The status, with the bytes that the shard may still submit: what is left of the limit on bytes in flight, or of
     /// its fair share of that limit if that is more.
-    pub(crate) fn status_for(&self, me: Member) -> Status {
-        let (limit, own) = (self.policy.journal_in_flight_bytes_max, self.members[me.0].in_flight_bytes);
-        let others = self.members.iter().enumerate().filter(|(member, it)| *member != me.0 && it.in_flight_bytes > 0);
+    pub(crate) fn status_for(&self, me: ShardIndex) -> Status {
+        let (limit, own) = (self.policy.journal_in_flight_bytes_max, self.shards[me.0].in_flight_bytes);
+        let others = self.shards.iter().enumerate().filter(|(index, it)| *index != me.0 && it.in_flight_bytes > 0);
         let (users, used) = others.fold((1, own), |(users, used), (_, it)| (users + 1, used + it.in_flight_bytes));
         let submittable_bytes = limit.saturating_sub(used).max((limit / users).max(1).saturating_sub(own));
         Status { submittable_bytes, ..self.status() }
@@ -239,38 +239,38 @@ impl Journal {
     }
 
     /// Moves the records of `group` into the queue. Each gets a [`Completion`].
-    pub(crate) fn submit(&mut self, me: Member, group: &mut RecordGroup) {
+    pub(crate) fn submit(&mut self, me: ShardIndex, group: &mut RecordGroup) {
         if group.is_empty() {
             return;
         }
-        self.members[me.0].in_flight_bytes += self.queue.append(me, group);
+        self.shards[me.0].in_flight_bytes += self.queue.append(me, group);
         if self.status().record_bytes_max == 0 {
             self.reject_queued();
         }
     }
 
-    /// Replaces the member's pins. They must cover all completions that it has collected.
-    pub(crate) fn update_pins(&mut self, me: Member, pins: PinSummary) {
-        let before = std::mem::replace(&mut self.members[me.0].pins, pins);
+    /// Replaces the shard's pins. They must cover all completions that it has collected.
+    pub(crate) fn update_pins(&mut self, me: ShardIndex, pins: PinSummary) {
+        let before = std::mem::replace(&mut self.shards[me.0].pins, pins);
         if before.is_stuck != pins.is_stuck {
             self.reject_queued();
             self.notify_all();
         }
     }
 
-    /// Swaps the member's completions with the empty `completions`. Their blocks stay pinned until its next
+    /// Swaps the shard's completions with the empty `completions`. Their blocks stay pinned until its next
     /// [update](Journal::update_pins).
-    pub(crate) fn collect_completions(&mut self, me: Member, completions: &mut Vec<Completion>) {
+    pub(crate) fn collect_completions(&mut self, me: ShardIndex, completions: &mut Vec<Completion>) {
         assert!(completions.is_empty(), "completions are handled before more are collected");
-        let shard = &mut self.members[me.0];
+        let shard = &mut self.shards[me.0];
         shard.pins.oldest = shard.oldest();
         std::mem::swap(&mut shard.completions, completions);
     }
 
-    /// Appends the actions that are due to `steps`. A member that cannot write the file leaves the next block to a
+    /// Appends the actions that are due to `steps`. A shard that cannot write the file leaves the next block to a
     /// shard with queued records.
-    pub(crate) fn advance(&mut self, me: Member, can_write: bool, now: Mono, steps: &mut Vec<Step>) {
-        let oldest = self.members.iter().filter_map(MemberState::oldest).min();
+    pub(crate) fn advance(&mut self, me: ShardIndex, can_write: bool, now: Mono, steps: &mut Vec<Step>) {
+        let oldest = self.shards.iter().filter_map(ShardState::oldest).min();
         match &mut self.state {
             State::Open(open) => open.ring.release_below(oldest.unwrap_or(u64::MAX)),
             State::Failed { location, removal: removal @ Removal::Pending } if oldest.is_none() => {
@@ -315,31 +315,31 @@ impl Journal {
         true
     }
 
-    /// Records that the member has closed its logs cleanly. For the last member, it returns the location of the file,
+    /// Records that the shard has closed its logs cleanly. For the last shard, it returns the location of the file,
     /// which the caller removes.
-    pub(crate) fn leave(&mut self, me: Member) -> Option<Location> {
-        let shard = &mut self.members[me.0];
+    pub(crate) fn leave(&mut self, me: ShardIndex) -> Option<Location> {
+        let shard = &mut self.shards[me.0];
         (shard.has_left, shard.pins) = (true, PinSummary::default());
-        let location = self.location().filter(|_| self.members.iter().all(|shard| shard.has_left))?.clone();
+        let location = self.location().filter(|_| self.shards.iter().all(|shard| shard.has_left))?.clone();
         self.state = State::Off;
         Some(location)
     }
 
-    /// Records that the member's shard has stopped. Unless it has [left](Journal::leave), its pins are never released,
+    /// Records that the shard has stopped. Unless it has [left](Journal::leave), its pins are never released,
     /// and the results of its writes are never reported.
-    pub(crate) fn abandon(&mut self, me: Member) {
+    pub(crate) fn abandon(&mut self, me: ShardIndex) {
         let is_writing = |open: &Open| open.ring.in_flight_blocks().any(|block| block.writer == Some(me));
         let is_waiting = self.queue.owners().any(|owner| owner == me);
         if is_waiting || matches!(&self.state, State::Open(open) if is_writing(open)) {
             self.fail();
         }
-        let shard = &self.members[me.0];
+        let shard = &self.shards[me.0];
         self.update_pins(me, PinSummary { is_stuck: shard.oldest().is_some(), ..shard.pins });
         self.delegate_next_block(me);
     }
 
     /// Wakes the owner of the oldest queued record, so that it writes the next block instead of `me`.
-    fn delegate_next_block(&mut self, me: Member) {
+    fn delegate_next_block(&mut self, me: ShardIndex) {
         if let State::Open(open) = &mut self.state {
             open.timer_owner.take_if(|timer_owner| *timer_owner == me);
         }
@@ -348,11 +348,11 @@ impl Journal {
 
     /// Whether some pin will never be released, because its log is unwritable or its shard has stopped.
     fn is_stuck(&self) -> bool {
-        self.members.iter().any(|shard| shard.pins.is_stuck)
+        self.shards.iter().any(|shard| shard.pins.is_stuck)
     }
 
     /// Builds the next block from the queue, if one is due and the ring has space for it.
-    fn next_block(&mut self, me: Member, now: Mono) -> Option<Step> {
+    fn next_block(&mut self, me: ShardIndex, now: Mono) -> Option<Step> {
         let State::Open(open) = &mut self.state else { return None };
 
         // Small blocks are written one at a time and spaced out, so that more records share a flush. Large blocks are
@@ -393,9 +393,9 @@ impl Journal {
 
         // Wake the shards whose next flush is due now, and all of them if the journal accepts records again.
         let position = ring.position();
-        for (member, shard) in self.members.iter_mut().enumerate() {
+        for (index, shard) in self.shards.iter_mut().enumerate() {
             if shard.pins.next_due.take_if(|due| *due <= position).is_some() || was_bypassed {
-                self.notified.push(Member(member));
+                self.notified.push(ShardIndex(index));
             }
         }
         Some(Step::Write(offset, block, group))
@@ -437,9 +437,9 @@ impl Journal {
             return None;
         }
 
-        // Write-back is late once the oldest pin is overdue by an eighth of the ring, which is an urgency of 500.
+        // Write-back is late once the oldest pin has used up half of its slack. `urgency` counts that in thousandths.
         open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
-        let logs: usize = self.members.iter().map(|shard| shard.pins.logs).sum();
+        let logs: usize = self.shards.iter().map(|shard| shard.pins.logs).sum();
         let wanted_period = logs as u64 * self.policy.write_back_period();
         let is_too_small = status.flush_period() < wanted_period;
         let factor = if 2 * status.flush_period() < wanted_period { 4 } else { 2 };
@@ -461,8 +461,8 @@ impl Journal {
         }
     }
 
-    fn complete(&mut self, owner: Member, tag: RecordTag, position: Option<u64>) {
-        let MemberState { completions, in_flight_bytes, .. } = &mut self.members[owner.0];
+    fn complete(&mut self, owner: ShardIndex, tag: RecordTag, position: Option<u64>) {
+        let ShardState { completions, in_flight_bytes, .. } = &mut self.shards[owner.0];
         if let RecordTag::Batches { len, .. } = tag {
             *in_flight_bytes -= len;
         }
@@ -476,12 +476,12 @@ impl Journal {
     }
 
     fn notify_all(&mut self) {
-        self.notified.extend((0..self.members.len()).map(Member));
+        self.notified.extend((0..self.shards.len()).map(ShardIndex));
     }
 }
 
-impl MemberState {
-    /// The oldest ring position that the member pins, including the completions that it has not collected.
+impl ShardState {
+    /// The oldest ring position that the shard pins, including the completions that it has not collected.
     fn oldest(&self) -> Option<u64> {
         let uncollected = self.completions.iter().find_map(|completion| completion.position);
         self.pins.oldest.into_iter().chain(uncollected).min()

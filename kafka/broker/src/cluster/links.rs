@@ -46,9 +46,9 @@ pub(crate) enum Channel {
     BrokerToController,
     /// Client requests that are forwarded to the controller.
     Forwarding,
-    /// Fetches of followers that are in the ISR, by fetcher number.
+    /// Fetches of followers that are in the ISR, by fetcher id.
     InSync(u8),
-    /// Fetches of followers that are outside the ISR, by fetcher number. The leader serves them from disk.
+    /// Fetches of followers that are outside the ISR, by fetcher id. The leader serves them from disk.
     CatchingUp(u8),
     /// Fetches of followers that are subject to a replication quota.
     Throttled,

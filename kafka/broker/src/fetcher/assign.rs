@@ -43,7 +43,7 @@ impl Fetchers {
         // Outdated assignments are released first, so that new ones are balanced against the remaining load.
         for key in &keys {
             let (followed, observed) = (followed_leader(cx, *key), observed_leader(cx, primary, *key));
-            self.numbers.retain(key, followed);
+            self.fetcher_ids.retain(key, followed);
             for (leader, scheduler) in &mut self.schedulers {
                 if observed.is_none_or(|(current, _)| current != *leader) {
                     scheduler.forget(key);
@@ -102,16 +102,17 @@ impl Fetchers {
 
         let topic = image.topic_by_id(key.topic)?;
         let state = topic.partition(key.index)?;
-        let number = self.numbers.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
+        let fetcher_id =
+            self.fetcher_ids.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
         let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
-            ((leader, Channel::InSync(number)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
+            ((leader, Channel::InSync(fetcher_id)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
         } else if topic.settings.follower_throttled_replicas.has(key.index, me)
             || image.is_throttled_by_balancer(state, me)
         {
             ((leader, Channel::Throttled), partition_epoch)
         } else {
-            ((leader, Channel::CatchingUp(number)), partition_epoch)
+            ((leader, Channel::CatchingUp(fetcher_id)), partition_epoch)
         })
     }
 

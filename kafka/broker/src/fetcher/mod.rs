@@ -30,7 +30,7 @@ use crate::partition::Partitions;
 use crate::partition::repair::RepairFetch;
 use crate::quota::Kind;
 use crate::region::Peer;
-use crate::replication::assignment::FetcherNumbers;
+use crate::replication::assignment::FetcherIds;
 use crate::replication::session::Positions;
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::Scheduler;
@@ -77,8 +77,8 @@ pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// The inverse of all `Fetcher::partitions`.
     by_partition: FxHashMap<PartitionKey, FetcherKey>,
-    /// Which of a leader's `num.replica.fetchers` fetchers each partition uses: Kafka's fetcher id.
-    numbers: FetcherNumbers,
+    /// Which of a leader's `num.replica.fetchers` fetchers each partition uses.
+    fetcher_ids: FetcherIds,
     /// For each leader in the primary region: which WAN queue each partition uses, and how much each queue may request.
     schedulers: HashMap<i32, Scheduler>,
     durable_acks: DurableAcks,
@@ -160,7 +160,7 @@ impl Fetchers {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) {
-        let progressed = std::mem::take(&mut partitions.progressed_followers);
+        let changed_followers = std::mem::take(&mut partitions.changed_followers);
         self.assign_fetchers(cx, partitions, primary, cluster);
 
         // A fetcher without partitions stays until its last response arrives, so that the response cannot reach a new
@@ -172,7 +172,7 @@ impl Fetchers {
             }
         }
 
-        let mut round = FetchRound::new(cx, partitions, timer, &self.throttle, &progressed, cluster);
+        let mut round = FetchRound::new(cx, partitions, timer, &self.throttle, &changed_followers, cluster);
         for (&key, fetcher) in &mut self.by_key {
             let (leader, channel) = key;
             match channel.cross_region_queue() {

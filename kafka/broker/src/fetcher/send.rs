@@ -47,7 +47,7 @@ pub(super) struct FetchRound<'a, 'cx, S: Storage> {
     throttle: &'a Throttle,
     /// The follower replicas whose state has changed since the last round, such as by a truncation, or by a higher
     /// durable offset or log start offset.
-    progressed: &'a BTreeSet<PartitionKey>,
+    changed_followers: &'a BTreeSet<PartitionKey>,
     config: FetchConfig,
     this_replica: ReplicaState,
     has_full_disk: bool,
@@ -59,14 +59,14 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         partitions: &'a mut Partitions<S>,
         timer: &'a mut Timer,
         throttle: &'a Throttle,
-        progressed: &'a BTreeSet<PartitionKey>,
+        changed_followers: &'a BTreeSet<PartitionKey>,
         cluster: &ClusterSettings,
     ) -> Self {
         let replica_id = cx.settings.node_id;
         let this_replica = ReplicaState { replica_id, replica_epoch: cx.image.broker_epoch(replica_id) };
         let has_full_disk = cx.image.health().has(DirHealth::Full);
         let config = FetchConfig::of(cluster);
-        FetchRound { cx, partitions, timer, throttle, progressed, config, this_replica, has_full_disk }
+        FetchRound { cx, partitions, timer, throttle, changed_followers, config, this_replica, has_full_disk }
     }
 
     pub(super) fn is_ringlog(&self, broker: i32) -> bool {
@@ -104,7 +104,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         }
 
         // The leader reads a pipelined fetch only after those ahead of it, so durable offsets are also reported on a separate connection.
-        for partition in self.progressed.iter().filter(|partition| fetcher.partitions.contains_key(partition)) {
+        for partition in self.changed_followers.iter().filter(|partition| fetcher.partitions.contains_key(partition)) {
             let first = || (fetcher.leader_address.clone(), BTreeSet::new());
             acks.unsent.entry(leader).or_insert_with(first).1.insert(*partition);
         }
@@ -250,7 +250,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
                 && !fetcher.session.is_in_last_request(partition)
                 && !fetcher.session.is_newly_added(partition)
         };
-        if self.progressed.iter().any(is_omitted) {
+        if self.changed_followers.iter().any(is_omitted) {
             fetcher.stop_pipelining();
         }
 

@@ -55,7 +55,7 @@ impl<S: Storage> Partitions<S> {
             partition.trim_aborted(&self.store);
         }
         if !partition.status.is_leader() {
-            self.progressed_followers.insert(key);
+            self.changed_followers.insert(key);
         }
         self.maybe_advance_high_watermark(key);
     }

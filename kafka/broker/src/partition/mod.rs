@@ -164,9 +164,9 @@ pub(crate) struct Partitions<S: Storage> {
     /// the turn ends with a tick that calls [`Partitions::wake_followers`]. The followers thus get all those appends
     /// together.
     followers_to_wake: BTreeSet<PartitionKey>,
-    /// Followers whose offsets or health have changed, so that their next fetches or acknowledgements are due. The next
-    /// tick passes this set to `Fetchers::drive`.
-    pub(crate) progressed_followers: BTreeSet<PartitionKey>,
+    /// This shard's follower replicas whose offsets or health have changed, so that their next fetches or
+    /// acknowledgements are due. The next tick passes this set to `Fetchers::drive`.
+    pub(crate) changed_followers: BTreeSet<PartitionKey>,
     /// An ISR or a replica has changed, so the periodic replica check (`cluster/replica_check.rs`) should run now.
     pub(crate) needs_replica_check: bool,
     /// A data loss epoch has changed or a log was replaced, so the high watermark checkpoint should be written now.
@@ -205,7 +205,7 @@ impl<S: Storage> Partitions<S> {
             disk_reads: DiskReads::new(),
             replays: Replays::default(),
             followers_to_wake: BTreeSet::new(),
-            progressed_followers: BTreeSet::new(),
+            changed_followers: BTreeSet::new(),
             needs_replica_check: false,
             needs_checkpoint: false,
             checkpoint: HighWatermarks::default(),
@@ -269,7 +269,7 @@ impl<S: Storage> Partitions<S> {
     /// When the next turn is due, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
         if !self.followers_to_wake.is_empty()
-            || !self.progressed_followers.is_empty()
+            || !self.changed_followers.is_empty()
             || self.needs_replica_check
             || self.needs_checkpoint
             || self.store.has_repair_event()

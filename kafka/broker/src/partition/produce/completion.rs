@@ -70,7 +70,7 @@ impl<S: Storage> Partitions<S> {
 
         // A follower reports its new durable offset in a fetch, which `Fetchers::drive` sends.
         if !partition.status.is_leader() {
-            self.progressed_followers.insert(key);
+            self.changed_followers.insert(key);
         }
         for waiter in self.appends.acknowledge_produces(partition.purgatory.drain_durable(durable)) {
             self.complete_waiter(key, waiter);
@@ -88,7 +88,7 @@ impl<S: Storage> Partitions<S> {
         if !partition.status.is_leader() {
             partition.disk.record_append_failure();
             self.needs_replica_check = true;
-            self.progressed_followers.insert(key);
+            self.changed_followers.insert(key);
         } else if partition.metadata.is_replicated()
             && !marks::planted!("leader: keep leading after storage dropped records")
         {

@@ -149,7 +149,7 @@ impl<S: Storage> Partitions<S> {
         let is_tiered = partition.tiered().is_some();
         let Some(repair) = &mut partition.repair.progress else { return };
         self.needs_replica_check = true;
-        self.progressed_followers.insert(key);
+        self.changed_followers.insert(key);
 
         // An unwritable replica does not keep waiting for records that its leader does not have either.
         let old_status = repair.status();

@@ -27,7 +27,7 @@ impl<S: Storage> Partitions<S> {
     pub(in crate::partition) fn degrade(&mut self, key: PartitionKey, health: Health) {
         if self.table.get_mut(&key).is_some_and(|partition| partition.status.degrade(health)) {
             self.needs_replica_check = true;
-            self.progressed_followers.insert(key);
+            self.changed_followers.insert(key);
         }
     }
 

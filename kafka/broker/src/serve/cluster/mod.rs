@@ -270,7 +270,7 @@ impl<S: Storage> Broker<S> {
         let controller_epoch = self.controller_epoch().map(LeaderEpoch);
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
         if self.cluster.is_shutdown_complete {
-            self.partitions.progressed_followers.clear();
+            self.partitions.changed_followers.clear();
         } else {
             let peer = self.cluster.region.followed_peer(&self.image);
             self.cluster.fetchers.drive(context!(self), &mut self.partitions, peer, cluster, timer);

@@ -123,8 +123,8 @@ impl<S: Storage> Partitions<S> {
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };
 
-        // The data loss epoch is the leader epoch in which a damaged leader last dropped unreadable batches (`repair/salvage.rs`).
-        // The response may change this replica's, which is stored in the high watermark checkpoint.
+        // A response may carry the leader's data loss epoch: the leader epoch in which it last dropped unreadable
+        // batches (`repair/salvage.rs`). If this replica adopts a new one, the high watermark checkpoint must store it.
         let data_loss_epoch = partition.repair.data_loss_epoch();
         let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.records_set_aside);
         self.needs_checkpoint |= partition.repair.data_loss_epoch() != data_loss_epoch;
@@ -165,7 +165,7 @@ impl<S: Storage> Partitions<S> {
         let log_start = leader_start.min(follower.committed_offset(partition.offsets.durable()));
         if log_start > partition.offsets.log_start() {
             partition.delete_records_before(&mut self.store, log_start);
-            self.progressed_followers.insert(key);
+            self.changed_followers.insert(key);
         } else if partition.offsets.lost_segments_start().is_some() {
             self.advance_lost_segments_start(key, leader_start);
         }

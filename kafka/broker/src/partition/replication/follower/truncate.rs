@@ -182,7 +182,7 @@ impl<S: Storage> Partitions<S> {
         for waiter in partition.purgatory.take_waiters() {
             self.complete_waiter(key, waiter);
         }
-        self.progressed_followers.insert(key);
+        self.changed_followers.insert(key);
         self.maybe_advance_high_watermark(key);
     }
 }

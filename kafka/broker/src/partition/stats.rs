@@ -10,8 +10,8 @@ use crate::store::{LogOffsets, Storage};
 pub(crate) struct PartitionCounters {
     /// What producers have appended.
     pub(crate) appended: Appended,
-    /// Records that replicas have set aside, because their leaders lacked them or they were unreadable.
-    pub(crate) records_set_aside: u64,
+    /// Records that replicas have moved to `-stray` directories, because their leaders lacked them or they were unreadable.
+    pub(crate) stray_records: u64,
     pub(crate) repairs_completed: u64,
     /// Records that the primary region deleted before they were replicated.
     pub(crate) region_skipped_records: u64,
@@ -37,7 +37,7 @@ impl<S: Storage> Partitions<S> {
         self.table.get(key).map(|partition| ReplicaState {
             leader_epoch: partition.metadata.leader_epoch().0,
             leads: partition.status.is_leader(),
-            is_well: matches!(partition.status.health(), Health::Healthy | Health::NeedsSetAside),
+            is_well: matches!(partition.status.health(), Health::Healthy | Health::NeedsMoveToStray),
             offsets: partition.offsets.to_offsets(),
             high_watermark: partition.offsets.high_watermark().0,
         })

@@ -124,9 +124,10 @@ impl<S: Storage> Broker<S> {
         self.partitions.missing_start(key)
     }
 
-    /// The number of records that this shard's replicas have set aside because their leaders lacked them.
+    /// The number of records that this shard's replicas have moved to `-stray` directories, because their leaders
+    /// lacked them.
     pub fn records_set_aside(&self) -> u64 {
-        self.partitions.counters.records_set_aside
+        self.partitions.counters.stray_records
     }
 
     /// The state of the metadata quorum. On shard 0.

@@ -142,7 +142,7 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get(&key) else { return };
         // The removal bumps the leader epoch once, so a second bump may have been an election.
         let may_have_missed_election = leader_epoch.0.saturating_sub(partition.status.matched_epoch().0) >= 2
-            || partition.status.health() == Health::NeedsSetAside;
+            || partition.status.health() == Health::NeedsMoveToStray;
         let is_being_added = partition.metadata.is_being_added();
         if !(may_have_missed_election || is_being_added) || partition.offsets.is_empty() {
             return self.delete(key);

@@ -146,7 +146,7 @@ impl ShardRepairs {
 
     /// The log of a replica with this `health` is set aside, and a new copy begins.
     pub(super) fn begin_replacement(&mut self, key: PartitionKey, health: Health) {
-        let set = if health == Health::NeedsSetAside { &mut self.recopying } else { &mut self.replaced };
+        let set = if health == Health::NeedsMoveToStray { &mut self.recopying } else { &mut self.replaced };
         set.insert(key);
     }
 

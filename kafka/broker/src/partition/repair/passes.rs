@@ -88,7 +88,7 @@ impl<S: Storage> Partitions<S> {
                     }
                 }
                 RepairEvent::Reopened { snapshot, batches } => self.handle_log_reopened(now, key, snapshot, batches),
-                RepairEvent::GaveUp(count) => self.counters.records_set_aside += count,
+                RepairEvent::GaveUp(count) => self.counters.stray_records += count,
                 RepairEvent::Ended(result) => {
                     self.handle_pass_ended(key, image.partition(key).map(|state| state.leader), &result);
                     self.advance_inspection(key, &result);

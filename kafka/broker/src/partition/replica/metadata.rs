@@ -18,9 +18,9 @@ pub(crate) struct PartitionMetadata {
     /// `unclean.leader.election.enable`.
     allows_unclean_election: bool,
     /// The metadata has directory assignments (KIP-858). Only then can this replica be reported as lost, which is
-    /// required before its log is set aside (moved to a `-stray` directory).
-    can_set_aside: bool,
-    /// Fewer than two other replicas are in sync, so this log is set aside where it would otherwise be deleted.
+    /// required before its log is moved to a `-stray` directory.
+    can_move_to_stray: bool,
+    /// Fewer than two other replicas are in sync, so this log is moved to a `-stray` directory instead of deleted.
     may_be_last_intact_copy: bool,
     /// Every replica is on a Ringlog broker that sends [replica reports](crate::replication::report) and serves repairs.
     supports_replica_reports: bool,
@@ -38,7 +38,7 @@ impl PartitionMetadata {
             is_replicated: false,
             is_being_added: false,
             allows_unclean_election: false,
-            can_set_aside: false,
+            can_move_to_stray: false,
             may_be_last_intact_copy: false,
             supports_replica_reports: false,
             unclean_epoch: LeaderEpoch::NONE,
@@ -59,10 +59,10 @@ impl PartitionMetadata {
         self.is_replicated = state.replicas.len() > 1;
         self.is_being_added = state.adding_replicas.contains(&me);
         self.allows_unclean_election = topic.settings.unclean_leader_election_enable;
-        self.can_set_aside = !state.directories.is_empty();
+        self.can_move_to_stray = !state.directories.is_empty();
 
         let others_in_sync = state.isr.iter().filter(|id| **id != me).count();
-        self.may_be_last_intact_copy = others_in_sync < 2 && self.can_set_aside && !is_recopying;
+        self.may_be_last_intact_copy = others_in_sync < 2 && self.can_move_to_stray && !is_recopying;
     }
 
     /// A broker that is upgraded registers again, which need not change the partition. So this is updated separately.
@@ -97,8 +97,8 @@ impl PartitionMetadata {
         self.allows_unclean_election
     }
 
-    pub(crate) fn can_set_aside(&self) -> bool {
-        self.can_set_aside
+    pub(crate) fn can_move_to_stray(&self) -> bool {
+        self.can_move_to_stray
     }
 
     pub(crate) fn may_be_last_intact_copy(&self) -> bool {

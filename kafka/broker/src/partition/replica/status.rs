@@ -7,10 +7,10 @@
 //! ```
 //!
 //! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `LoadFailed` is set only when the replica opens.
-//! From `NeedsSetAside` on there is no way back: the replica is replaced, or waits for a restart.
+//! From `NeedsMoveToStray` on there is no way back: the replica is replaced, or waits for a restart.
 //!
 //! ```text
-//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsSetAside ---> LogDirOffline      (a fault may skip steps)
+//! faults:   Healthy ---> Damaged ---> Unwritable ---> NeedsMoveToStray ---> LogDirOffline      (a fault may skip steps)
 //! repairs:  Healthy <--- Damaged <--- Unwritable
 //! ```
 //!
@@ -54,7 +54,7 @@ pub(crate) enum Role {
 /// | `Draining`, `Suspended`, or `Truncating` after a shortage | Appends fail (see [`DiskState`](super::disk::DiskState)); any health |
 /// | `Switching` | Appends are blocked and retried; any health |
 /// | `Deleting` | The replica is closed |
-/// | `Online` | Any health: `Damaged` logs accept appends, and only the broker sets `NeedsSetAside`, `LogDirOffline` and `LoadFailed` |
+/// | `Online` | Any health: `Damaged` logs accept appends, and only the broker sets `NeedsMoveToStray`, `LogDirOffline` and `LoadFailed` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Healthy,
@@ -64,8 +64,8 @@ pub(crate) enum Health {
     /// It must be repaired, or replaced by a new copy of the leader's.
     Unwritable,
     /// The log is readable, but replication cannot resume from it, so it must be replaced. It is moved to a `-stray` directory
-    /// ("set aside") rather than deleted, because it may be the only copy besides the leader's.
-    NeedsSetAside,
+    /// rather than deleted, because it may be the only copy besides the leader's.
+    NeedsMoveToStray,
     /// Its log directory has failed while the broker was running: Kafka's offline replica. It is neither repaired nor replaced.
     LogDirOffline,
     /// The log, its producer state or its log directory could not be read at startup. Its contents are unknown, which is not the
@@ -89,7 +89,7 @@ pub(crate) enum Completeness {
     Unconfirmed {
         /// The tail of the log may have been lost, for example in a crash.
         is_suspect: bool,
-        /// The log replaces one that was set aside.
+        /// The log replaces one that was moved to a `-stray` directory.
         is_partial_copy: bool,
     },
 }

@@ -72,7 +72,7 @@ impl<S: Storage> Partitions<S> {
             Health::Damaged | Health::Unwritable if partition.repair.may_succeed() => false,
             Health::Damaged if is_needed_in_isr() => false,
             Health::Damaged | Health::Unwritable => !self.repairs.was_replaced(key),
-            Health::NeedsSetAside => true,
+            Health::NeedsMoveToStray => true,
             Health::Healthy | Health::LogDirOffline | Health::LoadFailed => false,
         }
     }

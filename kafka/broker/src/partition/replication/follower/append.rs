@@ -150,10 +150,10 @@ fn stop_appending<S: Storage>(
             );
             truncate_fully(store, partition, leader_start, leader_start)
         }
-        BatchAction::RecopyOutdated | BatchAction::SetAsideOutdated => {
+        BatchAction::RecopyOutdated | BatchAction::MoveOutdatedToStray => {
             marks::reached!("follower: a log was too old to resume from");
-            let result = if action == BatchAction::SetAsideOutdated {
-                Err(FollowerError::NeedsSetAside)
+            let result = if action == BatchAction::MoveOutdatedToStray {
+                Err(FollowerError::NeedsMoveToStray)
             } else {
                 truncate_fully(store, partition, leader_start, leader_start)?;
                 Ok(())
@@ -189,7 +189,7 @@ fn check_data_loss_epoch<C>(
         response.partition_index
     );
     partition.repair.record_loss(StrayReason { cause: Cause::Salvaged, offset: 0 });
-    Err(FollowerError::NeedsSetAside)
+    Err(FollowerError::NeedsMoveToStray)
 }
 
 /// Whether the local log is empty, or has been copied from this leader without a long pause since it was empty.

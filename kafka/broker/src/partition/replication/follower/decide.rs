@@ -71,7 +71,7 @@ pub(super) struct Divergence {
     pub(super) is_read_only: bool,
     /// The whole log can be moved to a `-stray` directory. The controller must first learn that the replica has lost its log, which
     /// takes directory assignments (KIP-858).
-    pub(super) can_set_aside: bool,
+    pub(super) can_move_to_stray: bool,
     pub(super) allows_unclean_election: bool,
 }
 
@@ -82,7 +82,7 @@ pub(super) enum Truncation {
     /// Truncate, and keep the tail in a stray directory, because it may have been acknowledged.
     KeepTruncated,
     /// The leader lacks committed records. Move the whole log to a `-stray` directory, and copy the leader's.
-    SetAsideLog,
+    MoveLogToStray,
     /// Delete the whole log and copy it again: compaction may have removed records that the tail superseded.
     RecopyCompacted,
     /// Delete the whole log and copy it again: the tail has abort markers that a region failover wrote. Truncating them would
@@ -109,11 +109,11 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
         return Truncation::Discard;
     }
 
-    // Setting the log aside leaves this replica empty until it has copied the leader's. An unclean election could
-    // choose it meanwhile, and lose even the records that both logs share. So with unclean elections enabled, the log
-    // is only truncated.
-    if loses_committed && log.can_set_aside && !log.allows_unclean_election {
-        return Truncation::SetAsideLog;
+    // Moving the log to a stray directory leaves this replica empty until it has copied the leader's. An unclean
+    // election could choose it meanwhile, and lose even the records that both logs share. So with unclean elections
+    // enabled, the log is only truncated.
+    if loses_committed && log.can_move_to_stray && !log.allows_unclean_election {
+        return Truncation::MoveLogToStray;
     }
 
     // Records above this replica's high watermark may be committed too. After a restart the high watermark comes from a
@@ -199,7 +199,7 @@ pub(super) enum BatchAction {
     RecopyOutdated,
     /// Like `RecopyOutdated`, but keep the old log in a `-stray` directory. Fewer than two other replicas are in sync,
     /// so if the leader's log turns out to be damaged, this may be the last intact copy.
-    SetAsideOutdated,
+    MoveOutdatedToStray,
 }
 
 pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
@@ -221,7 +221,7 @@ pub(super) fn decide_batch(batch: &IncomingBatch) -> BatchAction {
     } else if !batch.gap.as_ref().is_some_and(CompactionGap::may_hide_deletion) {
         BatchAction::Append
     } else if batch.may_be_last_intact_copy && matches!(batch.source, Source::Leader(_)) {
-        BatchAction::SetAsideOutdated
+        BatchAction::MoveOutdatedToStray
     } else {
         BatchAction::RecopyOutdated
     }
@@ -266,14 +266,14 @@ mod tests {
         splits_aborted_transaction: false,
         has_followed_region: false,
         is_read_only: false,
-        can_set_aside: true,
+        can_move_to_stray: true,
         allows_unclean_election: false,
     };
     const COMMITTED: Divergence = Divergence { offset: Offset(49), ..UNCOMMITTED };
 
     #[test]
     fn truncations_are_decided() {
-        use Truncation::{Discard, KeepTruncated, RecopyAfterFailover, RecopyCompacted, SetAsideLog};
+        use Truncation::{Discard, KeepTruncated, MoveLogToStray, RecopyAfterFailover, RecopyCompacted};
         let promoted = Divergence { has_followed_region: true, ..COMMITTED };
         let region = Divergence { is_read_only: true, ..promoted };
         let revoked =
@@ -284,12 +284,12 @@ mod tests {
             (Divergence { unconfirmed_end: Some(Offset(50)), ..UNCOMMITTED }, Discard),
             (Divergence { unconfirmed_end: Some(Offset(51)), ..UNCOMMITTED }, KeepTruncated),
             (Divergence { allows_unclean_election: true, ..UNCOMMITTED }, KeepTruncated),
-            (COMMITTED, SetAsideLog),
-            (Divergence { compacted_end: Offset(50), ..COMMITTED }, SetAsideLog),
+            (COMMITTED, MoveLogToStray),
+            (Divergence { compacted_end: Offset(50), ..COMMITTED }, MoveLogToStray),
             (Divergence { allows_unclean_election: true, ..COMMITTED }, KeepTruncated),
-            (Divergence { can_set_aside: false, ..COMMITTED }, KeepTruncated),
+            (Divergence { can_move_to_stray: false, ..COMMITTED }, KeepTruncated),
             (Divergence { is_read_only: true, ..COMMITTED }, Discard),
-            (promoted, SetAsideLog),
+            (promoted, MoveLogToStray),
             (region, Discard),
             (Divergence { compacted_end: Offset(49), ..region }, Discard),
             (Divergence { compacted_end: Offset(50), ..region }, RecopyCompacted),
@@ -311,12 +311,15 @@ mod tests {
                 compacted_end: Offset(if bit(0) { 50 } else { 0 }),
                 unconfirmed_end: bit(1).then_some(Offset(60)),
                 splits_aborted_transaction: bit(2),
-                can_set_aside: bit(3),
+                can_move_to_stray: bit(3),
                 allows_unclean_election: bit(4),
                 has_followed_region: bit(5),
                 ..COMMITTED
             };
-            assert!(matches!(decide_truncation(&log), Truncation::KeepTruncated | Truncation::SetAsideLog), "{log:?}");
+            assert!(
+                matches!(decide_truncation(&log), Truncation::KeepTruncated | Truncation::MoveLogToStray),
+                "{log:?}"
+            );
         }
     }
 
@@ -354,7 +357,7 @@ mod tests {
             (gap(Some(100), false), RecopyOutdated),
             (gap(Some(-11), false), RecopyOutdated),
             (gap(None, false), RecopyOutdated),
-            (IncomingBatch { may_be_last_intact_copy: true, ..gap(None, false) }, SetAsideOutdated),
+            (IncomingBatch { may_be_last_intact_copy: true, ..gap(None, false) }, MoveOutdatedToStray),
             (IncomingBatch { may_be_last_intact_copy: true, source: region(6), ..gap(None, false) }, RecopyOutdated),
         ] {
             assert_eq!(decide_batch(&batch), expected, "{batch:?}");

@@ -39,7 +39,7 @@ enum FollowerError {
     #[error("its leader returns {0}")]
     Leader(ErrorCode),
     #[error("its log is too old to resume from")]
-    NeedsSetAside,
+    NeedsMoveToStray,
     #[error("its leader lacks its committed records from offset {0} on")]
     LeaderLacksCommitted(Offset),
     #[error("its controller has not reached the other region yet")]
@@ -126,7 +126,7 @@ impl<S: Storage> Partitions<S> {
         // A response may carry the leader's data loss epoch: the leader epoch in which it last dropped unreadable
         // batches (`repair/salvage.rs`). If this replica adopts a new one, the high watermark checkpoint must store it.
         let data_loss_epoch = partition.repair.data_loss_epoch();
-        let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.records_set_aside);
+        let result = apply_to_log(&mut self.store, partition, response, now, &mut self.counters.stray_records);
         self.needs_checkpoint |= partition.repair.data_loss_epoch() != data_loss_epoch;
 
         if partition.region.observer().is_some() {
@@ -193,7 +193,7 @@ impl<S: Storage> Partitions<S> {
         let Some(follower) = partition.follower_mut() else { return };
         match result {
             Ok(()) => follower.reset_backoff(),
-            Err(FollowerError::NeedsSetAside) => self.degrade(key, Health::NeedsSetAside),
+            Err(FollowerError::NeedsMoveToStray) => self.degrade(key, Health::NeedsMoveToStray),
             Err(FollowerError::LeaderLacksCommitted(Offset(from))) => {
                 let Offset(high_watermark) = partition.offsets.high_watermark();
                 tracing::error!(
@@ -204,8 +204,8 @@ impl<S: Storage> Partitions<S> {
                     high_watermark - 1
                 );
                 partition.repair.record_loss(StrayReason { cause: Cause::Lost, offset: from });
-                self.counters.records_set_aside += high_watermark.abs_diff(from);
-                self.degrade(key, Health::NeedsSetAside);
+                self.counters.stray_records += high_watermark.abs_diff(from);
+                self.degrade(key, Health::NeedsMoveToStray);
             }
             // This is not a failure: storage frees memory as its writes complete, and a move pauses appends only
             // briefly.
@@ -229,7 +229,7 @@ fn apply_to_log<S: Storage>(
     partition: &mut Partition<S::Chunk>,
     response: &PartitionData<'_>,
     now: Now,
-    records_set_aside: &mut u64,
+    stray_records: &mut u64,
 ) -> Result<(), FollowerError> {
     assert!(partition.is_serving(), "{}: a replica that is not serving fetches nothing", partition.name);
     let last_epoch = partition.last_epoch(store);
@@ -240,7 +240,7 @@ fn apply_to_log<S: Storage>(
         ResponseKind::Records => append::append_records(store, partition, response, last_epoch, now),
         ResponseKind::Diverged { epoch, end_offset } => {
             let index = response.partition_index;
-            *records_set_aside += truncate::truncate_diverged(store, partition, index, epoch, end_offset)?;
+            *stray_records += truncate::truncate_diverged(store, partition, index, epoch, end_offset)?;
             Ok(())
         }
         ResponseKind::Error(code) => {

@@ -36,7 +36,7 @@ pub(super) fn truncate_diverged<S: Storage>(
     let truncation = decide_truncation(&describe_divergence(store, partition, epoch, offset));
     let recopy_reason = match truncation {
         Truncation::Discard | Truncation::KeepTruncated => None,
-        Truncation::SetAsideLog => return Err(FollowerError::LeaderLacksCommitted(offset)),
+        Truncation::MoveLogToStray => return Err(FollowerError::LeaderLacksCommitted(offset)),
         Truncation::RecopyCompacted => Some("compaction may have removed records that its divergent tail superseded"),
         Truncation::RecopyAfterFailover => Some("its tail has aborted transactions of the other region"),
     };
@@ -124,7 +124,7 @@ impl<S: Storage> Partitions<S> {
         if result.is_ok() {
             // The leader has lost these records rather than deleted them, so this may be their last copy.
             if let Some(from) = leader_lost_segments_start {
-                self.counters.records_set_aside += keep_truncated_tail(&mut self.store, partition, key.index, from);
+                self.counters.stray_records += keep_truncated_tail(&mut self.store, partition, key.index, from);
             }
 
             let (name, partition_index) = (&partition.name, key.index);
@@ -207,7 +207,7 @@ fn describe_divergence<S: Storage>(
         splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
         has_followed_region: metadata.has_followed_region(),
         is_read_only: partition.region.is_read_only(),
-        can_set_aside: metadata.can_set_aside(),
+        can_move_to_stray: metadata.can_move_to_stray(),
         allows_unclean_election: metadata.allows_unclean_election(),
     }
 }

@@ -219,6 +219,6 @@ const _: () = assert!(GROW_MIN.is_multiple_of(BLOCK_BYTES) && GROW_MAX.is_multip
 const _: () = assert!(READ_BYTES.is_multiple_of(BLOCK) && ZERO_BYTES.is_multiple_of(BLOCK), "whole blocks");
 const _: () =
     assert!(JOURNAL_BYTES_MIN / JOURNAL_REGIONS as u64 >= 4 * BLOCK_BYTES, "a region holds a few blocks and a marker");
-const _: () = assert!(JOURNAL_REGIONS >= 4, "the flush period leaves slack beside the region being written");
+const _: () = assert!(JOURNAL_REGIONS >= 4, "the flush interval leaves slack beside the region being written");
 const _: () = assert!(CHUNK_INDEX_INTERVAL_BYTES < BLOCK, "a chunk has at least one index entry per block");
 const _: () = assert!(ZERO_TERMINATOR_BYTES < BLOCK_BYTES, "one more block is always enough");

@@ -1,7 +1,11 @@
 //! The state that the shards of a process share because they share its disks: the journal, the budgets for write-back
 //! and background I/O, and free space. Partition state is never here.
 //!
-//! ```text   shard 0 ── DeviceHandle ──┐                   ┌─ journal       the records for the next block   shard 1 ── DeviceHandle ──┼── Device ── lock ─┼─ write_backs   which shard may start a write-back   shard 2 ── DeviceHandle ──┘                   └─ release       which shard still has to free preallocated space ```
+//! ```text
+//!   shard 0 ── DeviceHandle ──┐                   ┌─ journal       the records for the next block
+//!   shard 1 ── DeviceHandle ──┼── Device ── lock ─┼─ write_backs   which shard may start a write-back
+//!   shard 2 ── DeviceHandle ──┘                   └─ release       which shard still has to free preallocated space
+//! ```
 //! A device has no thread of its own. A shard takes the lock at most a few times per event loop iteration, never across
 //! I/O, and does whatever is due on behalf of all shards. If that affects another shard, it wakes that shard through
 //! its doorbell.

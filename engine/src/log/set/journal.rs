@@ -5,7 +5,7 @@
 //! shard's share of the journal I/O, and `write_back.rs` later writes the batches to their segments.
 //!
 //! Any shard may write the block that holds a log's record. The completion therefore returns through the directory's
-//! shared state, from which the next [`LogSet::poll`] collects it (`handle_device_notification` in `poll.rs`).
+//! shared state, from which the next [`LogSet::poll`] collects it (`apply_shared_dir_changes` in `poll.rs`).
 
 mod file;
 
@@ -132,7 +132,7 @@ impl ShardJournal {
         if log.journal.pins.is_empty() {
             return;
         }
-        let (id, schedule) = (log.id, (log.stagger(), self.status.flush_period()));
+        let (id, schedule) = (log.id, (log.stagger(), self.status.flush_interval_bytes()));
         self.needs_poll |= self.pins.release((id, &mut log.journal.pins), is_released, schedule);
         if log.journal.pins.is_empty() {
             self.unwritable.retain(|unwritable| *unwritable != id);
@@ -277,12 +277,12 @@ impl LogSet {
         writer.handle_journal_flush(pin.upto);
         let (journal_only, flushing_upto) = (writer.journal_only_range(), writer.flushing_upto(needs_fsync));
 
-        let schedule = (stagger, dir.journal.status.flush_period());
+        let schedule = (stagger, dir.journal.status.flush_interval_bytes());
         dir.journal.pins.add((id, &mut log.journal.pins), pin, flushing_upto, schedule);
         if log.status.is_unwritable() {
             dir.journal.record_unwritable(log);
         }
-        if journal_only.end - journal_only.start >= self.policy.write_back_period() {
+        if journal_only.end - journal_only.start >= self.policy.write_back_unit_bytes() {
             dir.write_backs.request(log);
         }
 

@@ -149,10 +149,10 @@ impl LogSet {
         let recent = usize::try_from(self.memory.rate.bytes_per_s.saturating_mul(TAIL_SECONDS)).unwrap_or(usize::MAX);
         let wanted = recent.clamp(TAIL_BYTES_BASE / self.devices.shards(), TAIL_BYTES_BASE);
 
-        // The read cache takes its memory from the oldest chunks, whose buffers it then reuses.
-        let beside_reads = wanted.saturating_sub(self.reads.cache_bytes());
+        // The read cache shares this budget. As it grows, the oldest chunks are evicted, and it reuses their buffers.
+        let without_read_cache = wanted.saturating_sub(self.reads.cache_bytes());
         // Unwritten chunks, which may be half empty, must not push out what consumers are about to fetch.
-        let base = beside_reads.max(wanted / 2 + 2 * self.memory.unwritten_bytes as usize);
+        let base = without_read_cache.max(wanted / 2 + 2 * self.memory.unwritten_bytes as usize);
         self.limits.tail_cache_bytes.min(base + self.logs.count() * TAIL_BYTES_PER_LOG)
     }
 }

@@ -18,7 +18,7 @@ impl LogSet {
         self.handle_outcomes();
         self.serve_descriptor_requests();
         for dir in 0..self.dirs.len() {
-            self.handle_device_notification(dir);
+            self.apply_shared_dir_changes(dir);
             self.poll_write_backs(dir);
         }
         self.run_queue.expire_timers(now, &mut self.logs);
@@ -138,7 +138,7 @@ impl LogSet {
     }
 
     /// Applies what other shards have changed for this one in the shared state of a log directory.
-    fn handle_device_notification(&mut self, index: usize) {
+    fn apply_shared_dir_changes(&mut self, index: usize) {
         let DirState { device, journal, write_backs, .. } = &mut self.dirs[index];
         if !device.take_notification() {
             return;

@@ -4,7 +4,7 @@
 //! | Batches | Action | When |
 //! |---|---|---|
 //! | In the journal | Write | They reach `write_back_bytes` |
-//! | In the journal | Write and flush | Once per flush period of the journal, or when the log is idle |
+//! | In the journal | Write and flush | Once per flush interval of the journal, or when the log is idle |
 //! | In the journal | Write and flush | They take half of the limit on unwritten bytes; the log due next goes first |
 //! | In the page cache | Flush | Once per twice `write_back_bytes` |
 //!
@@ -109,7 +109,7 @@ impl LogSet {
     /// a period, queues a flush.
     pub(super) fn flush_page_cache_if_due(&mut self, id: LogId, base: i64, written: Range<u64>) {
         let Some(log) = self.logs.get(id).filter(|log| log.uses_page_cache()) else { return };
-        let period = 2 * self.policy.write_back_period();
+        let period = 2 * self.policy.write_back_unit_bytes();
         let ends_period = log.stagger().next_due_position(written.start, period) <= written.end;
         // Too few bytes since the last flush are not worth another.
         if ends_period && log.writer(base).is_some_and(|writer| written.end >= writer.synced() + period / 8) {
@@ -183,7 +183,7 @@ impl LogSet {
         self.dirs[index].write_backs.running.len() < running + granted
     }
 
-    /// `is_due` means that the journal's flush period has chosen the log, not the queue.
+    /// `is_due` means that the journal's flush interval has chosen the log, not the queue.
     fn start_write_back(&mut self, index: usize, id: LogId, is_due: bool) {
         let Some(log) = self.logs.get_any_mut(id).filter(|log| log.dir.log_dir == index) else { return };
         log.write_back.is_queued &= is_due;

@@ -145,7 +145,7 @@ impl FlushPolicy {
     }
 
     /// [`FlushPolicy::write_back_bytes`] in whole blocks.
-    pub(crate) fn write_back_period(&self) -> u64 {
+    pub(crate) fn write_back_unit_bytes(&self) -> u64 {
         self.write_back_bytes.clamp(BLOCK_BYTES, 1 << 30).next_multiple_of(BLOCK_BYTES)
     }
 }

@@ -1,8 +1,8 @@
 //! One shard's pins. A pin keeps a part of the journal from being overwritten, because it holds batches that are not
 //! yet flushed to their segment.
 //!
-//! Each log is flushed once per flush period of the journal. The logs are [staggered](Stagger), so that their flushes
-//! are spread evenly.
+//! Each log is flushed once per flush interval, which is measured in bytes written to the journal. The logs are
+//! [staggered](Stagger), so that their flushes are spread evenly.
 
 use super::status::PinSummary;
 use crate::log::config::LogId;

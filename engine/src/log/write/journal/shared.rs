@@ -427,7 +427,7 @@ impl Journal {
         (!is_bypassed).then_some(Step::RetryAt(deadline))
     }
 
-    /// Decides whether to grow the journal. It grows if write-back is late, or if the flush period is too short for
+    /// Decides whether to grow the journal. It grows if write-back is late, or if the flush interval is too short for
     /// each log to accumulate a large write between flushes.
     fn next_growth(&mut self, oldest: Option<u64>, now: Mono) -> Option<Step> {
         let status = self.status();
@@ -440,9 +440,9 @@ impl Journal {
         // Write-back is late once the oldest pin has used up half of its slack. `urgency` counts that in thousandths.
         open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
         let logs: usize = self.shards.iter().map(|shard| shard.pins.logs).sum();
-        let wanted_period = logs as u64 * self.policy.write_back_period();
-        let is_too_small = status.flush_period() < wanted_period;
-        let factor = if 2 * status.flush_period() < wanted_period { 4 } else { 2 };
+        let wanted_interval_bytes = logs as u64 * self.policy.write_back_unit_bytes();
+        let is_too_small = status.flush_interval_bytes() < wanted_interval_bytes;
+        let factor = if 2 * status.flush_interval_bytes() < wanted_interval_bytes { 4 } else { 2 };
         // A journal that is hardly used does not grow, because zeroing the added space would be wasted I/O.
         open.is_growing = (open.is_write_back_late || is_too_small) && status.position >= from / 8;
         open.is_growing.then(|| Step::Grow {

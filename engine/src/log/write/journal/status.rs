@@ -50,14 +50,14 @@ pub(crate) struct Status {
 impl Status {
     /// Each log is flushed once per this many bytes of journal writes. The rest of the ring is for the region that is
     /// being written, and slack for slow flushes.
-    pub(crate) fn flush_period(&self) -> u64 {
+    pub(crate) fn flush_interval_bytes(&self) -> u64 {
         (self.bytes / 8 * 5).max(1)
     }
 
     /// How much of the slack (a quarter of the ring) a pin at the ring position `oldest` has used up, in thousandths.
-    /// It is 0 until the pin is one flush period old.
+    /// It is 0 until the pin is one flush interval old.
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
-        self.position.saturating_sub(oldest + self.flush_period()) * 1000 / (self.bytes / 4).max(1)
+        self.position.saturating_sub(oldest + self.flush_interval_bytes()) * 1000 / (self.bytes / 4).max(1)
     }
 }
 

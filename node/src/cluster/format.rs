@@ -7,7 +7,7 @@ pub use crate::compat::in_format::*;
 use super::join::{self, Past};
 use crate::args::StartArgs;
 use crate::commands::failed;
-use crate::config::{self, Config};
+use crate::config::{self, Config, ConfigError};
 use crate::identity::{self, Identity};
 use crate::initial_users;
 use crate::kafka_bootstrap;
@@ -61,7 +61,13 @@ impl FormatArgs {
     /// Formats for a cluster, even where the file names no other node.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         let args = StartArgs { properties: Some(self.file.clone()), is_member: true, ..StartArgs::default() };
-        self.bootstrap.format(&Config::load(&args).map_err(failed)?, io)
+        let config = Config::load(&args).map_err(|error| match error {
+            ConfigError::Missing { .. } => {
+                failed(error).hint("`ringlog format` is for a cluster's nodes: start a standalone broker without it")
+            }
+            error => failed(error),
+        })?;
+        self.bootstrap.format(&config, io)
     }
 }
 

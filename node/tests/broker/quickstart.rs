@@ -290,3 +290,14 @@ fn a_changed_node_id_is_refused() {
     change("node.id=2", "node.id=1");
     node.assert_serves("t");
 }
+
+#[test]
+fn format_says_that_a_standalone_broker_needs_none() {
+    let temp = folder();
+    let (data, file) = (temp.path().join("data"), temp.path().join("server.properties"));
+    fs::write(&file, format!("log.dirs={}\n", data.display())).unwrap();
+
+    let (code, _, stderr) = common::output(program(&["format"]).arg(&file));
+    assert_eq!(code, 1, "{stderr}");
+    common::assert_contains(&stderr, &["start a standalone broker without it"]);
+}

@@ -3,7 +3,7 @@
 //! code.
 
 use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
-use engine::internal::{AppendError, Shortage};
+use engine::internal::{AppendError, RetentionHold, Shortage};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, Read, ReadError, StorageEvent};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
@@ -248,6 +248,60 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     let (mut rig, id) = boot(&world, unscrubbed()).with_log("t-0");
     let found = rig.set().offsets(id);
     assert_eq!((found.start, found.end), (end - 1, end));
+}
+
+/// A tiered log on a full disk, whose first segment is uploaded and whose snapshot is not written yet. Also returns
+/// that segment's end offset.
+fn tiered_log_on_a_full_disk(is_suspended: bool) -> (SimWorld, Rig, LogId, i64) {
+    let config = LogConfig { durability: Durability::None, retention_bytes: 1, ..small() };
+    let (world, mut rig, id) = new_log(1, config, LogLimits { retention_check_ms: 100, ..unscrubbed() });
+    rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+    while rig.set().describe_segments(id).len() < 2 {
+        rig.write(id, 1, 4000);
+    }
+    rig.write_many(id, 3, 1, 4000);
+    world.write_file("/data/.ringlog/reserve", &[1; 256 << 10]).unwrap();
+    rig.pass(200);
+
+    world.faults(|faults| faults.short_of = ENOSPC);
+    if is_suspended {
+        try_all(&mut rig, &[id], 100);
+        rig.pass(2_000);
+        assert_eq!(rig.append(id, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)));
+    }
+
+    let (uploaded_end, durable) = (rig.set().describe_segments(id)[0].end, rig.set().offsets(id).durable);
+    rig.set().write_snapshot(id, durable, b"state".to_vec());
+    rig.set().set_retention_hold(id, RetentionHold::Upload, uploaded_end);
+    (world, rig, id, uploaded_end)
+}
+
+/// Otherwise a crash loses the producer state, and a retried batch is stored twice.
+#[test]
+fn local_retention_waits_for_the_snapshot_during_a_shortage() {
+    for is_suspended in [false, true] {
+        let (world, mut rig, id, uploaded_end) = tiered_log_on_a_full_disk(is_suspended);
+        rig.pass(3_000);
+        assert_eq!(rig.set().offsets(id).start, 0, "suspended: {is_suspended}");
+
+        world.faults(SimFaults::end_all);
+        rig.pass(3_000);
+        assert_eq!(rig.set().offsets(id).start, uploaded_end, "suspended: {is_suspended}");
+    }
+}
+
+#[test]
+fn the_snapshot_that_local_retention_waits_for_is_written_on_a_full_disk() {
+    let (world, mut rig, id, uploaded_end) = tiered_log_on_a_full_disk(true);
+    let capacity = world.used_bytes() - (64 << 10);
+    world.faults(|faults| (faults.short_of, faults.capacity) = (0, capacity));
+    rig.pass(5_000);
+    assert_eq!(rig.set().offsets(id).start, uploaded_end);
+
+    let durable = rig.set().offsets(id).durable;
+    world.faults(SimFaults::end_all);
+    let rig = rig.restart_after(SimWorld::kill, &world);
+    assert_eq!(rig.recovered["t-0"].0, Some((durable, b"state".to_vec())));
 }
 
 /// A disk without space even for a checkpoint.

@@ -69,6 +69,7 @@ impl LogSet {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return false };
         let holds = log.retention.holds;
         let mut choice = choose_below(log, holds.lowest(), self.wall);
+        let mut awaits_snapshot = false;
 
         // An expired active segment is rolled, because only sealed segments are uploaded. The owner is notified when a
         // pending upload blocks retention, because it does not check the upload before then.
@@ -84,9 +85,16 @@ impl LogSet {
 
             // The deleted records stay in remote storage, so their producer state must survive a crash. Keep the
             // segments that recovery would replay until the pending snapshot is written.
-            if let Some(start) = log.snapshots.replay_start().filter(|_| log.status.is_online()) {
-                choice = choose_below(log, Offset(holds.lowest().0.min(start)), self.wall);
+            if let Some(start) = log.snapshots.replay_start() {
+                let covered = choose_below(log, Offset(holds.lowest().0.min(start)), self.wall);
+                awaits_snapshot = covered.remove < choice.remove;
+                choice = covered;
             }
+        }
+
+        log.snapshots.set_blocks_retention(awaits_snapshot);
+        if awaits_snapshot {
+            self.run_queue.push(log);
         }
 
         if choice.remove == 0 {

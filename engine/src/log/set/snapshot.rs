@@ -27,7 +27,10 @@ impl LogSet {
 
     /// Starts to write the log's waiting snapshot, if it has one.
     pub(super) fn start_snapshot(&mut self, log: &mut Log) {
-        if !log.snapshots.is_write_due(self.now) || !log.dir.exists || !log.status.is_online() {
+        // A suspended log may need retention to free space before it can resume.
+        let blocks_retention = log.snapshots.blocks_retention();
+        let may_write = if blocks_retention { log.status.is_stable() } else { log.status.is_online() };
+        if !log.snapshots.is_write_due(self.now) || !log.dir.exists || !may_write {
             return;
         }
         if !self.flush_for_snapshot(log) {
@@ -41,7 +44,13 @@ impl LogSet {
             let path = names::snapshot(&dir, snapshot.offset);
             let payload = [&snapshot.offset.to_le_bytes()[..], &snapshot.bytes].concat();
             if let Err(error) = file_ops::replace(&io, &path, envelope::encode(Kind::Snapshot, &payload)).await {
-                let is_shortage = Shortage::of(&error).is_some();
+                let shortage = Shortage::of(&error);
+                // Segments can be deleted only after this write, so a full disk would otherwise stay full.
+                if blocks_retention && shortage == Some(Shortage::DiskSpace) {
+                    let _ = file_ops::unlink(&io, &names::reserve(names::parent(&dir))).await;
+                }
+
+                let is_shortage = shortage.is_some();
                 if !is_shortage {
                     tracing::warn!(file = %path.display(), %error, "snapshot not written: recovery reads more of the log instead");
                 }
@@ -81,7 +90,7 @@ impl LogSet {
         let Some(failed) = failed else { return log.snapshots.end_write() };
 
         let retry_at = self.now.plus_millis(if failed.is_shortage { SHORTAGE_RETRY_MS } else { ERROR_RETRY_MS });
-        log.snapshots.retry(failed, retry_at);
+        log.snapshots.retry(failed.snapshot, retry_at);
         self.run_queue.push_at(retry_at, id);
     }
 }

@@ -31,8 +31,8 @@ pub(crate) struct Snapshots {
     awaiting_flush: Option<Box<(Snapshot, LogPosition)>>,
     /// The offset of the snapshot that is being written.
     writing: Option<i64>,
-    /// The last write failed because of a resource shortage.
-    has_shortage: bool,
+    /// The last retention check kept a segment only because a snapshot was not on disk yet.
+    blocks_retention: bool,
     /// The earliest time of the next write after a failure.
     retry_at: Mono,
 }
@@ -52,10 +52,18 @@ impl Snapshots {
     }
 
     /// While a snapshot is on its way to disk, the offset from which recovery would still have to read the log. `None`
-    /// otherwise, and during a shortage, which only the deletion of segments may end.
+    /// otherwise.
     pub(crate) fn replay_start(&self) -> Option<i64> {
         let newest = self.offsets.iter().copied().rfind(|&offset| Some(offset) != self.writing);
-        ((self.is_waiting() || self.is_writing()) && !self.has_shortage).then(|| newest.unwrap_or(0))
+        (self.is_waiting() || self.is_writing()).then(|| newest.unwrap_or(0))
+    }
+
+    pub(crate) fn blocks_retention(&self) -> bool {
+        self.blocks_retention
+    }
+
+    pub(crate) fn set_blocks_retention(&mut self, blocks_retention: bool) {
+        self.blocks_retention = blocks_retention;
     }
 
     /// Queues a snapshot, in place of any that has not been written yet.
@@ -99,16 +107,15 @@ impl Snapshots {
     /// The snapshot is on disk, and the obsolete ones are deleted.
     pub(crate) fn end_write(&mut self) {
         self.obsolete.clear();
-        (self.writing, self.has_shortage) = (None, false);
+        (self.writing, self.blocks_retention) = (None, false);
     }
 
     /// Ends a failed write. Its snapshot is queued again, unless a newer one is queued.
-    pub(crate) fn retry(&mut self, failed: FailedSnapshot, at: Mono) {
-        let FailedSnapshot { snapshot, is_shortage } = failed;
+    pub(crate) fn retry(&mut self, snapshot: Snapshot, at: Mono) {
         self.offsets.retain(|&offset| offset != snapshot.offset);
         self.obsolete.push(snapshot.offset);
         self.pending.get_or_insert(snapshot);
-        (self.writing, self.retry_at, self.has_shortage) = (None, at, is_shortage);
+        (self.writing, self.retry_at) = (None, at);
     }
 
     /// Forgets the snapshots above the new log end offset `end`, and returns the offsets of their files.
@@ -148,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_needed_until_a_snapshot_is_durable_but_not_during_a_shortage() {
+    fn the_log_is_needed_until_a_snapshot_is_durable() {
         let mut snapshots = Snapshots::recovered(vec![10]);
         assert_eq!(snapshots.replay_start(), None);
         snapshots.queue(at(30));
@@ -160,17 +167,17 @@ mod tests {
         snapshots.end_write();
         assert_eq!(snapshots.replay_start(), Some(30));
 
-        let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        snapshots.begin_write().unwrap();
+        snapshots.end_write();
         assert_eq!(snapshots.replay_start(), None);
     }
 
     #[test]
-    fn the_log_is_still_needed_after_an_io_error() {
+    fn the_log_is_still_needed_after_a_failed_write() {
         let mut snapshots = Snapshots::recovered(vec![10]);
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.retry(FailedSnapshot { snapshot, is_shortage: false }, Mono(5));
+        snapshots.retry(snapshot, Mono(5));
         assert_eq!((snapshots.replay_start(), snapshots.offsets()), (Some(10), &[10][..]));
     }
 
@@ -179,13 +186,13 @@ mod tests {
         let mut snapshots = Snapshots::recovered(vec![10, 20]);
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        snapshots.retry(snapshot, Mono(5));
         assert_eq!(snapshots.truncate_to(25), [30]);
 
         snapshots.queue(at(25));
         let (snapshot, obsolete) = snapshots.begin_write().unwrap();
         assert_eq!(obsolete, [10]);
-        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        snapshots.retry(snapshot, Mono(5));
         assert_eq!(snapshots.truncate_to(5), [10, 25, 20]);
     }
 
@@ -207,7 +214,7 @@ mod tests {
         let mut snapshots = Snapshots::recovered(vec![10]);
         snapshots.queue(at(30));
         let (snapshot, _) = snapshots.begin_write().unwrap();
-        snapshots.retry(FailedSnapshot { snapshot, is_shortage: true }, Mono(5));
+        snapshots.retry(snapshot, Mono(5));
         assert_eq!([Mono(4), Mono(5)].map(|now| snapshots.is_write_due(now)), [false, true]);
 
         assert_eq!(snapshots.truncate_to(5), [30, 10]);

@@ -22,7 +22,10 @@ impl<S: Storage> Partitions<S> {
     ) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         let file = self.store.remote_state(partition.log).and_then(StateFile::decode);
-        if file.is_none() && !is_tiered(&topic.overrides) && image.running_backup().is_none() {
+        let is_needed = is_tiered(&topic.overrides)
+            || image.running_backup().is_some()
+            || (self.remote.settings.has_bucket && may_have_leftovers(image, topic));
+        if file.is_none() && !is_needed {
             return;
         }
 
@@ -171,6 +174,12 @@ impl<C> Partition<C> {
         }
         self.save_remote_state(store);
     }
+}
+
+/// Whether the bucket may have extents that disabling has yet to delete. The replicas that knew of them may all have been replaced.
+/// Once a backup has run, the extents may be the backup's, which stay when it ends.
+fn may_have_leftovers(image: &MetadataImage, topic: &TopicImage) -> bool {
+    topic.overrides.contains_key(EVER_TIERED) && !image.has_backup_objects()
 }
 
 /// The settings to apply to a replica. `enabled_at` is a metadata offset at which it was tiered, or 0 if it was not.

@@ -172,6 +172,9 @@ impl<C> Partition<C> {
         }
 
         let (log_start, local_start) = (self.offsets.log_start(), self.offsets.local_start());
+        // A replica that only looks for leftovers has nothing to remember, and a stale file would block a hand-back to Kafka.
+        let has_state = remote.summary().is_some() || remote.is_saving() || store.remote_state(self.log).is_some();
+        let needs_file = remote.config.is_enabled || (has_state && !remote.config.is_backed_up);
         let file = &mut remote.file;
         file.log_start = log_start;
         // Without tiering, storage moves the log start offset, and the file falls behind.
@@ -180,7 +183,7 @@ impl<C> Partition<C> {
         remote.lost.take_if(|lost| lost.end <= log_start.max(file.verified_end));
 
         // The hold falls at once, but rises only when the file is durable.
-        let bytes = if remote.config.is_backup_only() { Vec::new() } else { file.encode() };
+        let bytes = if needs_file { file.encode() } else { Vec::new() };
         let write = PendingWrite { bytes, log_start, hold: remote.confirmed_end.max(log_start) };
         remote.hold = remote.hold.min(write.hold);
         store.set_upload_hold(self.log, remote.config.is_enabled.then_some(remote.storage_hold(&self.snapshots).0));

@@ -68,6 +68,11 @@ struct Shard {
 impl Shard {
     /// The leader of a tiered topic with an empty log.
     fn new(bucket: MemoryBucket, leader_epoch: i32) -> Shard {
+        Shard::with_metadata(bucket, leader_epoch, vec![config(ENABLE, "true")])
+    }
+
+    /// The leader of a topic that is or was tiered. Its empty log opens after `changes`.
+    fn with_metadata(bucket: MemoryBucket, leader_epoch: i32, changes: Vec<Record>) -> Shard {
         let cluster_id = Some(Uuid([7; 16]).to_string());
         let settings = Arc::new(BrokerSettings { cluster_id, ..settings_with(&[(URL, "file:///bucket")]) });
         let empty = MetadataImage::new(Arc::clone(&settings));
@@ -82,12 +87,13 @@ impl Shard {
             is_disk_stalled: false,
             read_fault: None,
         };
-        shard.apply(&[
+        let mut metadata = vec![
             record::topic("t", KEY.topic),
             record::partition(KEY.topic, 0, vec![1], leader_epoch),
-            config(ENABLE, "true"),
             config(EVER_TIERED, &KEY.topic.to_string()),
-        ]);
+        ];
+        metadata.extend(changes);
+        shard.apply(&metadata);
         shard
     }
 
@@ -397,6 +403,18 @@ fn disabling_clears_the_bucket_across_a_change_of_leader() {
 
     shard.advance(61_000);
     assert_eq!((shard.extents(), shard.partitions.remote_stats().remote_bytes), (vec![], 0));
+    assert!(shard.partitions.table[&KEY].remote.is_none());
+}
+
+#[test]
+fn a_replica_that_was_added_after_disabling_clears_the_bucket() {
+    let mut old = Shard::new(MemoryBucket::new(), 0);
+    old.write_segments(2);
+    assert_eq!(old.extents(), [0, 2]);
+
+    let mut shard = Shard::with_metadata(old.bucket.clone(), 1, vec![config(ENABLE, "false")]);
+    shard.advance(61_000);
+    assert!(shard.extents().is_empty());
     assert!(shard.partitions.table[&KEY].remote.is_none());
 }
 

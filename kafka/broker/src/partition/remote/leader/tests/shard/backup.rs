@@ -1,7 +1,7 @@
 //! A shard with a running backup: what a restore would find, and how many requests that takes.
 
 use super::*;
-use crate::metadata::backup::{ID, PHASE, RESOURCE, RUNNING};
+use crate::metadata::backup::{HAS_OBJECTS, ID, PHASE, RESOURCE, RUNNING};
 use crate::partition::remote::RemoteLimits;
 use std::sync::atomic::Ordering::Relaxed;
 use tiering::counters::Counters;
@@ -97,6 +97,11 @@ fn the_end_of_a_backup_deletes_nothing() {
     shard.produce();
     shard.advance(24 * HOUR_MS);
     assert_eq!(shard.take_operations(), "");
+
+    let ended = vec![backup_state(HAS_OBJECTS, Some("true"))];
+    let mut successor = Shard::with_metadata(shard.bucket.clone(), 1, ended);
+    successor.advance(24 * HOUR_MS);
+    assert_eq!(successor.take_operations(), "");
 }
 
 /// One partition on one shard stands for all, because neither count depends on the number of partitions as long as no object

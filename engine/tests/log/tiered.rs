@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, new_log, small, unscrubbed};
 use engine::internal::RetentionHold;
-use engine::io::sim::{OpKind, SimWorld};
+use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 
 const CHECK_MS: u64 = 100;
@@ -123,5 +123,30 @@ fn a_first_append_may_coincide_with_the_first_remote_state() {
         let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         assert_eq!(rig.read_all(id), [(0, 0)], "{turns} turns");
         assert_eq!(rig.set().remote_state(id), Some(&b"state"[..]), "{turns} turns");
+    }
+}
+
+/// A follower appends nothing until this write is durable, so the write cannot wait for a segment file.
+#[test]
+fn the_remote_state_is_written_after_a_full_disk_has_dropped_the_first_append() {
+    for restarts in [false, true] {
+        let (world, mut rig, id) = new_log(1, small(), unscrubbed());
+        world.faults(|faults| faults.short_of = libc::ENOSPC);
+        rig.append(id, 1, 100).unwrap();
+        rig.until_event("the drop", |event| matches!(event, StorageEvent::NonDurableDropped { from: 0, .. }));
+        world.faults(SimFaults::end_all);
+        rig.until_event("free space", |event| *event == StorageEvent::AppendsResumed { id });
+
+        store(&mut rig, id, b"state");
+        let start = if restarts { 500 } else { 0 };
+        if restarts {
+            rig.set().truncate_fully_and_start_at(id, start).unwrap();
+            rig.until_truncated();
+        }
+        rig.write(id, 1, 100);
+
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+        assert_eq!(rig.read_all(id), [(start, start)]);
+        assert_eq!(rig.set().remote_state(id), Some(&b"state"[..]));
     }
 }

@@ -38,8 +38,10 @@ impl LogSet {
     /// Starts to write the log's queued remote state, if it has one.
     pub(super) fn start_remote_state_write(&self, log: &mut Log) {
         let Some(state) = &mut log.remote_state else { return };
-        // A log with batches creates its directory together with its first segment.
-        let awaits_dir = !log.dir.exists && (!log.writers.is_empty() || self.deletions.occupies(&log.name.dir));
+        // A log with batches creates its directory together with its first segment. An empty segment, as a full disk
+        // leaves after the first append, gets no file.
+        let has_batches = log.writers.iter().any(|writer| writer.appended > 0);
+        let awaits_dir = !log.dir.exists && (has_batches || self.deletions.occupies(&log.name.dir));
         if awaits_dir || !log.status.is_stable() {
             return;
         }

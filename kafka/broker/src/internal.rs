@@ -55,7 +55,8 @@ pub fn bootstrap_checkpoint(levels: &[(&str, i16)], now_ms: i64) -> Vec<u8> {
     crate::hand_back::bootstrap_with(levels, now_ms)
 }
 
-/// The log start offset in the payload of a replica's remote state file, or 0 if that is malformed.
+/// The log start offset in the payload of a replica's remote state file, or 0 if that is malformed. It is `i64::MAX`
+/// if the replica has disabled tiering.
 pub fn remote_log_start(state: &[u8]) -> i64 {
     crate::partition::remote::stored_log_start(state)
 }

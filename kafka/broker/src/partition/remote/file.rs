@@ -61,6 +61,11 @@ impl StateFile {
         self.initial_producers.take_if(|producers| producers.offset != local_start);
     }
 
+    /// The first file of a tiered replica also lacks `enabled_at`, but has neither a summary nor a log start offset.
+    fn is_tiering_disabled(&self) -> bool {
+        self.enabled_at == 0 && !self.is_log_start_known && (self.summary.is_some() || self.log_start.0 > 0)
+    }
+
     /// The file's bytes. A log that is all local from offset 0 needs no file, so they are then empty.
     pub(super) fn encode(&self) -> Vec<u8> {
         let has_manifest = self.summary.as_ref().is_some_and(|summary| summary.sequence > 0);
@@ -104,9 +109,10 @@ impl StateFile {
     }
 }
 
-/// The log start offset in a file's bytes, or its lower bound, 0, if they are malformed.
+/// The log start offset in a file's bytes, or its lower bound, 0, if they are malformed. It is `i64::MAX` once tiering is
+/// disabled, because the whole log is then local and the file's offset falls behind.
 pub(crate) fn stored_log_start(bytes: &[u8]) -> i64 {
-    StateFile::decode(bytes).map_or(0, |file| file.log_start.0)
+    StateFile::decode(bytes).map_or(0, |file| if file.is_tiering_disabled() { i64::MAX } else { file.log_start.0 })
 }
 
 fn put_all<const N: usize>(out: &mut Vec<u8>, values: [i64; N]) {
@@ -220,6 +226,14 @@ mod tests {
         let expected = [&[1][..], &2_i64.to_be_bytes(), &7_i64.to_be_bytes(), &[1], &[0; 8], &[0, 0, 0]].concat();
         assert_eq!(StateFile { log_start: Offset(7), ..new }.encode(), expected);
         assert_eq!([stored_log_start(&expected), stored_log_start(&[])], [7, 0]);
+    }
+
+    /// A follower keeps its file after disabling, and a hand-back must not take deleted records for remote ones.
+    #[test]
+    fn the_stored_log_start_does_not_apply_after_disabling() {
+        let first = StateFile::default();
+        let disabled = StateFile { log_start: Offset(30), summary: Some(manifest(40)), ..StateFile::default() };
+        assert_eq!([first, restarting(), disabled].map(|file| stored_log_start(&file.encode())), [0, 10, i64::MAX]);
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// `log_end` is the end of the log that the service has compared with the manifest.
-    fn begin_session(
+    pub(super) fn begin_session(
         &mut self,
         key: PartitionKey,
         id: SessionId,
@@ -191,6 +191,10 @@ impl<S: Storage> Partitions<S> {
 
         let Resumed { summary, producers, .. } = resumed;
         if !self.accept_summary(key, summary.clone()) {
+            // A full disk truncates a leader's log too. The manifest cannot be verified until that has ended.
+            if self.table[&key].status.is_truncating() {
+                return Err(Failure::Conflict);
+            }
             let cause = "its manifest is older than one that this replica has seen, or does not match its log. Check \
                          remote.log.storage.url";
             return Err(Failure::Corrupt(cause.to_owned()));

@@ -13,6 +13,7 @@ use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::lifecycle::configs::log_config;
 use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::partition::produce::validate::AppendRules;
+use crate::partition::remote::leader::session::SessionId;
 use crate::partition::request::{PartitionResponse, ReplyTo};
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::settings::BrokerSettings;
@@ -28,7 +29,7 @@ use std::task::{Context, Poll, Waker};
 use tiering::clock::Clock;
 use tiering::journal::JournalRequest;
 use tiering::memory::MemoryBucket;
-use tiering::request::{Block, Failure, Operation, Request, Response};
+use tiering::request::{Block, Failure, Operation, Request, Response, Resumed};
 use tiering::service::Service;
 
 const KEY: PartitionKey = PartitionKey { topic: Uuid([3; 16]), index: 0 };
@@ -416,6 +417,21 @@ fn a_replica_that_was_added_after_disabling_clears_the_bucket() {
     shard.advance(61_000);
     assert!(shard.extents().is_empty());
     assert!(shard.partitions.table[&KEY].remote.is_none());
+}
+
+/// A corrupt manifest is logged as an error that blames the bucket's URL.
+#[test]
+fn a_resume_during_a_truncation_does_not_report_a_corrupt_manifest() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(1);
+
+    let partition = shard.partitions.table.get_mut(&KEY).unwrap();
+    let summary = partition.tiered().unwrap().summary().unwrap().clone();
+    partition.status.begin_truncation();
+
+    let resumed = Resumed { summary, offset: 2, producers: Vec::new() };
+    let result = shard.partitions.begin_session(KEY, SessionId(9), 2, shard.now.wall_ms, resumed);
+    assert_eq!(result.err(), Some(Failure::Conflict));
 }
 
 #[test]

@@ -295,7 +295,9 @@ impl<C> Partition<C> {
         if !remote.config().is_enabled || (has_predecessor && self.offsets.log_end() == Offset(0)) {
             return None;
         }
-        // A replica that has never read the manifest does not know whether its predecessor has finished a trim.
-        Some(if has_predecessor && remote.summary().is_none() { 0 } else { self.offsets.log_start().0 })
+        // A predecessor may have uploaded extents that the summary lacks, and stopped before it trimmed them.
+        let log_start = self.offsets.log_start().0;
+        let known_end = remote.summary().map_or(0, |summary| summary.offsets.end);
+        Some(if has_predecessor { known_end.min(log_start) } else { log_start })
     }
 }

@@ -435,6 +435,22 @@ fn a_resume_during_a_truncation_does_not_report_a_corrupt_manifest() {
 }
 
 #[test]
+fn a_new_leader_trims_extents_that_its_summary_lacks() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    shard.write_segments(2);
+    shard.append(&records(shard.now.wall_ms, &["active"]));
+    assert_eq!(shard.extents(), [0, 2]);
+
+    // As on a follower that last read the manifest before the first upload.
+    let remote = shard.partitions.table.get_mut(&KEY).unwrap().remote.as_mut().unwrap();
+    remote.file.summary = Some(tiering::summary::Summary::default());
+    shard.partitions.advance_log_start(KEY, 4);
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    shard.advance(3_600_000);
+    assert!(shard.extents().is_empty());
+}
+
+#[test]
 fn an_empty_leader_continues_after_the_manifest() {
     let mut old = Shard::new(MemoryBucket::new(), 0);
     old.write_segments(2);

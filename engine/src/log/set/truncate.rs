@@ -85,9 +85,9 @@ impl LogSet {
             next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
-        // The leader epoch cache is trimmed to the local log start offset, so a divergent epoch that starts there in
-        // the cache may have earlier batches in the first segment. Recovery would put that epoch back in the cache
-        // from those batches, so the segment must go too.
+        // The leader epoch cache clamps start offsets to the local log start offset. If the divergent epoch starts
+        // exactly there, the first segment may hold earlier batches of it, from which recovery would restore that
+        // epoch. So the log is truncated fully.
         let start = log.offsets.first_readable();
         if to < start || next_epoch_start == Some(start) {
             return self.truncate_fully_and_start_at(id, to);

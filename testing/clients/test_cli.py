@@ -127,6 +127,9 @@ def test_folders(broker, topic):
     assert all(d["error"] is None and 0 < d["usable_bytes"] <= d["total_bytes"] for d in read["log_dirs"])
     assert run("log-dirs", *at)[0].split()[:6] == ["BROKER", "FOLDER", "PARTITIONS", "BYTES", "FREE", "TOTAL"]
     assert len(run("log-dirs", "--topic", topic, "--partitions", *at)[0].splitlines()) == 4
+    [total] = document("log-dirs", "--topic", topic, "--by-topic", *at)["topics"]
+    assert (total["topic"], total["partitions"], total["replicas"]) == (topic, 3, 3) and total["bytes"] > 0 and "topics" not in read
+    assert run("log-dirs", "--topic", topic, "--by-topic", *at)[0].split()[4:7] == [topic, "3", "3"]
     run("log-dirs", "--broker", 7777, *at, code=5)
 
 

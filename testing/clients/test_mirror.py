@@ -111,6 +111,20 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
         transactors.check(target, "ledger", 6, ["before", "after"])
 
 
+def test_status_and_cutover_ask_for_the_selection_of_start():
+    with servers.Ringlog() as source, servers.Ringlog() as target:
+        sides, selection = ["--from", source.address, "-b", target.address], ["--topics", "wanted"]
+        for topic in ("wanted", "other"):
+            create(source.address, topic)
+        with Running(command("mirror", "start", *sides, *selection)):
+            wait_for(lambda: lag(*sides, *selection) == 0)
+            assert "the same options" not in ours("mirror", "status", *sides, *selection).err
+            ran = ours("mirror", "status", *sides)
+            assert b"other is not mirrored: it has no copy yet" in ran.out and "the same options" in ran.err
+            ran = ours("mirror", "cutover", *sides, "--dry-run", "--timeout", 0, code=None)
+            assert ran.code != 0 and "the same options" in ran.err
+
+
 def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
     with servers.Ringlog(["--override", "auto.create.topics.enable=false"]) as source, servers.Ringlog() as target, contextlib.ExitStack() as stack:
         sides = ["--from", source.address, "-b", target.address]

@@ -2,7 +2,7 @@
 
 use super::progress::{self, DIVERGED, Row};
 use super::topics::{self, Look, Standing};
-use super::{Place, Sides, SidesArgs, groups, stale_keys};
+use super::{Place, SAME_SELECTION, Sides, SidesArgs, groups, stale_keys};
 use crate::client::{At, Error, Isolation};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
@@ -90,11 +90,15 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
 /// Waits until nothing is in the way; the last look, and where the partitions end.
 fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<(Look, BTreeMap<Place, i64>), Failure> {
     let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
-    let (mut ends, mut since) = (BTreeMap::new(), begun);
+    let (mut ends, mut since, mut has_advised) = (BTreeMap::new(), begun, false);
     loop {
         let look = Look::of(sides)?;
         let rows = progress::rows(sides, &look)?;
         refuse_hopeless(&look, &rows, &progress::stuck(sides, &look)?)?;
+        if !has_advised && let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::Missing) {
+            has_advised = true;
+            io.notice(format!("{} has no copy yet; {SAME_SELECTION}", pair.name()));
+        }
         let now: BTreeMap<Place, i64> =
             rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect_map();
         let moved = now

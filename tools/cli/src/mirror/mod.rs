@@ -27,6 +27,10 @@ use clap::{Args, Subcommand};
 use client::admin::groups::plan::Place;
 use std::path::PathBuf;
 
+/// The target knows its copies, but not which topics were left out on purpose.
+const SAME_SELECTION: &str =
+    "if `ringlog mirror start` runs with --topics or --exclude, give this command the same options";
+
 /// `ringlog mirror`.
 #[derive(Clone, Debug, Args)]
 pub struct MirrorArgs {
@@ -38,7 +42,7 @@ pub struct MirrorArgs {
 enum MirrorCommand {
     /// Mirror into the Ringlog at -b until stopped. Resumes from the target's end offsets.
     Start(start::StartArgs),
-    /// Print each partition's lag. Exits with 1 if one cannot be mirrored.
+    /// Print each partition's lag. Exits with 1 if one cannot be mirrored. Repeat the --topics and --exclude of `start`.
     Status {
         #[command(flatten)]
         sides: SidesArgs,

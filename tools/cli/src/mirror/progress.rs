@@ -2,7 +2,7 @@
 
 use super::batches::{self, Witness};
 use super::topics::{Look, Standing};
-use super::{Place, Sides};
+use super::{Place, SAME_SELECTION, Sides};
 use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -149,6 +149,10 @@ pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'
             counted(rows.len() as u64, "partition"),
             counted(lag.unsigned_abs(), "record")
         )?;
+    }
+    if !stuck.is_empty() || look.pairs.iter().any(|pair| pair.standing() == Standing::Missing) {
+        io.out.flush()?;
+        io.notice(SAME_SELECTION);
     }
     let is_stuck = rows.iter().any(|row| row.has_diverged) || !stuck.is_empty();
     if is_stuck { Err(Failure::failed("")) } else { Ok(()) }

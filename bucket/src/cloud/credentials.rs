@@ -7,6 +7,7 @@ use super::client::{no_retries, unusable};
 use super::error::CallError;
 use super::http::Connector;
 use super::instance::MetadataService;
+use super::text;
 use crate::settings::{AzureCredentials, GcsCredentials, S3Credentials, SettingsError, is_token, keys};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -60,9 +61,9 @@ pub(super) fn gcs(
 ) -> Result<Provider<GcpCredential>, SettingsError> {
     match source {
         GcsCredentials::ServiceAccount(file) => {
-            let key = read(keys::CREDENTIALS_FILE, &file)?;
+            let key = text::read(&file).map_err(|error| unreadable(keys::CREDENTIALS_FILE, &file, &error))?;
             let client = GoogleCloudStorageBuilder::new()
-                .with_service_account_key(key)
+                .with_service_account_key(String::from_utf8_lossy(&key))
                 .with_bucket_name(PLACEHOLDER)
                 .with_http_connector(connector.clone())
                 .build();
@@ -113,13 +114,14 @@ pub(super) fn azure(
     }
 }
 
-fn read(key: &'static str, path: &Path) -> Result<String, SettingsError> {
-    std::fs::read_to_string(path)
-        .map_err(|error| SettingsError::new(key, format!("cannot read {}: {error}", path.display())))
+fn unreadable(key: &'static str, path: &Path, error: &std::io::Error) -> SettingsError {
+    SettingsError::new(key, format!("cannot read {}: {error}", path.display()))
 }
 
+/// The library reads the file itself, and decodes nothing.
 fn check_token_file(key: &'static str, path: &Path) -> Result<(), SettingsError> {
-    if is_token(read(key, path)?.trim()) {
+    let token = std::fs::read_to_string(path).map_err(|error| unreadable(key, path, &error))?;
+    if is_token(token.trim()) {
         return Ok(());
     }
     Err(SettingsError::new(key, format!("{} does not contain a token", path.display())))

@@ -5,6 +5,7 @@ mod credentials;
 mod error;
 mod http;
 mod instance;
+mod text;
 
 use crate::settings::{Access, CloudLocation, SettingsError, is_relative_path};
 use bytes::Bytes;

@@ -86,7 +86,8 @@ async fn a_failing_issuer_is_named_and_says_nothing_about_the_object() {
 async fn static_credentials_need_no_issuer() {
     let key_file = tempfile::NamedTempFile::new().unwrap();
     let emulator_key = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
-    std::fs::write(&key_file, emulator_key).unwrap();
+    // Some editors add a byte order mark.
+    std::fs::write(&key_file, format!("\u{feff}{emulator_key}")).unwrap();
 
     for (settings, sent) in [
         ("url=s3://b access.key.id=id secret.access.key=s", "Credential=id/"),

@@ -97,7 +97,8 @@ async fn tls_needs_a_trusted_ca_and_leaves_the_payload_unsigned() {
     let identity = || {
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, own.cert.pem()).unwrap();
+        // Some editors add a byte order mark.
+        std::fs::write(&file, format!("\u{feff}{}", own.cert.pem())).unwrap();
         let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()

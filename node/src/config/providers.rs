@@ -72,7 +72,7 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
     match class.strip_prefix(PACKAGE) {
         Some("FileConfigProvider") => {
             let entries = properties::parse(&read(Path::new(path))?)
-                .map_err(|error| format!("{path}:{}: not a properties file", error.line))?;
+                .map_err(|error| format!("{path}:{}: not a properties file: {error}", error.line))?;
             entries
                 .into_iter()
                 .rfind(|entry| entry.key == key)

@@ -127,3 +127,16 @@ fn the_placeholder_of_an_unlisted_provider_does_not_become_a_password() {
                 org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"${secrets:/f:admin}\";";
     assert!(error(text).contains("`secrets` is not in config.providers"));
 }
+
+#[test]
+fn a_providers_file_is_rejected_with_the_cause() {
+    let secrets = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secrets, r"{\rtf1\ansi password=x}").unwrap();
+    let text = format!(
+        "config.providers=secrets\n\
+         config.providers.secrets.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
+         ssl.key.password=${{secrets:{}:password}}",
+        secrets.path().display()
+    );
+    assert!(error(&text).contains("rich text"));
+}

@@ -57,12 +57,23 @@ def test_a_console_consumer_waits_for_no_rebalance_and_needs_no_group_acl():
     ("kafka-topics --list --zookeeper {}", "waiting for {} to open a ZooKeeper session"),
     ("zookeeper-shell {} ls /", "waiting for {} to open a ZooKeeper session"),
     ("topics list --connect-timeout 60000 -b {}", "waiting for a connection to {}"),
+    ("schemas list --registry-url http://{}", "waiting for the schema registry to respond"),
 ])
 def test_a_wait_for_a_silent_port_is_explained(line, said):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
         with Running(command(*line.format(address).split())) as tool:
             tool.await_error(said.format(address))
+
+
+def test_a_restore_explains_its_wait_for_a_silent_bucket(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        bucket = {"url": "s3://backups", "endpoint": f"http://127.0.0.1:{silent.getsockname()[1]}", "credentials": "static",
+                  "access.key.id": "id", "secret.access.key": "secret"}
+        lines = [f"remote.log.storage.{key}={value}" for key, value in bucket.items()]
+        (tmp_path / "server.properties").write_text("\n".join([*lines, "remote.log.backup.password=a password that is long enough"]))
+        with Running(command("restore", tmp_path / "server.properties", "--dry-run")) as tool:
+            tool.await_error("looking for backups in s3://backups")
 
 
 def test_the_search_for_a_running_controller_is_explained(tmp_path):

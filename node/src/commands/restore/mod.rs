@@ -18,7 +18,7 @@ mod workers;
 use clap::Args;
 use cli::failure::Outcome;
 use cli::io::Io;
-use cli::options::ClusterArgs;
+use cli::options::{ClusterArgs, signs};
 use source::Source;
 use std::path::PathBuf;
 
@@ -70,7 +70,7 @@ pub struct RestoreArgs {
 
 impl RestoreArgs {
     pub(super) fn run(&self, io: &mut Io<'_>) -> Outcome {
-        let source = Source::configure(self.file.clone(), self.bucket.as_deref())?;
+        let source = Source::configure(self.file.clone(), self.bucket.as_deref(), signs(io))?;
         match &self.topic {
             _ if self.dry_run => rehearsal::run(self, &source, io),
             Some(name) => topic::run(self, name, &source, io),

@@ -7,6 +7,7 @@ use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
 use bucket::{BlockingService, Settings, Store};
 use cli::exit::Exit;
 use cli::failure::Failure;
+use cli::progress::{Progress, Signs};
 use client::time;
 use std::path::PathBuf;
 use tiering::backup::{Backup, Head};
@@ -18,11 +19,12 @@ const PASSWORD_VARIABLE: &str = "RINGLOG_BACKUP_PASSWORD";
 pub(super) struct Source {
     settings: Settings,
     cipher: SnapshotCipher,
+    signs: Signs,
 }
 
 impl Source {
     /// `url` overrides the bucket in the file.
-    pub(super) fn configure(file: Option<PathBuf>, url: Option<&str>) -> Result<Source, Failure> {
+    pub(super) fn configure(file: Option<PathBuf>, url: Option<&str>, signs: Signs) -> Result<Source, Failure> {
         let overrides = Vec::from_iter(url.map(|url| format!("{REMOTE_STORAGE_URL}={url}")));
         let config = Config::load(&StartArgs { properties: file, overrides, ..StartArgs::default() })
             .map_err(|error| Failure::usage(error.to_string()))?;
@@ -35,7 +37,7 @@ impl Source {
             Failure::usage("the backup's password is missing")
                 .hint(format!("pass a file with the old cluster's {BACKUP_PASSWORD}, or set {PASSWORD_VARIABLE}"))
         })?;
-        Ok(Source { settings, cipher: SnapshotCipher::new(&password) })
+        Ok(Source { settings, cipher: SnapshotCipher::new(&password), signs })
     }
 
     /// A client for one thread.
@@ -51,6 +53,7 @@ impl Source {
         from: Option<&str>,
         is_candidate: &dyn Fn(&str, &Head) -> bool,
     ) -> Result<String, Failure> {
+        let _progress = Progress::begin(self.signs, format!("looking for backups in {}", self.settings));
         let mut heads = Vec::new();
         for id in bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))? {
             if from == Some(id.as_str()) {
@@ -83,6 +86,7 @@ impl Source {
 
     /// A cluster's latest restore point.
     pub(super) fn read(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Backup, Failure> {
+        let _progress = Progress::begin(self.signs, format!("reading the backup of cluster {cluster_id}"));
         let backup = bucket.run(async |it| it.read_backup(cluster_id, &self.cipher).await);
         backup.map_err(|error| self.explain(&error))?.ok_or_else(|| {
             Failure::not_found(format!("the backup of cluster {cluster_id} has no restore point yet"))

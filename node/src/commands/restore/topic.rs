@@ -13,7 +13,7 @@ use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::signs;
-use cli::progress::{bytes, counted};
+use cli::progress::{Progress, bytes, counted};
 use client::admin::configs::resource::{Change, Kind, Resource};
 use client::admin::topics::change::{self, NewTopic};
 use client::{At, Error, Isolation, TopicPartition, Topics};
@@ -50,7 +50,9 @@ pub(super) fn run(args: &RestoreArgs, name: &str, source: &Source, io: &mut Io<'
     let cluster = target.client.metadata(Topics::None)?;
 
     // The cluster's own backup is the obvious one for a topic that it has deleted.
+    let progress = Progress::begin(signs, "looking for this cluster's backup");
     let own = cluster.id.clone().filter(|id| source.head(&bucket, id).is_ok_and(|head| head.point.is_some()));
+    drop(progress);
     let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
     let old_id = source.choose(&bucket, args.from.as_deref().or(own.as_deref()), &is_candidate)?;
     let (backup, topic, contents) = Contents::of_topic(source, &bucket, (&old_id, name), args, signs)?;

@@ -3,6 +3,7 @@
 use crate::client::Settings;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::progress::{Progress, Signs};
 use clap::Args;
 use registry_client::{Client, Error};
 use std::collections::BTreeMap;
@@ -55,6 +56,8 @@ pub(crate) struct Registry {
     pub(super) is_default: bool,
     /// The broker's client has SASL credentials, which the user may expect to apply here too.
     pub(super) has_sasl: bool,
+    /// Where a slow response is reported.
+    pub(super) signs: Signs,
 }
 
 impl RegistryArgs {
@@ -69,7 +72,7 @@ impl RegistryArgs {
         let tls = settings.tls.iter().map(|it| (it.key.clone(), it.value.clone()));
         let properties = BTreeMap::from_iter(tls.chain(entries));
         let url = self.registry_url.clone().or_else(url_variable);
-        Ok(Registry { has_sasl: !settings.sasl.0.is_empty(), ..Registry::at(url, properties)? })
+        Ok(Registry { has_sasl: !settings.sasl.0.is_empty(), signs: settings.signs, ..Registry::at(url, properties)? })
     }
 }
 
@@ -92,12 +95,18 @@ impl Registry {
         let url = url.or_else(|| properties.get(URL_KEY).cloned());
         let client = Client::with_properties(url.as_deref().unwrap_or(DEFAULT_URL), &properties);
         let client = client.map_err(|error| Failure::usage(error.to_string()))?;
-        Ok(Registry { client, is_default: url.is_none(), has_sasl: false })
+        Ok(Registry { client, is_default: url.is_none(), has_sasl: false, signs: Signs::None })
     }
 
     /// Runs calls of the client, and explains their error.
     pub(crate) fn run<T>(&self, calls: impl FnOnce(&Client) -> Result<T, Error>) -> Result<T, Failure> {
+        let _progress = self.progress();
         calls(&self.client).map_err(|error| self.failure(&error))
+    }
+
+    /// Reports the wait for a slow registry until the result is dropped.
+    pub(crate) fn progress(&self) -> Progress {
+        Progress::begin(self.signs, "waiting for the schema registry to respond")
     }
 
     /// Exit code 1 is kept for a registry that works and refuses, so that CI can distinguish a bad schema from an outage.

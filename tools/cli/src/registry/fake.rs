@@ -1,6 +1,7 @@
 //! An in-process registry with fixed responses, for tests.
 
 use super::Registry;
+use crate::progress::Signs;
 use registry_client::{Client, Transport};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -28,7 +29,7 @@ impl Fake {
     }
 
     pub(crate) fn registry(&self) -> Registry {
-        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true }
+        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true, signs: Signs::None }
     }
 
     /// The requests other than GET so far.

@@ -7,7 +7,7 @@ use super::{KEYS, Registry, RegistryArgs};
 use crate::client::{Settings, read_file};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{Output, print_json};
+use crate::options::{Output, print_json, signs};
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::text::{escaped, escaped_message};
@@ -133,6 +133,10 @@ pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
         notices.iter().for_each(|notice| io.notice(format!("{}: {notice}", path.display())));
         entries = rest;
     }
+    // An import reports its own progress.
+    if !matches!(args.action, Action::Import(_)) {
+        settings.signs = signs(io);
+    }
     let registry = args.registry.open(&settings, entries.into_iter().map(|it| (it.key, it.value)))?;
     run_on(&registry, args, io)
 }
@@ -194,7 +198,7 @@ fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> 
     }
     // Standard output has only the text, so that it can be saved and registered again.
     for it in &definition.references {
-        io.notice(format!("it needs --reference {}={}:{}", it.name, it.subject, it.version));
+        io.notice(format!("it needs --reference {}={}:{}", escaped(&it.name), escaped(&it.subject), it.version));
     }
     let text = client::input::with_unix_line_endings(definition.text.trim_end());
     Ok(writeln!(io.out, "{}", escaped_message(text))?)

@@ -86,6 +86,18 @@ fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
     assert_eq!(fake.writes(), ["DELETE /subjects/s", "DELETE /subjects/s?permanent=true"]);
 }
 
+#[test]
+fn a_reference_cannot_forge_a_line() {
+    let references = json!([{"name": "a\nerror: forged", "subject": "z", "version": 1}]);
+    let fake =
+        Fake::new([("GET /schemas/ids/7", json!({"schemaType": "JSON", "schema": "{}", "references": references}))]);
+    let program = Program::parse_from(["ringlog", "schemas", "get", "--id", "7"]);
+    let RegistryCommand::Schemas(args) = program.command else { panic!("another command") };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    own::run_on(&fake.registry(), &args, &mut Io::unwatched(&mut out, &mut err)).unwrap();
+    assert_eq!(String::from_utf8(err).unwrap(), "notice: it needs --reference a\\nerror: forged=z:1\n");
+}
+
 /// A registry with version 1 of each subject, given as its name, id and schema.
 fn holding(subjects: &[(&str, i32, Value)]) -> Fake {
     let names: Vec<&str> = subjects.iter().map(|it| it.0).collect();

@@ -1,5 +1,6 @@
 """Names that clients choose cannot control the operator's terminal or forge rows. Records that were asked for stay raw."""
 import json
+import subprocess
 
 import pytest
 from confluent_kafka import Producer
@@ -41,6 +42,8 @@ def run():
     "groups describe a\x1b[2Jforged",
     "transactions list",
     "transactions describe NAME",
+    "transactions abort NAME",
+    "configs set group NAME consumer.session.timeout.ms=50000 --dry-run",
     "acls list",
     "topics describe t",
     "configs describe topic t",
@@ -55,6 +58,8 @@ def run():
     "kafka-configs --describe --topic t",
     "kafka-configs --describe --entity-type clients",
     "kafka-configs --describe --entity-type groups",
+    "kafka-configs --alter --client NAME --add-config producer_byte_rate=1000000",
+    "kafka-share-groups --delete --group NAME",
     "kafka-acls --list",
     "kafka-transactions AT list",
 ])
@@ -78,3 +83,13 @@ def test_records_as_json_cannot_control_a_terminal():
         broker.terminate()
         for line in (consumed, ours("strays", "read", f"{broker.folder}/t-0").out.decode()):
             assert line.isascii() and json.loads(line)["key"] == NAME
+
+
+def test_a_certificates_subject_cannot_control_a_terminal(tmp_path):
+    key, certificate, store, file = (tmp_path / name for name in ("key.pem", "certificate.pem", "store.pem", "server.properties"))
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=a\x1b[2J", "-keyout", key, "-out", certificate],
+                   check=True, capture_output=True)
+    store.write_text(key.read_text() + certificate.read_text())
+    file.write_text(f"listeners=SSL://127.0.0.1:1\nssl.client.auth=required\nssl.keystore.location={store}\nssl.truststore.location={certificate}\n")
+    out = ours("principal", file, certificate).out
+    assert out.startswith(b"SSL: User:CN=a") and b"\x1b" not in out

@@ -7,6 +7,7 @@ use crate::config::Config;
 use clap::Args;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
+use client::text::escaped;
 use security::listener::Certificates;
 use security::tls::{Trusted, read_store};
 use std::path::PathBuf;
@@ -39,14 +40,14 @@ impl PrincipalArgs {
         }
         for (name, user, rules) in &users {
             match user {
-                Some(user) => writeln!(io.out, "{name}: User:{user}")?,
+                Some(user) => writeln!(io.out, "{name}: User:{}", escaped(user))?,
                 None => writeln!(io.out, "{name}: refused by {rules}")?,
             }
         }
         if users.iter().all(|(_, user, _)| user.is_some()) {
             return Ok(());
         }
-        Err(Failure::failed(format!("no rule matches the whole of {subject}"))
+        Err(Failure::failed(format!("no rule matches the whole of {}", escaped(&subject)))
             .hint("a backslash is written twice in a properties file; DEFAULT as the last rule takes every subject"))
     }
 }

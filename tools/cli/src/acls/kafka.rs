@@ -159,7 +159,7 @@ fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: 
     }
     for principal in principals.iter().map(Some).chain(principals.is_empty().then_some(None)) {
         if let Some(principal) = principal {
-            writeln!(io.out, "ACLs for principal `{principal}`")?;
+            writeln!(io.out, "ACLs for principal `{}`", escaped(principal))?;
         }
         let own: Vec<Acl> = all.iter().filter(|acl| principal.is_none_or(|it| *it == acl.principal)).cloned().collect();
         for rules in own.chunk_by(|one, other| one.pattern_text() == other.pattern_text()) {

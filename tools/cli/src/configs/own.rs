@@ -8,7 +8,7 @@ use crate::table::Table;
 use clap::{Args, Subcommand, ValueEnum};
 use client::admin::configs::resource::{self, Change, Entry, Kind, Resource};
 use client::admin::{configs, json};
-use client::text::counted;
+use client::text::{counted, escaped};
 use serde_json::{Value, json};
 
 /// `ringlog configs`.
@@ -150,7 +150,10 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
         return print_json(io, &json::configs(resource, &entries));
     }
     if entries.is_empty() && !all {
-        io.notice(format!("nothing is set on {} itself; --all shows the effective settings", resource.shown()));
+        io.notice(format!(
+            "nothing is set on {} itself; --all shows the effective settings",
+            escaped(resource.shown())
+        ));
     }
     let mut table = Table::new(&["NAME", "VALUE", "SOURCE"]);
     for entry in &entries {
@@ -223,5 +226,5 @@ fn shown(entry: &Entry) -> String {
 fn apply(cluster: &ClusterArgs, resource: &Resource, changes: &[Change], dry_run: bool, io: &mut Io<'_>) -> Outcome {
     configs::alter_known(&mut cluster.connect(io)?, resource, changes, dry_run)?;
     let verb = if dry_run { "could change" } else { "changed" };
-    Ok(writeln!(io.out, "{} of {} {verb}.", counted(changes.len() as u64, "setting"), resource.shown())?)
+    Ok(writeln!(io.out, "{} of {} {verb}.", counted(changes.len() as u64, "setting"), escaped(resource.shown()))?)
 }

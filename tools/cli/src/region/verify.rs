@@ -7,6 +7,7 @@ use crate::failure::{Failure, Outcome};
 use client::admin::configs::resource::{Entry, Source};
 use client::admin::groups::{read, share};
 use client::admin::topics::read::configs;
+use client::text::escaped;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::OffsetFetchRequest;
@@ -192,6 +193,7 @@ impl Differences {
             let values = [own, theirs].map(|all| all.iter().find(|it| it.name == key)?.value.as_deref());
             let [own, theirs] = values.map(Option::unwrap_or_default);
             if own != theirs {
+                let (own, theirs) = (escaped(own), escaped(theirs));
                 self.pending.push(format!("topic {topic} has {key}={own} here and {key}={theirs} there"));
             }
         }
@@ -314,6 +316,14 @@ mod tests {
             assert_eq!(check(|it| it.compare_settings("t", &one, &other)), (0, pending), "{key}");
             assert_eq!(check(|it| it.compare_settings("t", &other, &one)), (0, pending), "{key}");
         }
+    }
+
+    #[test]
+    fn a_setting_cannot_forge_a_line() {
+        let (name, value) = ("mirror.source".into(), Some("a\nb".into()));
+        let mut found = Differences::default();
+        found.compare_settings("t", &[Entry { name, value, source: Source::TOPIC, ..Entry::default() }], &[]);
+        assert_eq!(found.pending, [r"topic t has mirror.source=a\nb here and mirror.source= there"]);
     }
 
     #[test]

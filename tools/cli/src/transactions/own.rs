@@ -292,25 +292,25 @@ fn hanging_document(open: &Open, command: &str) -> Value {
 /// Leaves a producer alone that has nothing to abort: fencing ends it.
 fn abort_by_id(cluster: &ClusterArgs, id: &str, io: &mut Io<'_>) -> Outcome {
     let mut client = cluster.connect(io)?;
-    let transaction = described(&mut client, id)?;
+    let (transaction, shown) = (described(&mut client, id)?, escaped(id));
     match transaction.state.as_str() {
         "Ongoing" => {}
         "PrepareCommit" => {
             return Err(Failure::failed(format!(
-                "the transaction of `{id}` is being committed, which cannot be undone"
+                "the transaction of `{shown}` is being committed, which cannot be undone"
             ))
             .hint("it ends when each of its partitions has a leader, enough in-sync replicas and disk space; its coordinator's log names the one that does not"));
         }
         _ if transaction.is_open() => {
-            return Ok(writeln!(io.out, "The transaction of `{id}` is being aborted already.")?);
+            return Ok(writeln!(io.out, "The transaction of `{shown}` is being aborted already.")?);
         }
-        state => return Ok(writeln!(io.out, "`{id}` has no open transaction ({state}); nothing was done.")?),
+        state => return Ok(writeln!(io.out, "`{shown}` has no open transaction ({state}); nothing was done.")?),
     }
     // The coordinator has taken the producer's timeout before, so it is not above transaction.max.timeout.ms.
     let timeout_ms = transaction.timeout_ms.min(client.settings().request_timeout_ms());
     coordinators::fence(&mut client, id, timeout_ms)?;
     // The answer does not tell whether the producer's own commit came first.
-    Ok(writeln!(io.out, "The transaction of `{id}` has ended, and its producer is fenced.")?)
+    Ok(writeln!(io.out, "The transaction of `{shown}` has ended, and its producer is fenced.")?)
 }
 
 fn abort_hanging(args: &AbortArgs, place: &TopicPartition, start_offset: i64, io: &mut Io<'_>) -> Outcome {

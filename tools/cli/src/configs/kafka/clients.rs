@@ -37,7 +37,7 @@ pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcom
     let kind = parts[0].0.trim_end_matches("-id");
     match parts[0].1.as_deref().unwrap_or_default() {
         "" => writeln!(io.out, "Completed updating default config for {kind}s in the cluster.")?,
-        name => writeln!(io.out, "Completed updating config for {kind} {name}.")?,
+        name => writeln!(io.out, "Completed updating config for {kind} {}.", escaped(name))?,
     }
     Ok(())
 }

@@ -121,7 +121,7 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
     }
     match resource.name.as_str() {
         "" => writeln!(io.out, "Completed updating default config for {} in the cluster.", resource.kind.plural())?,
-        name => writeln!(io.out, "Completed updating config for {} {name}.", resource.kind.singular())?,
+        name => writeln!(io.out, "Completed updating config for {} {}.", resource.kind.singular(), escaped(name))?,
     }
     Ok(())
 }

@@ -146,7 +146,7 @@ pub(super) fn delete(
     for (_, name) in names.iter().enumerate().filter(|(index, name)| !names[..*index].contains(name)) {
         let outcome = match listed.iter().find(|group| group.id == *name) {
             None => {
-                let message = format!("Group '{name}' {or_missing}is not a {type_name} group.");
+                let message = format!("Group '{}' {or_missing}is not a {type_name} group.", escaped(name));
                 Err(Stop::Said(format!("java.lang.IllegalArgumentException: {message}"), Failure::not_found(message)))
             }
             Some(group) if group.state != "Empty" => {

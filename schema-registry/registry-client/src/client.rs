@@ -22,6 +22,19 @@ pub trait Transport {
 #[derive(Clone)]
 pub struct Client(Arc<dyn Transport + Send + Sync>);
 
+/// The transport of [`Client::with_guard`].
+struct Guarded<F> {
+    client: Client,
+    guard: F,
+}
+
+impl<F: Fn() -> G, G> Transport for Guarded<F> {
+    fn send(&self, method: &str, path_and_query: &str, body: Option<&str>) -> Result<(u16, String), String> {
+        let _guard = (self.guard)();
+        self.client.0.send(method, path_and_query, body)
+    }
+}
+
 /// A schema's text, with what is needed to parse it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
@@ -93,6 +106,12 @@ impl Client {
     /// takes precedence.
     pub fn with_properties(urls: &str, properties: &BTreeMap<String, String>) -> Result<Client, Error> {
         Http::new(urls, properties).map(Client::new)
+    }
+
+    /// This client, which now holds a result of `guard` for the duration of each request. A command uses that to report a wait.
+    #[must_use]
+    pub fn with_guard<G>(self, guard: impl Fn() -> G + Send + Sync + 'static) -> Client {
+        Client::new(Guarded { client: self, guard })
     }
 
     /// Any call. Names in the path must be [`escape`]d.

@@ -58,15 +58,17 @@ impl EncodeArgs {
         topic: &str,
         io: &mut Io<'_>,
     ) -> Result<Serializers, Failure> {
-        let latest = |subject: &str, message: Option<&str>| {
-            let _progress = registry.progress();
-            match Encoder::of_subject(&registry.client, subject, VersionSelector::Latest, message) {
-                Ok(encoder) => Ok(Serializer::Schema(Box::new(encoder))),
-                Err(error) if error.is_not_found() => Err(registry
-                    .failure(&error)
-                    .hint(format!("`ringlog schemas register {subject} FILE` adds a schema"))),
-                Err(error) => Err(registry.failure(&error)),
+        let latest = |subject: &str, message: Option<&str>| match Encoder::of_subject(
+            &registry.client,
+            subject,
+            VersionSelector::Latest,
+            message,
+        ) {
+            Ok(encoder) => Ok(Serializer::Schema(Box::new(encoder))),
+            Err(error) if error.is_not_found() => {
+                Err(registry.failure(&error).hint(format!("`ringlog schemas register {subject} FILE` adds a schema")))
             }
+            Err(error) => Err(registry.failure(&error)),
         };
         let value_subject = self.value_subject.clone().unwrap_or_else(|| format!("{topic}-value"));
         let value = latest(&value_subject, self.message.as_deref())?;

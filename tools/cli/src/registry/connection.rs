@@ -56,8 +56,6 @@ pub(crate) struct Registry {
     pub(super) is_default: bool,
     /// The broker's client has SASL credentials, which the user may expect to apply here too.
     pub(super) has_sasl: bool,
-    /// Where a slow response is reported.
-    pub(super) signs: Signs,
 }
 
 impl RegistryArgs {
@@ -72,7 +70,7 @@ impl RegistryArgs {
         let tls = settings.tls.iter().map(|it| (it.key.clone(), it.value.clone()));
         let properties = BTreeMap::from_iter(tls.chain(entries));
         let url = self.registry_url.clone().or_else(url_variable);
-        Ok(Registry { has_sasl: !settings.sasl.0.is_empty(), signs: settings.signs, ..Registry::at(url, properties)? })
+        Ok(Registry { has_sasl: !settings.sasl.0.is_empty(), ..Registry::at(url, properties, settings.signs)? })
     }
 }
 
@@ -83,11 +81,15 @@ fn url_variable() -> Option<String> {
 impl Registry {
     /// The registry that the properties of a formatter or reader name. They are options, and so override the environment.
     pub(crate) fn of_tool(properties: BTreeMap<String, String>) -> Result<Registry, Failure> {
-        Registry::at(properties.get(URL_KEY).cloned().or_else(url_variable), properties)
+        Registry::at(properties.get(URL_KEY).cloned().or_else(url_variable), properties, Signs::Lines)
     }
 
     /// The registry at `url`, or else the one that the properties name. No request is sent yet.
-    pub(super) fn at(url: Option<String>, mut properties: BTreeMap<String, String>) -> Result<Registry, Failure> {
+    pub(super) fn at(
+        url: Option<String>,
+        mut properties: BTreeMap<String, String>,
+        signs: Signs,
+    ) -> Result<Registry, Failure> {
         // librdkafka's name, which the broker's client accepts too.
         if let Some(path) = properties.remove("ssl.ca.location") {
             properties.entry("ssl.truststore.location".to_owned()).or_insert(path);
@@ -95,18 +97,13 @@ impl Registry {
         let url = url.or_else(|| properties.get(URL_KEY).cloned());
         let client = Client::with_properties(url.as_deref().unwrap_or(DEFAULT_URL), &properties);
         let client = client.map_err(|error| Failure::usage(error.to_string()))?;
-        Ok(Registry { client, is_default: url.is_none(), has_sasl: false, signs: Signs::None })
+        let client = client.with_guard(move || Progress::begin(signs, "waiting for the schema registry to respond"));
+        Ok(Registry { client, is_default: url.is_none(), has_sasl: false })
     }
 
     /// Runs calls of the client, and explains their error.
     pub(crate) fn run<T>(&self, calls: impl FnOnce(&Client) -> Result<T, Error>) -> Result<T, Failure> {
-        let _progress = self.progress();
         calls(&self.client).map_err(|error| self.failure(&error))
-    }
-
-    /// Reports the wait for a slow registry until the result is dropped.
-    pub(crate) fn progress(&self) -> Progress {
-        Progress::begin(self.signs, "waiting for the schema registry to respond")
     }
 
     /// Exit code 1 is kept for a registry that works and refuses, so that CI can distinguish a bad schema from an outage.

@@ -1,7 +1,6 @@
 //! An in-process registry with fixed responses, for tests.
 
 use super::Registry;
-use crate::progress::Signs;
 use registry_client::{Client, Transport};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -29,7 +28,7 @@ impl Fake {
     }
 
     pub(crate) fn registry(&self) -> Registry {
-        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true, signs: Signs::None }
+        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true }
     }
 
     /// The requests other than GET so far.

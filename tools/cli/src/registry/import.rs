@@ -10,7 +10,7 @@ use crate::console::interrupt::Interrupt;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{Output, print_json, signs};
-use crate::progress::{Progress, counted};
+use crate::progress::{Progress, Signs, counted};
 use clap::Args;
 use client::text::escaped;
 use registry_client::subject::context;
@@ -47,7 +47,8 @@ pub(super) struct Step {
 
 pub(super) fn run(target: &Registry, args: &ImportArgs, output: Output, io: &mut Io<'_>) -> Outcome {
     let entries = args.from_config.as_deref().map(read_file).transpose()?.unwrap_or_default();
-    let source = Registry::at(Some(args.from.clone()), entries.into_iter().map(|it| (it.key, it.value)).collect())?;
+    let properties = entries.into_iter().map(|it| (it.key, it.value)).collect();
+    let source = Registry::at(Some(args.from.clone()), properties, Signs::None)?;
 
     let progress = Progress::begin(signs(io), "comparing the registries".to_owned());
     let steps = plan(&source, target)?;

@@ -7,7 +7,6 @@ use super::client::{no_retries, unusable};
 use super::error::CallError;
 use super::http::Connector;
 use super::instance::MetadataService;
-use super::text;
 use crate::settings::{AzureCredentials, GcsCredentials, S3Credentials, SettingsError, is_token, keys};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -61,9 +60,9 @@ pub(super) fn gcs(
 ) -> Result<Provider<GcpCredential>, SettingsError> {
     match source {
         GcsCredentials::ServiceAccount(file) => {
-            let key = text::read(&file).map_err(|error| unreadable(keys::CREDENTIALS_FILE, &file, &error))?;
+            let key = text_file::read(&file).map_err(|error| unreadable(keys::CREDENTIALS_FILE, &file, &error))?;
             let client = GoogleCloudStorageBuilder::new()
-                .with_service_account_key(String::from_utf8_lossy(&key))
+                .with_service_account_key(key)
                 .with_bucket_name(PLACEHOLDER)
                 .with_http_connector(connector.clone())
                 .build();

@@ -4,7 +4,6 @@
 //! do not tell a missing bucket from a missing key, and they quote bodies in which S3 repeats the session token.
 
 use super::error::CallError;
-use super::text;
 use crate::settings::{Endpoint, SettingsError, keys};
 use async_trait::async_trait;
 use http_body_util::{BodyExt, Limited};
@@ -129,8 +128,14 @@ fn trusted_roots(ca_file: Option<&Path>) -> Result<RootCertStore, SettingsError>
     let mut roots = RootCertStore::empty();
     if let Some(path) = ca_file {
         let unusable = |why: String| SettingsError::new(keys::CA_FILE, format!("cannot use {}: {why}", path.display()));
-        let pem = text::read(path).map_err(|error| unusable(error.to_string()))?;
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+        let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        // The comments between the certificates of a bundle may be in any encoding.
+        let pem = text_file::decode(&bytes).map_err(|error| unusable(error.to_string()))?;
+        for (index, certificate) in CertificateDer::pem_slice_iter(&pem).enumerate() {
+            if !certificate.is_ok_and(|certificate| roots.add(certificate).is_ok()) {
+                return Err(unusable(format!("certificate {} is malformed. Replace or remove it", index + 1)));
+            }
+        }
         if roots.is_empty() {
             return Err(unusable("it has no certificate in PEM format".to_owned()));
         }

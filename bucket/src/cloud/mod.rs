@@ -5,7 +5,6 @@ mod credentials;
 mod error;
 mod http;
 mod instance;
-mod text;
 
 use crate::settings::{Access, CloudLocation, SettingsError, is_relative_path};
 use bytes::Bytes;

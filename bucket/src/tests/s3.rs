@@ -122,6 +122,17 @@ async fn tls_needs_a_trusted_ca_and_leaves_the_payload_unsigned() {
 }
 
 #[test]
+fn a_malformed_certificate_in_the_ca_file_is_not_skipped() {
+    let valid = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, valid + "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
+
+    let settings = format!("url=s3://b endpoint=https://127.0.0.1:1 ca.file={}", file.path().display());
+    let error = store(&settings, "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s").err().unwrap();
+    assert!(error.to_string().contains("certificate 2 is malformed"), "{error}");
+}
+
+#[test]
 fn an_unusable_ca_file_is_reported_before_any_request() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     for path in [empty.path().to_owned(), empty.path().with_extension("missing")] {

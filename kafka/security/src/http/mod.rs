@@ -47,7 +47,7 @@ impl Endpoint {
 
     pub(crate) fn get(&self) -> Result<Vec<u8>, String> {
         match self.path() {
-            Some(path) => std::fs::File::open(path).and_then(bounded).map_err(|error| format!("{path}: {error}")),
+            Some(path) => read_text(path).map_err(|error| format!("{path}: {error}")),
             None => body(self.agent(REDIRECTS_MAX).get(&self.url).call()),
         }
     }
@@ -71,6 +71,11 @@ fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result
         return Err(format!("it responds with {}", answer.status()));
     }
     bounded(answer.into_body().into_reader()).map_err(|error| error.to_string())
+}
+
+fn read_text(path: &str) -> std::io::Result<Vec<u8>> {
+    let bytes = bounded(std::fs::File::open(path)?)?;
+    Ok(text_file::decode(&bytes)?.into_owned())
 }
 
 fn bounded(from: impl Read) -> std::io::Result<Vec<u8>> {
@@ -119,6 +124,15 @@ mod tests {
         let trust = [("ssl.truststore.certificates", ca.certificate.as_str())];
         let options = trust.iter().chain(options).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         Endpoint::new(url, TlsConnector::read(crate::Keys::new(&options), url).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_file_may_have_a_byte_order_mark_or_be_utf_16() {
+        let (ca, file) = (Authority::new("ca").unwrap(), tempfile::NamedTempFile::new().unwrap());
+        for saved in [&b"{}"[..], b"\xef\xbb\xbf{}", b"\xff\xfe{\0}\0"] {
+            std::fs::write(&file, saved).unwrap();
+            assert_eq!(endpoint(&format!("file:{}", file.path().display()), &ca, &[]).get(), Ok(b"{}".to_vec()));
+        }
     }
 
     #[test]

@@ -127,7 +127,7 @@ fn decode(decoder: &mut Decoder, raw: &[u8], into: &mut [u8], is_last: bool) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::input::utf_16;
+    use crate::utf_16;
     use encoding_rs::WINDOWS_1252;
     use std::io::Write;
 

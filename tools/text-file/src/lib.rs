@@ -1,0 +1,101 @@
+//! Text files as people save them. The commands and the broker read their user's text files through this crate.
+//!
+//! UTF-8 and UTF-16 are accepted with or without a byte order mark. Anything else is rejected with the cause and the remedy.
+//! [`read`] and [`decode`] take a whole file, and [`Decoded`] takes a stream.
+
+mod detect;
+mod stream;
+
+pub use detect::encoding;
+pub use stream::Decoded;
+
+use encoding_rs::UTF_8;
+use std::borrow::Cow;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+const BINARY: &str = "this is binary data, not a text file; name the text file itself, or save it as UTF-8";
+const BROKEN_UTF_16: &str = "this is UTF-16, but truncated or damaged; save the file again as UTF-8";
+
+/// Reads a whole text file. Line endings stay as they are; see [`with_unix_line_endings`].
+///
+/// # Errors
+/// The file cannot be read, or is not Unicode text. The message does not name the file.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    text(&std::fs::read(path)?)
+}
+
+/// As [`read`], for the bytes of a file.
+pub fn text(bytes: &[u8]) -> io::Result<String> {
+    String::from_utf8(decode(bytes)?.into_owned()).map_err(|error| {
+        let before = String::from_utf8_lossy(&error.as_bytes()[..error.utf8_error().valid_up_to()]);
+        let line = with_unix_line_endings(&before).matches('\n').count() + 1;
+        invalid(format!("line {line} is neither UTF-8 nor UTF-16; save the file as UTF-8"))
+    })
+}
+
+/// Removes a byte order mark and converts UTF-16 to UTF-8. Other text is returned unchecked, for formats that allow Latin-1.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, [u8]>> {
+    try_decode(bytes).map_err(invalid)
+}
+
+/// As [`decode`], with the cause as plain text.
+pub fn try_decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
+    let (encoding, mark_bytes) = detect::detect(bytes)?;
+    let mut text = Cow::Borrowed(&bytes[mark_bytes..]);
+    if encoding != UTF_8 {
+        let decoded = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark_bytes..]);
+        text = Cow::Owned(decoded.ok_or(BROKEN_UTF_16)?.into_owned().into_bytes());
+    }
+    if text.contains(&0) { Err(BINARY) } else { Ok(text) }
+}
+
+/// Replaces `\r\n` and `\r` with `\n`.
+pub fn with_unix_line_endings(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, why.into())
+}
+
+#[cfg(test)]
+fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(bytes).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unicode_is_read_with_and_without_a_byte_order_mark() {
+        let plain = "größe=€\r\nlog.dirs=/data\n";
+        for saved in [plain.to_owned(), format!("\u{feff}{plain}")] {
+            for bytes in
+                [saved.clone().into_bytes(), utf_16(&saved, u16::to_le_bytes), utf_16(&saved, u16::to_be_bytes)]
+            {
+                assert_eq!(text(&bytes).unwrap(), plain, "{bytes:?}");
+            }
+        }
+        assert_eq!(text(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn other_files_are_rejected_with_the_cause() {
+        for (bytes, cause) in [
+            (&b"PK\x03\x04\x14\x00"[..], "spreadsheet workbook"),
+            (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "Excel workbook"),
+            (b"\x1f\x8b\x08\x00", "unpack it"),
+            (b"%PDF-1.7", "a PDF"),
+            (b"{\\rtf1\\ansi", "rich text"),
+            (b"\x7fELF\x02\x01\x00\x00", "binary data"),
+            (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
+            (b"\xff\xfea\0b", "truncated"),
+            (b"a\rb\r\nJ\xfcrgen", "line 3 is neither UTF-8 nor UTF-16"),
+        ] {
+            let error = text(bytes).unwrap_err().to_string();
+            assert!(error.contains(cause), "{bytes:?}: {error}");
+        }
+    }
+}

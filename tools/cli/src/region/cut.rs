@@ -5,6 +5,7 @@ use super::{PAUSE, set_aside, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
+use client::text::escaped;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::collections::BTreeSet;
 
@@ -82,7 +83,7 @@ pub(super) fn print_outcome(client: &mut Client, promoted: &State, io: &mut Io<'
             io.out,
             "\nthe cut is consistent: transactions are whole, and exactly-once jobs resume where their output ends"
         )?,
-        Some(caveats) => writeln!(io.out, "\nthe cut is not fully consistent: {caveats}")?,
+        Some(caveats) => writeln!(io.out, "\nthe cut is not fully consistent: {}", escaped(caveats))?,
     }
     io.notice("delete the state.dir of Kafka Streams applications before they restart: it may hold lost updates");
     // The promotion has succeeded in any case.

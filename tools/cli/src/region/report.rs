@@ -5,6 +5,7 @@ use crate::failure::Outcome;
 use crate::io::Io;
 use crate::progress::counted;
 use crate::table::Table;
+use client::text::escaped;
 use protocol::region::Report;
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ pub(super) fn print_follower(report: &Report, io: &mut Io<'_>) -> Outcome {
     let (partitions, behind) = (counted(report.partitions, "partition"), counted(report.lag_records, "offset"));
     writeln!(io.out, "\nfollower {}: {partitions}, {} stalled, {behind} behind", report.follower, report.stalled)?;
     print_times(report, io)?;
-    report.problems.iter().try_for_each(|problem| writeln!(io.out, "it reports: {problem}"))?;
+    report.problems.iter().try_for_each(|problem| writeln!(io.out, "it reports: {}", escaped(problem)))?;
     if !report.extra_topics.is_empty() {
         writeln!(io.out, "topics that only it has: {}", report.extra_topics.join(", "))?;
     }
@@ -51,7 +52,7 @@ pub(super) fn print_times(report: &Report, io: &mut Io<'_>) -> Outcome {
             "records lag by {records} s, group offsets by {offsets} s; the primary was measured {age} s ago"
         )?;
     }
-    Ok(report.notes.iter().try_for_each(|note| writeln!(io.out, "{note}"))?)
+    Ok(report.notes.iter().try_for_each(|note| writeln!(io.out, "{}", escaped(note)))?)
 }
 
 pub(super) fn document(report: &Report) -> Value {
@@ -68,4 +69,18 @@ pub(super) fn document(report: &Report) -> Value {
 
 pub(super) fn seconds(ms: u64) -> String {
     format!("{:.1}", ms as f64 / 1e3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_in_a_problem_cannot_control_a_terminal() {
+        let mut report = Report::default();
+        report.problems.push("group a\n\x1b[2J is not replicated".to_owned());
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        print_follower(&report, &mut Io::unwatched(&mut out, &mut err)).unwrap();
+        assert!(String::from_utf8(out).unwrap().contains(r"group a\n\u{1b}[2J is not replicated"));
+    }
 }

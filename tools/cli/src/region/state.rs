@@ -8,6 +8,7 @@ use crate::progress::counted;
 use crate::table::{Table, or_dash};
 use client::admin::configs::resource::BROKER_DEFAULTS;
 use client::admin::region;
+use client::text::escaped;
 use protocol::btree::CollectBTree;
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::region::{CUT_PENDING, Report};
@@ -231,7 +232,8 @@ impl State {
     }
 
     pub(super) fn print(&self, all: bool, io: &mut Io<'_>) -> Outcome {
-        let peer = format!("cluster {} at {}", self.value(PEER_ID).unwrap_or("?"), self.value(PEER).unwrap_or("?"));
+        let [id, address] = [PEER_ID, PEER].map(|key| escaped(self.value(key).unwrap_or("?")));
+        let peer = format!("cluster {id} at {address}");
         match self.value(ROLE) {
             None => writeln!(io.out, "this region takes records, and follows no other")?,
             Some("promoted") => {
@@ -250,9 +252,9 @@ impl State {
             Some(role) => writeln!(io.out, "this region is read-only, and follows {peer}; it is {role}")?,
         }
         if let Some(status) = self.value(CUT).filter(|_| self.value(ROLE).is_some()) {
-            writeln!(io.out, "the failover's cut: {status}")?;
+            writeln!(io.out, "the failover's cut: {}", escaped(status))?;
         }
-        self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
+        self.problems().try_for_each(|problem| writeln!(io.out, "{}", escaped(problem)))?;
         if !self.follows() {
             return self.reports.iter().try_for_each(|it| report::print_follower(it, io));
         } else if self.copies.is_empty() {
@@ -312,7 +314,7 @@ impl State {
         )?;
         writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
         writeln!(io.out, "that is a lower bound: its last writes were never reported to this region")?;
-        self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
+        self.problems().try_for_each(|problem| writeln!(io.out, "{}", escaped(problem)))?;
         if let Some(report) = self.report() {
             let behind = report::seconds(report.offsets_lag_ms.saturating_sub(report.age_ms));
             writeln!(

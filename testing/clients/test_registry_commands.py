@@ -2,11 +2,12 @@
 
 import contextlib
 import json
+import socket
 import subprocess
 
 import pytest
 import servers
-from ours import ours, wait_for
+from ours import Running, command, ours, wait_for
 
 pytestmark = pytest.mark.ours
 
@@ -81,6 +82,18 @@ def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
 def test_a_wrong_port_or_path_gets_a_hint(node):
     for url in (node.address, f"{node.registry}/api"):
         assert "check the URL" in ours("schemas", "list", "--registry-url", url, code=3).err
+
+
+def test_consumers_explain_their_wait_for_a_silent_registry(node):
+    ours("produce", "waiting", "-b", node.address, stdin=b"\0\0\0\0\1x\n")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        own = ["consume", "waiting", "--decode", "-b", node.address, "--registry-url", url]
+        confluents = ["kafka-avro-console-consumer", "--topic", "waiting", "--from-beginning", "--bootstrap-server", node.address,
+                      "--property", f"schema.registry.url={url}"]
+        for line in (own, confluents):
+            with Running(command(*line)) as tool:
+                tool.await_error("waiting for the schema registry to respond")
 
 
 def test_records_are_encoded_and_decoded_and_others_stay(node, avsc):

@@ -575,7 +575,7 @@ def test_backup_and_restore(network, page):
     host.serve("ringlog server.properties")
     assert host.run(consume) == "lamp\n"
 
-    assert "var/lib/ringlog" in host.run(page.take("log-dirs"))
+    assert re.search(r"(?m)^orders ", host.run(page.take("log-dirs")))
     host.run(page.take("retention.ms"))
     host.await_topic("orders", configs={"retention.ms": "86400000"})
     host.run(page.take("topics delete"))

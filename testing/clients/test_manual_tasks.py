@@ -95,6 +95,7 @@ def test_topics(network, page):
     host.run("seq 1000 | ringlog produce orders --partition 0")
     assert len(re.findall(r"(?m)^orders", terminal.run("offsets"))) == 6
     assert "ringlog-data" in terminal.run("log-dirs")
+    assert terminal.run("--by-topic").splitlines()[1].startswith("orders ")
     assert "1000" in terminal.run("delete-records")
     assert records(host, "orders") != []
     terminal.run(":end")

@@ -20,6 +20,9 @@ const SIGNATURES: &[(&[u8], &str)] = &[
     (b"\0\0\xfe\xff", UTF_32),
 ];
 
+/// The byte order marks of UTF-8 and UTF-16.
+const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
+
 /// How much is examined for UTF-16 without a byte order mark.
 const SAMPLE_BYTES: usize = 1024;
 
@@ -38,13 +41,22 @@ pub(super) fn detect(head: &[u8]) -> Result<(&'static Encoding, usize), &'static
     })
 }
 
+/// Whether `head` ends inside a byte order mark or a UTF-16 code unit, so that [`detect`] needs more of the file.
+pub(super) fn is_incomplete(head: &[u8]) -> bool {
+    let Some((_, whole_units)) = head.split_last() else { return false };
+    let is_in_mark = MARKS.iter().any(|mark| head.len() < mark.len() && mark.starts_with(head));
+    let is_unmarked_utf_16 = || detect(whole_units).is_ok_and(|(encoding, mark)| encoding != UTF_8 && mark == 0);
+    is_in_mark || (head.len() < SAMPLE_BYTES && is_unmarked_utf_16())
+}
+
 /// Whether most code units are ASCII, and none is implausible in text. Lines of binary records must not pass for UTF-16.
 fn is_utf_16(sample: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
     let (pairs, rest) = sample.as_chunks::<2>();
     let units = || pairs.iter().copied().map(unit);
     let is_ascii = |unit: &u16| matches!(*unit, 0x09 | 0x0a | 0x0d | 0x20..=0x7e);
-    // A high byte of 0x0a is the line feed of a single-byte encoding.
-    let is_plausible = |unit: u16| is_ascii(&unit) || (unit >= 0x20 && unit >> 8 != 0x0a);
+    // A high byte of 0x0a is the line feed of a single-byte encoding, unless the text has UTF-16's own line feeds.
+    let has_line_feed = units().any(|unit| unit == 0x0a);
+    let is_plausible = |unit: u16| is_ascii(&unit) || (unit >= 0x20 && (unit >> 8 != 0x0a || has_line_feed));
 
     let ascii = units().filter(is_ascii).count();
     rest.is_empty() && ascii >= 2 && 2 * ascii > pairs.len() && units().all(is_plausible)
@@ -76,6 +88,22 @@ mod tests {
     fn lines_with_nul_bytes_are_not_utf_16() {
         for lines in [&b"\0\0\0\x01\n\0"[..], b"key\0value\0k\0v\n", b"a\0b\0c\0d\n", b"a\0b\0\n", b"a\0"] {
             assert_eq!(detect(lines), Ok((UTF_8, 0)), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn utf_16_is_detected_with_letters_that_contain_a_line_feed_byte() {
+        let gujarati = crate::utf_16("id,name\n1,\u{a97}\u{ac1}\n", u16::to_le_bytes);
+        assert_eq!(detect(&gujarati), Ok((UTF_16LE, 0)));
+    }
+
+    #[test]
+    fn half_a_mark_or_code_unit_needs_more_input() {
+        for head in [&b"\xef"[..], b"\xef\xbb", b"\xff", b"a\0b\0c", b"\0a\0b\0"] {
+            assert!(is_incomplete(head), "{head:?}");
+        }
+        for head in [&b""[..], b"x", b"abc", b"\xef\xbb\xbf", b"\xff\xfea", b"a\0b\0"] {
+            assert!(!is_incomplete(head), "{head:?}");
         }
     }
 

@@ -130,8 +130,8 @@ fn trusted_roots(ca_file: Option<&Path>) -> Result<RootCertStore, SettingsError>
         let unusable = |why: String| SettingsError::new(keys::CA_FILE, format!("cannot use {}: {why}", path.display()));
         let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
         // The comments between the certificates of a bundle may be in any encoding.
-        let pem = text_file::decode(&bytes).map_err(|error| unusable(error.to_string()))?;
-        for (index, certificate) in CertificateDer::pem_slice_iter(&pem).enumerate() {
+        let pem = text_file::pem(&text_file::decode(&bytes).map_err(|error| unusable(error.to_string()))?);
+        for (index, certificate) in CertificateDer::pem_slice_iter(pem.as_bytes()).enumerate() {
             if !certificate.is_ok_and(|certificate| roots.add(certificate).is_ok()) {
                 return Err(unusable(format!("certificate {} is malformed. Replace or remove it", index + 1)));
             }

@@ -125,11 +125,15 @@ async fn tls_needs_a_trusted_ca_and_leaves_the_payload_unsigned() {
 fn a_malformed_certificate_in_the_ca_file_is_not_skipped() {
     let valid = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, valid + "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
-
     let settings = format!("url=s3://b endpoint=https://127.0.0.1:1 ca.file={}", file.path().display());
-    let error = store(&settings, "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s").err().unwrap();
-    assert!(error.to_string().contains("certificate 2 is malformed"), "{error}");
+
+    // As files are concatenated: plainly, without a final newline, with a byte order mark, or indented.
+    for between in ["\n", "", "\n\u{feff}", "\n  "] {
+        let malformed = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        std::fs::write(&file, [valid.trim_end(), between, malformed].concat()).unwrap();
+        let error = store(&settings, "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s").err().unwrap();
+        assert!(error.to_string().contains("certificate 2 is malformed"), "{between:?}: {error}");
+    }
 }
 
 #[test]

@@ -55,6 +55,18 @@ pub fn with_unix_line_endings(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
+/// Rewrites PEM so that its BEGIN and END markers are on lines of their own. PEM parsers skip a marker anywhere else,
+/// as in indented or concatenated files. A multi-line value in a properties file loses its line breaks,
+/// an environment variable may contain a literal `\n`, and in UTF-16 every other byte is zero.
+pub fn pem(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
+    let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
+        true => format!("-----{part}-----\n"),
+        false => part.split_whitespace().chain(["\n"]).collect(),
+    };
+    text.split("-----").map(line).collect()
+}
+
 fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }

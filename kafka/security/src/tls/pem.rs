@@ -9,14 +9,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY-----";
 
 pub(super) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(normalize(text).as_bytes()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text_file::pem(text).as_bytes()).collect();
     let found = found.map_err(TlsError::Pem)?;
     if found.is_empty() { Err(TlsError::NoCertificate) } else { Ok(found) }
 }
 
 /// Returns the first private key, and decrypts it with `password` if it is encrypted.
 pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let text = normalize(text);
+    let text = text_file::pem(text);
     if text.contains("4,ENCRYPTED") {
         return Err(TlsError::OldEncryption);
     }
@@ -38,15 +38,4 @@ pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'
         _ => TlsError::Password(KEY_PASSWORD),
     })?;
     Ok(PrivateKeyDer::Pkcs8(plain.as_bytes().to_vec().into()))
-}
-
-/// Rewrites PEM so that its BEGIN and END markers are on lines of their own. A multi-line value in a properties file
-/// loses its line breaks, an environment variable may contain a literal `\n`, and in UTF-16 every other byte is zero.
-fn normalize(text: &[u8]) -> String {
-    let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
-    let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
-        true => format!("-----{part}-----\n"),
-        false => part.split_whitespace().chain(["\n"]).collect(),
-    };
-    text.split("-----").map(line).collect()
 }

@@ -1,6 +1,6 @@
 //! The JSON files that name topics or partitions. A mistake is named with its place: `partitions[2].replicas`.
 
-use super::TopicPartition;
+use super::{TopicPartition, unique_keys};
 use crate::failure::Failure;
 use client::input;
 use serde_json::Value;
@@ -20,7 +20,8 @@ pub(crate) fn load(path: &Path) -> Result<Value, String> {
 
 /// Parses the text of a file.
 pub(crate) fn document(text: &str) -> Result<Value, String> {
-    serde_json::from_str(&input::with_unix_line_endings(text)).map_err(|error| {
+    let unix = input::with_unix_line_endings(text);
+    unique_keys::check(&unix).and_then(|()| serde_json::from_str(&unix)).map_err(|error| {
         let start: String = text.trim_start().chars().take_while(|c| !c.is_control()).take(40).collect();
         match start.chars().next() {
             None => "invalid JSON: the file is empty".to_owned(),

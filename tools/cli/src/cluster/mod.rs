@@ -14,6 +14,7 @@ pub mod recovery;
 pub mod safe_to_stop;
 pub mod status;
 pub mod survey;
+mod unique_keys;
 
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};

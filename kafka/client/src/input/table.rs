@@ -33,8 +33,34 @@ struct Row {
     /// Where each ends.
     ends: Vec<usize>,
     count: usize,
-    /// Whether the line before it ended within quotes.
-    is_quoted: bool,
+    /// Where [`Row::trim_cells`] stopped in the row's previous line.
+    position: Position,
+}
+
+/// A position in a cell. `csv_core` tracks this too, but does not expose it, and accepts any text after a closing quote.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Position {
+    #[default]
+    Start,
+    Unquoted,
+    /// Inside quotes.
+    Quoted,
+    /// After a quote that closes the cell, unless another quote follows.
+    Quote,
+    /// In the blanks after a closing quote.
+    Closed,
+}
+
+impl Position {
+    fn after(self, byte: u8, separator: u8) -> Position {
+        match (self, byte) {
+            (Position::Quoted, b'"') => Position::Quote,
+            (Position::Quoted, _) | (Position::Start | Position::Quote, b'"') => Position::Quoted,
+            _ if byte == separator => Position::Start,
+            (Position::Quote | Position::Closed, b' ') => Position::Closed,
+            _ => Position::Unquoted,
+        }
+    }
 }
 
 impl Rows {
@@ -66,11 +92,14 @@ impl Rows {
             }
         }
         let begun = *self.row.line.get_or_insert(number);
-        let line = if self.is_spaced { &tight(line, *separator, &mut self.row.is_quoted) } else { line };
+        if !is_first_line && has_text_after_closing_quote(line, *separator) {
+            return Err(open_quote(begun));
+        }
+        let line = if self.is_spaced { &self.row.trim_cells(line, *separator) } else { line };
         if !self.row.feed(reader, line) && !self.row.feed(reader, b"\n") {
             return if self.row.size > self.row_bytes_max { Err(open_quote(begun)) } else { Ok(None) };
         }
-        (self.row.line, self.row.is_quoted) = (None, false);
+        (self.row.line, self.row.position) = (None, Position::Start);
 
         // Spreadsheets leave rows of separators behind.
         let has_content = self.row.size > 0;
@@ -90,6 +119,20 @@ impl Rows {
 }
 
 impl Row {
+    /// The next line of the row, without the blanks after its separators.
+    fn trim_cells(&mut self, line: &[u8], separator: u8) -> Vec<u8> {
+        let mut is_after_separator = false;
+        let is_kept = |byte: &u8| {
+            if is_after_separator && *byte == b' ' {
+                return false;
+            }
+            self.position = self.position.after(*byte, separator);
+            is_after_separator = self.position == Position::Start;
+            true
+        };
+        line.iter().copied().filter(is_kept).collect()
+    }
+
     /// Takes bytes, which are some; whether the row ends with them.
     fn feed(&mut self, reader: &mut Reader, mut input: &[u8]) -> bool {
         while !input.is_empty() {
@@ -161,16 +204,17 @@ fn without_quoted(line: &[u8]) -> Vec<u8> {
     line.iter().copied().filter(outside).collect()
 }
 
-/// The line without blanks behind its separators.
-fn tight(line: &[u8], separator: u8, is_quoted: &mut bool) -> Vec<u8> {
-    let mut is_behind = false;
-    let belongs = |byte: &u8| {
-        *is_quoted ^= *byte == b'"';
-        let belongs = *byte != b' ' || !is_behind;
-        is_behind = !*is_quoted && (*byte == separator || !belongs);
-        belongs
-    };
-    line.iter().copied().filter(belongs).collect()
+/// Whether a line that starts inside quotes closes them in the middle of a cell. The opening quote was then a mistake, which
+/// would merge several rows into one.
+fn has_text_after_closing_quote(line: &[u8], separator: u8) -> bool {
+    let mut position = Position::Quoted;
+    for byte in line {
+        position = position.after(*byte, separator);
+        if matches!(position, Position::Start | Position::Unquoted) {
+            break;
+        }
+    }
+    position == Position::Unquoted
 }
 
 fn open_quote(line: u64) -> Failure {

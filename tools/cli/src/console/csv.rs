@@ -9,6 +9,7 @@
 
 use super::typing::{Line, not_utf_8};
 use crate::failure::Failure;
+use crate::progress::counted;
 use client::input::Rows;
 use client::record::Typed;
 use std::borrow::Cow;
@@ -34,6 +35,8 @@ pub(super) struct Table<'l> {
     rows: Rows,
     header: Option<Header>,
     has_rows: bool,
+    /// The first row that repeats the header, as in concatenated exports, and how many do.
+    repeated: Option<(u64, u64)>,
     json: Vec<u8>,
 }
 
@@ -54,14 +57,29 @@ const ABOVE: &str = "the first row must name the columns: remove the lines above
 impl<'l> Table<'l> {
     pub(super) fn new(layout: &'l Layout, row_bytes_max: usize) -> Self {
         let rows = Rows::new(layout.separator, row_bytes_max);
-        Table { layout, rows, header: None, has_rows: false, json: Vec::new() }
+        Table { layout, rows, header: None, has_rows: false, repeated: None, json: Vec::new() }
     }
 
-    /// What is wrong with the table's end, or worth a word.
-    pub(super) fn end(&self) -> Result<Option<String>, Failure> {
+    /// Fails if the table ends inside a cell. Returns notices about rows that were not written.
+    pub(super) fn end(&self) -> Result<Vec<String>, Failure> {
         self.rows.end()?;
-        let header = self.header.as_ref().filter(|_| !self.has_rows);
-        Ok(header.map(|it| format!("line {} is the only row, and names the columns: {}", it.line, it.names.join(", "))))
+        let Some(Header { line, names, .. }) = &self.header else { return Ok(Vec::new()) };
+
+        let mut notices = Vec::new();
+        if !self.has_rows {
+            notices.push(format!("line {line} is the only row, and names the columns: {}", names.join(", ")));
+        } else if names.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit() || c == '-')) {
+            notices.push(format!("line {line} was taken as the header, and was not written: {}", names.join(", ")));
+        }
+        notices.extend(self.repeated.map(|(first, count)| {
+            format!("skipped {} that repeated the header, starting at line {first}", counted(count, "row"))
+        }));
+        Ok(notices)
+    }
+
+    /// Skips a line that is too long. This fails inside a quoted cell, whose row would be written without that line.
+    pub(super) fn skip(&self) -> Result<(), Failure> {
+        self.rows.end()
     }
 
     /// Takes a line without its end; a record if one ends here.
@@ -73,6 +91,10 @@ impl<'l> Table<'l> {
             return Ok(None);
         };
         header.check(&cells, line)?;
+        if header.is_repeated_in(&cells) {
+            self.repeated.get_or_insert((line, 0)).1 += 1;
+            return Ok(None);
+        }
         self.has_rows = true;
         let null = self.layout.null.as_deref();
         let like = &self.layout.like;
@@ -134,13 +156,18 @@ impl Header {
         Ok(Header { line, names, quoted, key, value })
     }
 
+    /// With only one column, a row that equals the header may well be data.
+    fn is_repeated_in(&self, cells: &[&str]) -> bool {
+        self.names.len() > 1 && self.names.iter().zip(cells).all(|(name, cell)| name == cell.trim())
+    }
+
     fn check(&self, cells: &[&str], line: u64) -> Result<(), Failure> {
         let columns = self.names.len();
         let beyond = cells.iter().skip(columns).any(|cell| !cell.is_empty());
         if cells.len() >= columns && !beyond {
             return Ok(());
         }
-        let count = |number: usize, one: &str| crate::progress::counted(number as u64, one);
+        let count = |number: usize, one: &str| counted(number as u64, one);
         let (got, expected) = (count(cells.len(), "cell"), count(columns, "column"));
         let names = self.names.join(", ");
         let failure =
@@ -192,7 +219,7 @@ mod tests {
                 }
             }
         }
-        all.extend(reader.end().unwrap_or_else(|failure| Some(failure.message)));
+        all.extend(reader.end().unwrap_or_else(|failure| vec![failure.message]));
         all
     }
 
@@ -222,6 +249,29 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_or_repeated_header_gets_a_notice() {
+        let taken = "line 1 was taken as the header, and was not written: 1, Ann";
+        check(&Layout::default(), "1,Ann\n2,Bo\n", &[r#"~ {"1":"2","Ann":"Bo"}"#, taken]);
+        let skipped = "skipped 2 rows that repeated the header, starting at line 3";
+        check(&Layout::default(), "a,b\n1,2\na,b\n\"a\",\"b\"\n", &[r#"~ {"a":"1","b":"2"}"#, skipped]);
+    }
+
+    #[test]
+    fn a_quote_inside_an_unquoted_cell_is_text() {
+        check(&Layout::default(), "a, b\n5\" nail, \"x, y\"\n", &[r#"~ {"a":"5\" nail","b":"x, y"}"#]);
+    }
+
+    #[test]
+    fn a_line_cannot_be_skipped_inside_a_quoted_cell() {
+        let layout = Layout::default();
+        let mut table = Table::new(&layout, 100);
+        assert!(table.take(b"a", 1).expect("a header").is_none());
+        assert!(table.skip().is_ok());
+        assert!(table.take(b"\"first", 3).expect("an open cell").is_none());
+        assert_eq!(table.skip().expect_err("inside the cell").message, "line 3: a quoted cell is not closed");
+    }
+
+    #[test]
     fn columns_can_be_keys_and_values() {
         let of = |key: &str, value: &str| Layout {
             key: Some(key.to_owned()).filter(|key| !key.is_empty()),
@@ -248,6 +298,8 @@ mod tests {
             ("a,b,a\n", "line 1: columns 1 and 3 are both called `a`"),
             ("a;b,c\n", "line 1: both `,` and `;` could be the column separator"),
             ("a,b\n1,\"2\n3,4\n", "line 2: a quoted cell is not closed"),
+            ("a,b\n1,\"2\n3,4\n5,\"6\"\n", "line 2: a quoted cell is not closed"),
+            ("a,b\n1,\"2\n3,\" 4\"\n", "line 2: a quoted cell is not closed"),
             ("a,b\n\n", "line 1 is the only row, and names the columns: a, b"),
             ("a\0,b\0\n", "line 1: there are NUL bytes between the characters, as in UTF-16"),
         ] {

@@ -67,6 +67,20 @@ const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 const WHOLE_LINES: &str =
     "to write whole lines as they are, leave out --input json, or name the field that is their key: --key-column NAME";
 
+const LIST_TO_LINES: &str = "`jq -c '.[]' FILE` converts a list to lines";
+
+/// What to do if a line is the start of a pretty-printed object.
+pub(super) fn multi_line_hint(line: &[u8]) -> Option<&'static str> {
+    (line.trim_ascii() == b"{").then_some("each document must be on one line; `jq -c . FILE` converts a file")
+}
+
+fn unparsable(line: &[u8], number: u64, why: &str) -> Failure {
+    if std::str::from_utf8(line).is_err() {
+        return not_utf_8(&format!("line {number}"));
+    }
+    multi_line_hint(line).into_iter().fold(Failure::failed(format!("line {number}: {why}")), Failure::hint)
+}
+
 /// A record of a line; `topic`, `partition` and `offset` are passed over.
 ///
 /// Only a value that is there and null makes a tombstone. A line without one is an error: it is somebody's event, or has a
@@ -75,12 +89,10 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
     let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
     if number == 1 && line.trim_ascii_start().starts_with(b"[") {
         let what = "a list, where each line is to be a record such as {\"value\":\"…\"}";
-        return Err(wrong(what.to_owned()).hint("`jq -c '.[]' FILE` converts a list to lines"));
+        return Err(wrong(what.to_owned()).hint(LIST_TO_LINES));
     }
-    let value: Value = serde_json::from_slice(line).map_err(|error| match std::str::from_utf8(line) {
-        Ok(_) => wrong(format!("invalid JSON: {error}")),
-        Err(_) => not_utf_8(&format!("line {number}")),
-    })?;
+    let value: Value =
+        serde_json::from_slice(line).map_err(|error| unparsable(line, number, &format!("invalid JSON: {error}")))?;
     let object = value.as_object().ok_or_else(|| wrong("expected an object such as {\"value\":\"…\"}".to_owned()))?;
     let is_printed = object.contains_key("timestamp_type");
     let is_known = |name: &str| FIELDS.contains(&name) || (is_printed && TRANSACTION_FIELDS.contains(&name));
@@ -140,9 +152,9 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
 /// A record whose value is the line as it is, and whose key is the field `key` of that object.
 pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
     let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
-    let object: Map<String, Value> = serde_json::from_slice(line).map_err(|error| match std::str::from_utf8(line) {
-        Ok(_) => wrong(format!("not a JSON object: {error}")),
-        Err(_) => not_utf_8(&format!("line {number}")),
+    let object: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
+        let failure = unparsable(line, number, &format!("not a JSON object: {error}"));
+        if line.trim_ascii_start().starts_with(b"[") { failure.hint(LIST_TO_LINES) } else { failure }
     })?;
     let text = match object.get(key) {
         Some(Value::String(text)) => text.clone(),

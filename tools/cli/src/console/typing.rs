@@ -189,8 +189,15 @@ impl Form {
 }
 
 impl Parser<'_> {
-    /// The record that ends with this line, if one does.
-    fn parse<'a>(&'a mut self, line: &'a [u8], number: u64) -> Result<Option<Line<'a>>, Failure> {
+    /// The record that ends with this line, if one does. The caller reports a line that is too long.
+    fn parse<'a>(&'a mut self, line: lines::Line<'a>, number: u64) -> Result<Option<Line<'a>>, Failure> {
+        let lines::Line::Whole(line) = line else {
+            return if let Parser::Table(table) = self { table.skip().map(|()| None) } else { Ok(None) };
+        };
+        // Concatenated files have a byte order mark at the start of later lines too.
+        let is_text = matches!(self, Parser::Text(_));
+        let line = line.strip_prefix("\u{feff}".as_bytes()).filter(|_| !is_text).unwrap_or(line);
+
         match self {
             // Between records of JSON a line of blanks says nothing.
             Parser::Json | Parser::Events(_) if line.trim_ascii().is_empty() => Ok(None),
@@ -202,8 +209,8 @@ impl Parser<'_> {
     }
 
     /// Behind the last line: what the user should know.
-    fn end(&self) -> Result<Option<String>, Failure> {
-        if let Parser::Table(table) = self { table.end() } else { Ok(None) }
+    fn end(&self) -> Result<Vec<String>, Failure> {
+        if let Parser::Table(table) = self { table.end() } else { Ok(Vec::new()) }
     }
 }
 
@@ -283,9 +290,7 @@ impl Typing<'_> {
             lines.read().map_err(unreadable)?;
             while let Some(line) = lines.next() {
                 number += 1;
-                if let lines::Line::Whole(bytes) = line {
-                    parser.parse(bytes, number)?;
-                }
+                parser.parse(line, number)?;
             }
         }
         if !self.interrupt.is_asked() {
@@ -312,10 +317,7 @@ impl Typing<'_> {
         while !self.interrupt.is_asked() && !lines.is_done() {
             while let Some(line) = lines.next() {
                 number += 1;
-                let record = match line {
-                    lines::Line::TooLong(_) => Ok(None),
-                    lines::Line::Whole(bytes) => parser.parse(bytes, number),
-                };
+                let record = parser.parse(line, number);
                 let is_blank = !prompts && matches!(line, lines::Line::Whole(bytes) if bytes.trim_ascii().is_empty());
                 let record = match record {
                     Err(failure) if is_blank => {
@@ -345,18 +347,19 @@ impl Typing<'_> {
                 lines.read().map_err(wrong)?;
             }
         }
-        if !self.interrupt.is_asked()
-            && let Some(notice) = parser.end()?
-        {
-            io.notice(notice);
+        if !self.interrupt.is_asked() {
+            parser.end()?.into_iter().for_each(|notice| io.notice(notice));
         }
         Ok(())
     }
 
     fn take(&mut self, mut line: Line<'_>, number: u64) -> Result<(), Halt> {
         if let Some(serializers) = &self.serializers {
-            let at_line = |failure: Failure| Failure { message: format!("line {number}: {failure}"), ..failure };
-            serializers.encode(&mut line.typed).map_err(at_line)?;
+            let hint = line.typed.value.as_deref().and_then(json::multi_line_hint);
+            serializers.encode(&mut line.typed).map_err(|mut failure| {
+                failure.hints.extend(hint.map(str::to_owned));
+                Failure { message: format!("line {number}: {failure}"), ..failure }
+            })?;
         }
         let bytes = line.typed.size_bytes();
         if bytes > self.producer.record_bytes_max() {

@@ -130,6 +130,7 @@ def test_folders(broker, topic):
     [total] = document("log-dirs", "--topic", topic, "--by-topic", *at)["topics"]
     assert (total["topic"], total["partitions"], total["replicas"]) == (topic, 3, 3) and total["bytes"] > 0 and "topics" not in read
     assert run("log-dirs", "--topic", topic, "--by-topic", *at)[0].split()[4:7] == [topic, "3", "3"]
+    assert "no replica of topic `absent`" in run("log-dirs", "--topic", "absent", *at)[1]
     run("log-dirs", "--broker", 7777, *at, code=5)
 
 

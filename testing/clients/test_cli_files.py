@@ -130,3 +130,25 @@ def test_rows_of_an_offsets_plan_that_are_not_used_are_named(broker, topic, tmp_
     assert "line 1 is not used: it has no numbers" in err
     assert "line 2 is not used: a later line sets the same partition" in err
     assert "lines 3-4, 6 are not used: group `other` is not selected" in err
+
+
+def test_pretty_printed_and_concatenated_json(broker, small_topic):
+    def produce(text, *options, code=0):
+        return ours("produce", small_topic, "--input", "json", *options, "-b", broker.address, stdin=text.encode(), code=code)
+
+    for options in ((), ("--key-column", "value")):
+        assert "jq -c . FILE" in produce(json.dumps({"value": "a"}, indent=1), *options, code=1).err
+        assert "jq -c '.[]' FILE" in produce('[{"value": "a"}]', *options, code=1).err
+
+    produce('\ufeff{"value": "a"}\n\ufeff{"value": "b"}\n')
+    assert ours("consume", small_topic, "--exit", "-b", broker.address).out == b"a\nb\n"
+
+
+def test_a_plan_loses_no_rows_in_silence(broker, small_topic, tmp_path):
+    rows = json.dumps([{"topic": small_topic, "partition": 0, "offset": 0}])
+    (tmp_path / "plan").write_text(f'{{"partitions": {rows}, "partitions": {rows}}}')
+    assert "the key `partitions` is repeated" in ours("delete-records", "--file", tmp_path / "plan", "-b", broker.address, code=None).err
+
+    (tmp_path / "plan").write_text(f"{small_topic},0,0\n")
+    reset = ("--reset-offsets", "--group", small_topic, "--topic", small_topic, "--from-file", tmp_path / "plan", "--dry-run")
+    assert "--topic has no effect" in ours("kafka-consumer-groups", "--bootstrap-server", broker.address, *reset).err

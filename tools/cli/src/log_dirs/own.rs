@@ -9,7 +9,7 @@ use crate::table::{Table, or_dash};
 use clap::Args;
 use client::admin::log_dirs::{self, LogDir};
 use client::admin::strays;
-use client::text::joined;
+use client::text::{escaped, joined};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +76,13 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     }
     if args.topics.is_empty() {
         mention_strays(&mut client, &cluster, &brokers, io);
+    }
+    let is_listed = |topic: &&String| dirs.iter().flat_map(|dir| &dir.replicas).any(|it| it.topic == **topic);
+    for topic in args.topics.iter().filter(|topic| !is_listed(topic)) {
+        io.notice(format!(
+            "no replica of topic `{}` was found; `ringlog topics list` shows the topics",
+            escaped(topic)
+        ));
     }
     let broken = dirs.iter().filter_map(|dir| {
         let words = |code| format!("broker {}: {} is offline ({code})", dir.broker, dir.path);

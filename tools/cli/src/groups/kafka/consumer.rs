@@ -150,6 +150,9 @@ fn delete(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
 fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let names = args.common.groups(client, Kind::Consumer)?;
     let mut reset = Reset::new(Kind::Consumer, &args.common, &args.scenario, &names, io)?;
+    if args.scenario.from_file.is_some() && !args.topic.is_empty() {
+        io.notice("as in Kafka, --topic has no effect with --from-file: the file's rows of all topics are used");
+    }
     for name in names {
         let group = if_found(read::describe(client, &name))?;
         let Some(scenario) = reset.admit(&name, group.as_ref(), io)? else { continue };

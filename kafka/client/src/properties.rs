@@ -61,7 +61,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (number, line) in (1..).zip(unix.split('\n')) {
-        let line = line.trim_start_matches(is_space);
+        // Concatenated files leave a byte order mark before a key, and text from a web page a no-break space.
+        let line = line.trim_start_matches(|c| is_space(c) || (open.is_none() && matches!(c, '\u{feff}' | '\u{a0}')));
         if open.is_none() && (line.is_empty() || line.starts_with(['#', '!'])) {
             continue;
         }
@@ -144,6 +145,7 @@ mod tests {
             ("a=\\ud83d\\ude00", &[(1, "a", "😀")]),
             ("a=b\r\nc=d\re=f", &[(1, "a", "b"), (2, "c", "d"), (3, "e", "f")]),
             ("a=b\\", &[(1, "a", "b")]),
+            ("a=b\n\u{feff}c=d\n\u{a0} e=f", &[(1, "a", "b"), (2, "c", "d"), (3, "e", "f")]),
             ("listeners=PLAINTEXT://:9092", &[(1, "listeners", "PLAINTEXT://:9092")]),
             ("", &[]),
         ] {

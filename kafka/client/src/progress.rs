@@ -30,6 +30,10 @@ const TICK: Duration = Duration::from_millis(500);
 /// How often a line is written where nobody watches.
 const LINE: Duration = Duration::from_secs(10);
 
+/// When each line that is visible on the terminal began. They share one row, and the newest one gets it.
+type Row = Mutex<Vec<Instant>>;
+static ROW: Row = Mutex::new(Vec::new());
+
 /// Tells what is going on from two seconds after its making until it is dropped.
 #[derive(Debug)]
 pub struct Progress {
@@ -64,7 +68,8 @@ impl Progress {
     pub fn begin(signs: Signs, what: impl Into<String>) -> Self {
         let shared = Arc::new(Shared::default());
         shared.lock().what = what.into();
-        let line = Line { begun: Instant::now(), on_terminal: signs == Signs::Terminal, quiet: QUIET, is_in_front };
+        let on_terminal = signs == Signs::Terminal;
+        let line = Line { begun: Instant::now(), on_terminal, quiet: QUIET, is_in_front, row: &ROW };
         let thread = (signs != Signs::None).then(|| {
             let seen = Arc::clone(&shared);
             std::thread::spawn(move || line.follow(&seen, &mut std::io::stderr()))
@@ -100,6 +105,7 @@ struct Line {
     quiet: Duration,
     /// Whether the terminal is ours at present.
     is_in_front: fn() -> bool,
+    row: &'static Row,
 }
 
 /// False in the background of a shell, whose prompt stands where the line would.
@@ -109,6 +115,19 @@ fn is_in_front() -> bool {
 }
 
 impl Line {
+    fn row(&self) -> MutexGuard<'static, Vec<Instant>> {
+        self.row.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks for the terminal's row. A counter yields it to a wait that began later.
+    fn claim_row(&self) -> bool {
+        let mut row = self.row();
+        if !row.contains(&self.begun) {
+            row.push(self.begun);
+        }
+        row.iter().all(|other| *other <= self.begun)
+    }
+
     /// Writes until the end, then takes the line off the terminal.
     fn follow(&self, shared: &Shared, err: &mut dyn Write) {
         let mut wait = self.quiet;
@@ -119,7 +138,7 @@ impl Line {
             state = now;
             if timeout.timed_out() && !state.has_ended {
                 wait = if self.on_terminal { TICK } else { LINE };
-                if self.on_terminal && !(self.is_in_front)() {
+                if self.on_terminal && !((self.is_in_front)() && self.claim_row()) {
                     said = false;
                     continue;
                 }
@@ -134,6 +153,7 @@ impl Line {
                 said = true;
             }
         }
+        self.row().retain(|other| *other != self.begun);
         if said && self.on_terminal && (self.is_in_front)() {
             let _ = write!(err, "\r\x1b[K");
             let _ = err.flush();
@@ -164,7 +184,7 @@ mod tests {
 
     /// It begins in the future, so it always shows 0 s.
     fn line(on_terminal: bool, quiet: Duration) -> Line {
-        Line { begun: Instant::now() + HOUR, on_terminal, quiet, is_in_front: || true }
+        Line { begun: Instant::now() + HOUR, on_terminal, quiet, is_in_front: || true, row: Box::leak(Box::default()) }
     }
 
     fn shared(what: &str, has_ended: bool) -> Shared {
@@ -227,6 +247,21 @@ mod tests {
         };
         assert_eq!(written_until(Line { is_in_front, ..line(true, quiet) }, |_| TICKS.load(Ordering::Relaxed) > 0), "");
         assert_eq!(written(Line { is_in_front: || false, ..line(false, quiet) }), "waiting … 0 s\n");
+    }
+
+    #[test]
+    fn the_newest_line_gets_the_terminals_row_until_it_ends() {
+        let counter = line(true, HOUR);
+        let wait = Line { begun: counter.begun + HOUR, quiet: Duration::from_millis(1), ..counter };
+        assert!(counter.claim_row());
+
+        let hides_counter = std::cell::Cell::new(false);
+        written_until(wait, |bytes| {
+            hides_counter.set(!counter.claim_row());
+            bytes > 0
+        });
+        assert!(hides_counter.get());
+        assert!(counter.claim_row());
     }
 
     #[test]

@@ -63,6 +63,7 @@ impl CredentialReloader {
                 let results = validators.iter().map(|it| it.refresh()).chain(logins.iter().map(|it| it.refresh()));
                 results.filter_map(Result::err).for_each(|why| tracing::error!(target: LOGGER, "{why}; retrying"));
             };
+            tracing::info!(target: LOGGER, "fetching keys and tokens from the OAuth provider");
             refresh();
             sys::spawn_without_signals("oauth", move || poll_forever(refresh))?;
         }

@@ -66,6 +66,16 @@ def test_a_wait_for_a_silent_port_is_explained(line, said):
             tool.await_error(said.format(address))
 
 
+def test_a_wait_for_an_oauth_token_is_explained(broker, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        servers.write_properties(tmp_path / "client", {
+            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER",
+            "sasl.oauthbearer.token.endpoint.url": f"http://127.0.0.1:{silent.getsockname()[1]}/",
+            "sasl.oauthbearer.client.credentials.client.id": "id", "sasl.oauthbearer.client.credentials.client.secret": "secret"})
+        with Running(command("topics", "list", "-b", broker.address, "--command-config", tmp_path / "client")) as tool:
+            tool.await_error("waiting for an OAuth token")
+
+
 def test_a_restore_explains_its_wait_for_a_silent_bucket(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         bucket = {"url": "s3://backups", "endpoint": f"http://127.0.0.1:{silent.getsockname()[1]}", "credentials": "static",

@@ -548,5 +548,10 @@ def test_oauth_scope_refresh_interval_and_ignored_options(tmp_path):
             wait_for(lambda: provider.fetches >= 3)
             ours("topics", "list", "-b", node.address, "--command-config", client)
             assert set(forms) == {b"grant_type=client_credentials&scope=orders"}
+
+            (tmp_path / "token").write_text("abc.def.ghi")
+            client.write_text(client.read_text().replace(provider.url, f"file:{tmp_path}/token"))
+            assert "its log says why" in ours("topics", "list", "-b", node.address, "--command-config", client, code=None).err
+            node.says("its token is refused")
     finally:
         provider.shutdown()

@@ -78,6 +78,7 @@ pub use versions::{Served, api_versions_request};
 
 use crate::progress::Progress;
 use protocol::{ApiKey, ErrorCode};
+use security::sasl::Mechanism;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -110,7 +111,7 @@ impl Client {
         if let Some(brokers) = &settings.quic {
             settings.bootstrap = vec![quic::local(brokers, &settings)?];
         }
-        let progress = connecting(&settings, &settings.bootstrap);
+        let progress = connecting(&settings, &way, &settings.bootstrap);
         let connection = connect::first(&settings.bootstrap, &settings.client_id, &way, settings.connect_timeout)?;
         drop(progress);
         let home = connection.address().clone();
@@ -210,7 +211,7 @@ impl Client {
             if self.has_several_brokers() {
                 addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
             }
-            let _progress = connecting(&self.settings, &addresses);
+            let _progress = connecting(&self.settings, &self.way, &addresses);
             let connection = connect::first(&addresses, client_id, &self.way, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
@@ -286,15 +287,17 @@ impl Client {
 
     /// A new connection to an address that the cluster named.
     fn dial(&self, address: &Address) -> Result<Connection, Error> {
-        let _progress = connecting(&self.settings, std::slice::from_ref(address));
+        let _progress = connecting(&self.settings, &self.way, std::slice::from_ref(address));
         let made = connect::one(address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
         made.map_err(|cause| Unreachable { attempts: vec![(address.clone(), cause)], named_by_cluster: true }.into())
     }
 }
 
-/// Reports a connection attempt whose timeout was raised. With the default, the error comes soon enough.
-fn connecting(settings: &Settings, addresses: &[Address]) -> Option<Progress> {
-    (settings.connect_timeout > Settings::default().connect_timeout).then(|| {
-        Progress::begin(settings.signs, format!("waiting for a connection to {}", text::joined(addresses, ",")))
+/// Reports a connection attempt that needs an OAuth token, or whose timeout was raised. Otherwise the error comes soon enough.
+fn connecting(settings: &Settings, way: &Way, addresses: &[Address]) -> Option<Progress> {
+    let needs_token = way.protection.login.as_ref().is_some_and(|it| it.mechanism() == Mechanism::Bearer);
+    (needs_token || settings.connect_timeout > Settings::default().connect_timeout).then(|| {
+        let token = if needs_token { "an OAuth token and " } else { "" };
+        Progress::begin(settings.signs, format!("waiting for {token}a connection to {}", text::joined(addresses, ",")))
     })
 }

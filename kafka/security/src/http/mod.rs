@@ -66,7 +66,10 @@ impl Endpoint {
 }
 
 fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
-    let answer = answer.map_err(|error| error.to_string())?;
+    let answer = answer.map_err(|error| match error {
+        ureq::Error::Timeout(_) => format!("it did not respond within {} s", PATIENCE.as_secs()),
+        error => error.to_string(),
+    })?;
     if !answer.status().is_success() {
         return Err(format!("it responds with {}", answer.status()));
     }

@@ -153,6 +153,8 @@ enum Awaits {
     Challenge(First),
     /// This very message.
     End(Secret<String>),
+    /// The end of an OAUTHBEARER exchange whose error, kept here, was acknowledged. Only then does a broker log the reason.
+    Refusal(String),
 }
 
 impl Login {
@@ -201,16 +203,17 @@ impl Login {
             }
             (Awaits::End(expected), proof) => {
                 let (text, lifetime_ms) = message(answer)?;
-                return match proof {
-                    _ if is_same(text.as_bytes(), expected.0.as_bytes()) => Ok(Progress::Done {
-                        renew_after_ms: u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(|ms| ms - ms / 5),
-                    }),
-                    Proof::Bearer(_) => {
-                        Err(format!("it refuses the token, and its log says why: {}", printable(&text)))
-                    }
-                    _ => Err("its SCRAM server signature is invalid".to_owned()),
-                };
+                if is_same(text.as_bytes(), expected.0.as_bytes()) {
+                    let renew_after_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(|ms| ms - ms / 5);
+                    return Ok(Progress::Done { renew_after_ms });
+                }
+                match proof {
+                    // RFC 7628, section 3.2.3.
+                    Proof::Bearer(_) => (Awaits::Refusal(printable(&text)), "\x01".to_owned()),
+                    _ => return Err("its SCRAM server signature is invalid".to_owned()),
+                }
             }
+            (Awaits::Refusal(error), _) => return Err(format!("it refuses the token, and its log says why: {error}")),
             (Awaits::Challenge(_), _) => unreachable!("only SCRAM has a challenge"),
         };
         self.awaits = awaits;

@@ -79,6 +79,17 @@ def test_a_schema_is_checked_registered_read_and_deleted(node, avsc):
     assert "TOPIC-value" in schemas(node, "get", "life", code=5).err
 
 
+def test_a_schema_survives_carriage_returns_and_control_characters(node, avsc, tmp_path):
+    (tmp_path / "a.proto").write_bytes(b'syntax = "proto3";\rmessage A { string f = 1; }\r// comment\rmessage B { string g = 1; }\r')
+    schemas(node, "register", "returns", tmp_path / "a.proto")
+    assert b"message B" in schemas(node, "get", "returns").out
+
+    documented = json.loads(record(ID)) | {"doc": "a\u202bb"}
+    schemas(node, "register", "controls", avsc(json.dumps(documented)))
+    out = schemas(node, "get", "controls").out
+    assert out.isascii() and json.loads(out) == documented
+
+
 def test_a_wrong_port_or_path_gets_a_hint(node):
     for url in (node.address, f"{node.registry}/api"):
         assert "check the URL" in ours("schemas", "list", "--registry-url", url, code=3).err

@@ -62,7 +62,9 @@ impl DefinitionArgs {
 
 /// The text of a schema's file. An unreadable one is a usage error, since exit code 1 of `check` is a verdict on the schema.
 pub(crate) fn read_schema(path: &Path) -> Result<String, Failure> {
-    client::input::read(path).map_err(|error| Failure::usage(error.to_string()).within(path))
+    let text = client::input::read(path).map_err(|error| Failure::usage(error.to_string()).within(path))?;
+    // Only `\n` ends a Protobuf comment.
+    Ok(client::input::with_unix_line_endings(&text))
 }
 
 /// The format of a `.json` file. Avro schemas and bodies of the REST API are saved under that extension too.

@@ -10,10 +10,10 @@ use crate::io::Io;
 use crate::options::{Output, print_json, signs};
 use crate::table::Table;
 use clap::{Args, Subcommand};
-use client::text::{escaped, escaped_message};
+use client::text::{escaped, escaped_json, escaped_message};
 use registry_client::{Verdict, Version, VersionSelector, escape};
-use schemas::Strictness;
 use schemas::wire::SchemaId;
+use schemas::{Format, Strictness};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -201,6 +201,7 @@ fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> 
         io.notice(format!("it needs --reference {}={}:{}", escaped(&it.name), escaped(&it.subject), it.version));
     }
     let text = client::input::with_unix_line_endings(definition.text.trim_end());
+    let text = if definition.format == Format::Protobuf { text } else { escaped_json(&text) };
     Ok(writeln!(io.out, "{}", escaped_message(text))?)
 }
 

@@ -30,7 +30,7 @@ def run():
 
         with Running(command("consume", "t", "--group", NAME, "-X", f"client.id={NAME}", *at)):
             wait_for(lambda: (group := described(broker, NAME)) and [it["offset"] for it in group["offsets"]] == [1])
-            words = {"NAME": [NAME], "AT": at}
+            words = {"NAME": [NAME], "UNUSED": [NAME + "2"], "AT": at}
             yield lambda line: ours(*[it for word in line.split() for it in words.get(word, [word])], *(() if "AT" in line else at), code=None)
 
 
@@ -40,6 +40,9 @@ def run():
     "groups status",
     "groups delete NAME",
     "groups describe a\x1b[2Jforged",
+    "groups reset NAME --to earliest",
+    "groups reset UNUSED --to earliest",
+    "transactions describe UNUSED",
     "transactions list",
     "transactions describe NAME",
     "transactions abort NAME",

@@ -4,6 +4,7 @@ use super::assign::Place;
 use super::{Bound, Consumer, Position, Reset};
 use crate::admin::groups::read::committed_once;
 use crate::failure::Failure;
+use crate::text::escaped;
 use crate::{At, Error, Topics};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ impl Consumer<'_> {
         if let (Some(settings), Some(all), At::Latest) = (&self.plan.group, self.plan.all, self.reset_point())
             && self.plan.from.is_none()
         {
-            let group = settings.group.clone();
+            let group = escaped(&settings.group);
             let begins = self.points(&without, At::Earliest)?;
             if starts.iter().any(|(place, start)| begins.get(place).is_some_and(|begin| begin < start)) {
                 self.sink.notice(format!(
@@ -40,7 +41,7 @@ impl Consumer<'_> {
         }
         if let (Some(settings), Some(_), Some(_)) = (&self.plan.group, self.plan.from, self.plan.all) {
             if !committed.is_empty() {
-                let group = &settings.group;
+                let group = escaped(&settings.group);
                 self.sink.notice(format!(
                     "group `{group}` resumes from its committed offsets; `ringlog groups reset {group} --to …` resets them while the group is inactive"
                 ));

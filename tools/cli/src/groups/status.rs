@@ -159,7 +159,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
 fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judged, Failure> {
     let group = any::describe(client, name)?;
     if group.kind == Kind::Share {
-        let message = format!("`{name}` is a share group, which has no commit history to evaluate");
+        let message = format!("`{}` is a share group, which has no commit history to evaluate", escaped(name));
         return Err(Failure::failed(message).hint(SHARE_GROUPS));
     }
     let span = Span {

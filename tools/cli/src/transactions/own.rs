@@ -191,7 +191,7 @@ fn described(client: &mut Client, id: &str) -> Result<Transaction, Failure> {
             return error.into();
         }
         let known = coordinators::list(client, &ListTransactionsRequest::default()).unwrap_or_default();
-        Failure::not_found(format!("transactional id `{id}` does not exist"))
+        Failure::not_found(format!("transactional id `{}` does not exist", escaped(id)))
             .did_you_mean(id, known.iter().map(|row| row.id.as_str()))
             .hint("ringlog transactions list prints those that do")
     })?;

@@ -4,7 +4,7 @@ use super::plan::{self, Place};
 use super::read::{Committed, Kind};
 use super::{any, if_found};
 use crate::failure::Failure;
-use crate::text::counted;
+use crate::text::{counted, escaped};
 use crate::time::{self, TimeError, now_ms};
 use crate::{At, Client, Cluster, Error, Isolation};
 use protocol::btree::CollectBTree;
@@ -116,7 +116,7 @@ pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &S
     let kind = described.as_ref().map_or(Kind::Classic, |it| it.kind);
     if let Some(active) = described.filter(|it| it.is_active()) {
         let members = counted(active.members.len() as u64, "member");
-        let text = format!("group `{group}` is {} and has {members}", active.state);
+        let text = format!("group `{}` is {} and has {members}", escaped(group), active.state);
         return Err(Failure::failed(text).hint("stop its consumers first: active members would ignore the reset"));
     }
 
@@ -124,7 +124,7 @@ pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &S
     let before = any::offsets(client, kind, group)?.into_iter().map(|(place, it)| (place, it.offset)).collect_map();
     let places = if topics.is_empty() { before.keys().cloned().collect() } else { existing(client, &topics)? };
     if places.is_empty() {
-        let text = format!("group `{group}` has no committed offsets");
+        let text = format!("group `{}` has no committed offsets", escaped(group));
         return Err(Failure::not_found(text).hint("name topics with --topic"));
     }
 

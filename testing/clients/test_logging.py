@@ -1,5 +1,6 @@
 """What the broker's log says. If this breaks, an operator cannot find out who changed what, or is misled by a forged line."""
 import re
+import subprocess
 
 import pytest
 from clusters import LONG_TIMEOUTS, Cluster, Node
@@ -36,6 +37,7 @@ def test_each_change_is_logged_once_with_its_client(tmp_path):
         produce(broker.address, "t", [b"a", b"b"])
         commit(broker.address, "g", "t", {0: 1})
         run("topics create t", code=None)
+        subprocess.run(["kcat", "-P", "-b", broker.address, "-t", "auto", "-X", "client.id=janitor"], input=b"v", check=True, timeout=60)
         run("configs set topic t retention.ms=1 --dry-run")
         acl = "--allow-principal User:bob --operation Read --topic t"
         for line in [
@@ -57,6 +59,7 @@ def test_each_change_is_logged_once_with_its_client(tmp_path):
         controller.says("Deleted topic t"), broker.says("Deleted group g")
         assert changes(controller.said()) == [
             "Created topic t: partitions=2, replication.factor=1, retention.ms=5000000",
+            "Created topic auto: partitions=1, replication.factor=1",
             "Increased the partitions of topic t from 2 to 3",
             "Changed the configuration of topic t: segment.ms=7000000, retention.ms unset",
             "Changed the configuration of all brokers: plugin.key=(hidden)",

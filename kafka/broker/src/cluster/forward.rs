@@ -152,7 +152,8 @@ impl<C: Chunk> Forwards<C> {
                     .collect(),
             }
         };
-        let frame = create_topics_frame(names.iter().map(topic).collect(), settings.request_timeout_ms);
+        let client_id = waiting.and_then(|request| request.header.client_id.as_deref());
+        let frame = create_topics_frame(names.iter().map(topic).collect(), client_id, settings.request_timeout_ms);
         if waiting.is_some() || self.by_id.values().all(|other| *other.request != frame) {
             self.begin(cx, C::from_vec(frame), ForwardedFor::Topics(waiting.cloned()));
         }
@@ -301,11 +302,16 @@ impl<C: Chunk> Forwards<C> {
     }
 }
 
-/// Header and body of a CreateTopics request.
+/// Header and body of a CreateTopics request. The controller logs its `client_id`, and applies that client's quota.
 #[expect(clippy::expect_used, reason = "the names were checked, and the version has every field")]
-pub(crate) fn create_topics_frame(topics: Vec<CreatableTopic<'_>>, timeout_ms: i32) -> Vec<u8> {
+pub(crate) fn create_topics_frame(
+    topics: Vec<CreatableTopic<'_>>,
+    client_id: Option<&str>,
+    timeout_ms: i32,
+) -> Vec<u8> {
     let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
-    let frame = CREATE_TOPICS.frame("ringlog", |w| request.encode(w, CREATE_TOPICS.version));
+    let client_id = client_id.filter(|id| i16::try_from(id.len()).is_ok()).unwrap_or("ringlog");
+    let frame = CREATE_TOPICS.frame(client_id, |w| request.encode(w, CREATE_TOPICS.version));
     frame.expect("it can be written").split_off(size_of::<u32>())
 }
 

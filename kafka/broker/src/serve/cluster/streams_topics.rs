@@ -35,7 +35,7 @@ impl<S: Storage> Broker<S> {
     pub(in crate::serve) fn handle_streams_topics(&mut self, StreamsTopics { group, hop }: StreamsTopics) {
         match hop {
             Hop::Create(client, topics) => {
-                let frame = S::Chunk::from_vec(create_topics_frame(topics, self.settings.request_timeout_ms));
+                let frame = S::Chunk::from_vec(create_topics_frame(topics, None, self.settings.request_timeout_ms));
                 self.cluster.forwards.begin(
                     context!(self),
                     frame,

@@ -266,11 +266,16 @@ fn warn_beyond_loopback(raw: &RawConfig, open: &Listener, notices: &mut Vec<Noti
         // A container's loopback cannot be reached from its host.
         _ if is_container() => format!("publishing the port as 127.0.0.1:{port}:{port}"),
         Origin::Flag => format!("--listen 127.0.0.1:{port}"),
+        place if raw.list(LISTENERS).len() > 1 => {
+            format!("{}://127.0.0.1:{port} in {}", open.name, place.spell(LISTENERS))
+        }
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
     };
     let is_clear = raw.transports.tcp && protocol(raw, &open.name).is_ok_and(|it| !it.has_tls());
     let lacking = if is_clear { "authentication or encryption" } else { "login" };
-    let text = format!("{everyone}, without {lacking}; {closed} closes it to other machines");
+    let text = format!(
+        "{everyone}, without {lacking}; {closed} closes it to other machines, and docs/security.md shows how to secure it"
+    );
     notices.push(raw.warning(LISTENERS, text));
 }
 

@@ -61,7 +61,8 @@ pub fn describe_backup(backup: &BackupStatus) -> String {
     let state = match (backup.has_restore_point, backup.is_stale) {
         (true, false) => format!("the backup's restore point is {age} old"),
         (true, true) => format!("the backup is stale: its restore point is {age} old"),
-        (false, _) => format!("the backup has no restore point {age} after it was enabled"),
+        (false, false) => format!("the backup was enabled {age} ago, and its first restore point is pending"),
+        (false, true) => format!("the backup has no restore point {age} after it was enabled"),
     };
     match &backup.problem {
         Some(problem) => format!("{state}; {}", escaped(problem)),

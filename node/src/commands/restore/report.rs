@@ -21,7 +21,7 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
     writeln!(io.out, "The backup of cluster {} is complete up to {}.", contents.cluster_id(), time::text(taken_ms))?;
     writeln!(
         io.out,
-        "Later writes may be lost. The old cluster last wrote to the bucket {lag} after that time, and was due to write again within {}.",
+        "It may lack later writes. That cluster last wrote to the bucket {lag} after that time, and was due to write again within {}.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
     let is_restored = |id: [u8; 16]| contents.user_logs().any(|log| log.remote().topic.id == id);

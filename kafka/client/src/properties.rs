@@ -42,7 +42,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
     }
 
     let mut entries = Vec::new();
-    for (line, logical) in logical_lines(&text) {
+    for (line, logical) in with_pem_joined(logical_lines(&text)) {
         let (key, value) = split(&logical);
         let unescaped = |raw: &str| unescape(raw).ok_or(SyntaxError { line, why: ESCAPE });
         entries.push(Entry { line, key: unescaped(key)?, value: unescaped(value)?.trim().to_owned() });
@@ -79,6 +79,31 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     }
     lines.extend(open);
     lines
+}
+
+/// Joins the lines of PEM that was pasted without backslashes. As settings of their own, the lines of a private key would be
+/// printed as unknown keys.
+fn with_pem_joined(lines: Vec<(usize, String)>) -> Vec<(usize, String)> {
+    let mut joined: Vec<(usize, String)> = Vec::with_capacity(lines.len());
+    for (number, line) in lines {
+        match joined.last_mut() {
+            Some((_, before)) if continues_pem(before, &line) => before.extend([" ", &line]),
+            _ => joined.push((number, line)),
+        }
+    }
+    joined
+}
+
+fn continues_pem(before: &str, line: &str) -> bool {
+    const BEGIN: &str = "-----BEGIN ";
+    const END: &str = "-----END ";
+
+    if line.starts_with(BEGIN) {
+        return before.contains(END) || split(before).1.is_empty();
+    }
+    let first_word = line.split(is_space).next().unwrap_or_default().trim_end_matches('=');
+    let is_base64 = first_word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
+    before.rfind(BEGIN) > before.rfind(END) && (is_base64 || line.contains(END))
 }
 
 /// Splits at the first `=`, `:` or white space that is not escaped; one `=` or `:` may stand among the white space.
@@ -122,6 +147,22 @@ fn unescape(raw: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pem_without_backslashes_is_one_value() {
+        let block = "-----BEGIN X-----\nAb+/\nCd==\n-----END X-----";
+        let flat = block.replace('\n', " ");
+        for (value, expect) in [
+            (block.to_owned(), flat.clone()),
+            (format!("\n{block}\n{block}"), format!("{flat} {flat}")),
+            (block.replacen("/\n", "/ \\\n", 1), flat.clone()),
+            ("-----BEGIN X-----\nAb+/".to_owned(), "-----BEGIN X----- Ab+/".to_owned()),
+        ] {
+            let entries = parse(format!("ssl.keystore.key={value}\nacks=1").as_bytes()).expect("valid");
+            let pairs = Vec::from_iter(entries.iter().map(|it| (it.key.as_str(), it.value.as_str())));
+            assert_eq!(pairs, [("ssl.keystore.key", expect.as_str()), ("acks", "1")]);
+        }
+    }
 
     #[test]
     fn javas_rules() {

@@ -154,7 +154,7 @@ impl Settings {
             if also_known.contains(&entry.key.as_str()) {
                 rest.push(entry);
             } else if !self.follow(&entry)? {
-                notices.push(unknown(&entry, also_known));
+                notices.push(unknown(&entry.key, also_known));
             }
         }
         Ok((rest, notices))
@@ -267,14 +267,7 @@ fn is_typo(key: &str, store: &str) -> bool {
     ends.is_some_and(|((of, end), (store, right))| of == store && crate::suggest::nearest(end, [right]).is_some())
 }
 
-fn unknown(Entry { line, key, value }: &Entry, also_known: &[&str]) -> Notice {
-    // This is how the Base64 of a private key parses if it is pasted without backslashes, so it must not be printed.
-    if *line > 0 && !key.contains('.') && value.trim_matches('=').is_empty() {
-        return Notice(format!(
-            "line {line} has no effect: expected KEY=VALUE, or a backslash at the end of the line before"
-        ));
-    }
-
+fn unknown(key: &str, also_known: &[&str]) -> Notice {
     let known = KEYS.iter().chain(STORES).chain(OTHER_TLS_KEYS).chain(also_known).copied();
     let hint = crate::suggest::nearest(key, known).map_or_else(String::new, |near| format!("; did you mean {near}?"));
     Notice(format!("the setting {key} has no effect here{hint}"))
@@ -300,15 +293,6 @@ mod tests {
         assert_eq!((settings.client_id.as_str(), settings.request_timeout_ms()), ("me", 70_000));
         assert_eq!(settings.connect_timeout, Duration::from_millis(500));
         assert!(rest.is_empty() && notices.is_empty());
-    }
-
-    #[test]
-    fn the_lines_of_a_pasted_key_are_not_printed() {
-        let (_, _, notices) = applied("MIIEvQIBADANBg\nkqhkiG9w0BAQ==\nEFAASCBKcwg=", &[]).unwrap();
-        for (line, Notice(notice)) in (1..).zip(&notices) {
-            assert!(notice.starts_with(&format!("line {line} has no effect: expected KEY=VALUE")), "{notice}");
-        }
-        assert_eq!(notices.len(), 3);
     }
 
     #[test]

@@ -4,6 +4,9 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// The keys that the tools read. Others may repeat, because people use them for comments.
+const KEYS: [&str; 7] = ["partitions", "topics", "topic", "partition", "replicas", "log_dirs", "offset"];
+
 /// Fails with the repeated key and its position, or if `text` is not JSON.
 pub(super) fn check(text: &str) -> Result<(), serde_json::Error> {
     serde_json::from_str::<Unique>(text).map(drop)
@@ -28,7 +31,7 @@ impl<'de> Visitor<'de> for Unique {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Unique, A::Error> {
         let mut keys = BTreeSet::new();
         while let Some(key) = map.next_key::<String>()? {
-            if let Some(key) = keys.replace(key) {
+            if let Some(key) = keys.replace(key).filter(|key| KEYS.contains(&key.as_str())) {
                 return Err(de::Error::custom(format_args!("the key `{key}` is repeated")));
             }
             map.next_value::<Unique>()?;
@@ -72,8 +75,10 @@ mod tests {
 
     #[test]
     fn only_a_key_repeated_in_one_object_fails() {
-        assert!(check(r#"{"a": [{"a": 1, "b": -1.5}, {"a": null, "b": true, "c": "x", "d": -1}]}"#).is_ok());
-        let error = check("{\"rows\": [{\"a\": 1,\n\"a\": 2}]}").expect_err("repeated");
-        assert_eq!(error.to_string(), "the key `a` is repeated at line 2 column 3");
+        let valid =
+            r#"{"//": null, "//": true, "topics": [{"topic": "a", "offset": -1}, {"topic": 1, "offset": 1.5}]}"#;
+        assert!(check(valid).is_ok());
+        let error = check("{\"topics\": [{\"topic\": 1,\n\"topic\": 2}]}").expect_err("repeated");
+        assert_eq!(error.to_string(), "the key `topic` is repeated at line 2 column 7");
     }
 }

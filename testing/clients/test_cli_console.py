@@ -245,6 +245,7 @@ def test_where_to_begin_and_to_stop(broker, small_topic):
     assert ours("consume", small_topic, "-b", broker.address, "-n", 2).out == b"0\n1\n"
     assert "has no partition 7" in ours("consume", small_topic, "-p", 7, "-b", broker.address, code=5).err
     assert "expected start, end" in ours("consume", small_topic, "-s", "soon", "-b", broker.address, code=2).err
+    assert "is written as @2026" in ours("consume", small_topic, "-s", "@1799020309", "-b", broker.address, code=2).err
 
 
 def test_an_output_that_is_closed_ends_the_consumer(broker, small_topic):

@@ -424,6 +424,7 @@ fn range(text: &str) -> Result<(Option<Bound>, Option<Bound>), Failure> {
 
 fn wrong_bound(text: &str) -> Failure {
     Failure::usage(format!("--offset {text}: expected start, end, an offset, +N, -N, @TIMESTAMP or @-DURATION"))
+        .hint("a timestamp is written as @2026-01-31T09:00:00Z or @2026-01-31, and a duration as @-1h")
 }
 
 fn bound(text: &str) -> Result<Bound, Failure> {

@@ -1,13 +1,14 @@
 """Every file that a command reads is accepted as editors, shells and spreadsheets save it, or rejected with the cause."""
 import io
 import json
+import os
 import re
 import zipfile
 
 import pytest
 
 import servers
-from ours import command, described, ours, serving
+from ours import Running, command, described, ours, serving
 
 #: Encoding, byte order mark and line ending.
 FORMS = [("utf-8", "\ufeff", "\r\n"), ("utf-8", "", "\r"), ("utf-16-le", "\ufeff", "\r\n"), ("utf-16-le", "", "\n"), ("utf-16-be", "", "\n")]
@@ -152,3 +153,10 @@ def test_a_plan_loses_no_rows_in_silence(broker, small_topic, tmp_path):
     (tmp_path / "plan").write_text(f"{small_topic},0,0\n")
     reset = ("--reset-offsets", "--group", small_topic, "--topic", small_topic, "--from-file", tmp_path / "plan", "--dry-run")
     assert "--topic has no effect" in ours("kafka-consumer-groups", "--bootstrap-server", broker.address, *reset).err
+
+
+def test_a_malformed_byte_is_reported_while_the_pipe_is_open(broker, small_topic, tmp_path):
+    os.mkfifo(fifo := tmp_path / "fifo")
+    with open(fifo, "r+b", buffering=0) as pipe, Running(command("produce", small_topic, fifo, "--encoding", "shift_jis", "-b", broker.address)) as tool:
+        pipe.write(b"a\n\x81\x20\n")
+        tool.await_error("line 2: the text is not in Shift_JIS")

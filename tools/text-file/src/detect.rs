@@ -41,12 +41,9 @@ pub(super) fn detect(head: &[u8]) -> Result<(&'static Encoding, usize), &'static
     })
 }
 
-/// Whether `head` ends inside a byte order mark or a UTF-16 code unit, so that [`detect`] needs more of the file.
+/// Whether `head` ends inside a byte order mark, so that [`detect`] needs more of the file.
 pub(super) fn is_incomplete(head: &[u8]) -> bool {
-    let Some((_, whole_units)) = head.split_last() else { return false };
-    let is_in_mark = MARKS.iter().any(|mark| head.len() < mark.len() && mark.starts_with(head));
-    let is_unmarked_utf_16 = || detect(whole_units).is_ok_and(|(encoding, mark)| encoding != UTF_8 && mark == 0);
-    is_in_mark || (head.len() < SAMPLE_BYTES && is_unmarked_utf_16())
+    MARKS.iter().any(|mark| (1..mark.len()).contains(&head.len()) && mark.starts_with(head))
 }
 
 /// Whether most code units are ASCII, and none is implausible in text. Lines of binary records must not pass for UTF-16.
@@ -98,11 +95,11 @@ mod tests {
     }
 
     #[test]
-    fn half_a_mark_or_code_unit_needs_more_input() {
-        for head in [&b"\xef"[..], b"\xef\xbb", b"\xff", b"a\0b\0c", b"\0a\0b\0"] {
+    fn only_half_a_mark_needs_more_input() {
+        for head in [&b"\xef"[..], b"\xef\xbb", b"\xff"] {
             assert!(is_incomplete(head), "{head:?}");
         }
-        for head in [&b""[..], b"x", b"abc", b"\xef\xbb\xbf", b"\xff\xfea", b"a\0b\0"] {
+        for head in [&b""[..], b"x", b"abc", b"\xef\xbb\xbf", b"\xff\xfea", b"a\0b\0\n"] {
             assert!(!is_incomplete(head), "{head:?}");
         }
     }

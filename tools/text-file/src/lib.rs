@@ -50,6 +50,11 @@ pub fn try_decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
     if text.contains(&0) { Err(BINARY) } else { Ok(text) }
 }
 
+/// A line without a leading byte order mark, which concatenated files have on later lines too.
+pub fn without_mark(line: &[u8]) -> &[u8] {
+    line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)
+}
+
 /// Replaces `\r\n` and `\r` with `\n`.
 pub fn with_unix_line_endings(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
@@ -58,8 +63,12 @@ pub fn with_unix_line_endings(text: &str) -> String {
 /// Rewrites PEM so that its BEGIN and END markers are on lines of their own. PEM parsers skip a marker anywhere else,
 /// as in indented or concatenated files. A multi-line value in a properties file loses its line breaks,
 /// an environment variable may contain a literal `\n`, and in UTF-16 every other byte is zero.
+/// Lines that start with `#` are removed, so that a certificate can be commented out.
 pub fn pem(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
+    let is_comment = |line: &&str| line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#');
+    let text: String = text.split_inclusive(['\r', '\n']).filter(|line| !is_comment(line)).collect();
+
     let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
         true => format!("-----{part}-----\n"),
         false => part.split_whitespace().chain(["\n"]).collect(),
@@ -91,6 +100,12 @@ mod tests {
             }
         }
         assert_eq!(text(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn pem_that_is_commented_out_is_removed() {
+        let text = pem(b"# -----BEGIN A-----\r# Ab\r# -----END A-----\r  -----BEGIN B-----\rCd\r-----END B-----");
+        assert_eq!(text.trim(), "-----BEGIN B-----\nCd\n-----END B-----");
     }
 
     #[test]

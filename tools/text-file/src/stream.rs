@@ -52,6 +52,11 @@ impl Decoded {
         Decoded { file, state: State::AsIs }
     }
 
+    /// Whether the next read fails at once, so that a caller need not wait for the file.
+    pub fn is_malformed(&self) -> bool {
+        matches!(&self.state, State::Decoding(decoding) if decoding.is_malformed)
+    }
+
     /// Detects the encoding from the first bytes, and removes a byte order mark.
     fn begin(&mut self, into: &mut [u8], is_named: bool) -> io::Result<usize> {
         // Even, so that UTF-16 without a mark is examined in whole code units.
@@ -209,6 +214,7 @@ mod tests {
         let mut buffer = [0; 64];
         let read = text.read(&mut buffer).expect("the valid lines");
         assert_eq!(&buffer[..read], b"a\r\nb\r\n");
+        assert!(text.is_malformed());
         let error = text.read(&mut buffer).expect_err("malformed");
         assert_eq!(error.to_string(), "line 3: the text is not in Shift_JIS, or was truncated");
     }

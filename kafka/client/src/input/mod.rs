@@ -5,4 +5,4 @@ mod table;
 pub use table::Rows;
 pub(crate) use table::SEPARATORS;
 pub(crate) use text_file::try_decode;
-pub use text_file::{Decoded, decode, encoding, read, text, with_unix_line_endings};
+pub use text_file::{Decoded, decode, encoding, read, text, with_unix_line_endings, without_mark};

@@ -72,6 +72,7 @@ impl Rows {
     /// Takes a line without its ending. If that completes a row, returns the number of the row's first line.
     pub fn take(&mut self, line: &[u8], number: u64) -> Result<Option<u64>, Failure> {
         let is_first_line = self.row.line.is_none();
+        let line = if is_first_line { super::without_mark(line) } else { line };
         if is_first_line && line.trim_ascii().is_empty() {
             return Ok(None);
         }
@@ -86,6 +87,9 @@ impl Rows {
 
         let Some((reader, separator)) = &mut self.reader else { return Ok(None) };
         if is_first_line {
+            if said_separator(line) == Some(*separator) {
+                return Ok(None);
+            }
             self.row.clear();
             if !self.has_rows {
                 self.is_spaced = is_spaced(line, *separator);

@@ -60,7 +60,7 @@ impl<'l> Table<'l> {
         Table { layout, rows, header: None, has_rows: false, repeated: None, json: Vec::new() }
     }
 
-    /// Fails if the table ends inside a cell. Returns notices about rows that were not written.
+    /// Fails if the table ends inside a cell. Returns notices about a header that may be missing or repeated.
     pub(super) fn end(&self) -> Result<Vec<String>, Failure> {
         self.rows.end()?;
         let Some(Header { line, names, .. }) = &self.header else { return Ok(Vec::new()) };
@@ -72,7 +72,7 @@ impl<'l> Table<'l> {
             notices.push(format!("line {line} was taken as the header, and was not written: {}", names.join(", ")));
         }
         notices.extend(self.repeated.map(|(first, count)| {
-            format!("skipped {} that repeated the header, starting at line {first}", counted(count, "row"))
+            format!("wrote {} equal to the header, starting at line {first}", counted(count, "row"))
         }));
         Ok(notices)
     }
@@ -93,7 +93,6 @@ impl<'l> Table<'l> {
         header.check(&cells, line)?;
         if header.is_repeated_in(&cells) {
             self.repeated.get_or_insert((line, 0)).1 += 1;
-            return Ok(None);
         }
         self.has_rows = true;
         let null = self.layout.null.as_deref();
@@ -252,8 +251,13 @@ mod tests {
     fn a_missing_or_repeated_header_gets_a_notice() {
         let taken = "line 1 was taken as the header, and was not written: 1, Ann";
         check(&Layout::default(), "1,Ann\n2,Bo\n", &[r#"~ {"1":"2","Ann":"Bo"}"#, taken]);
-        let skipped = "skipped 2 rows that repeated the header, starting at line 3";
-        check(&Layout::default(), "a,b\n1,2\na,b\n\"a\",\"b\"\n", &[r#"~ {"a":"1","b":"2"}"#, skipped]);
+        let repeated = "wrote 1 row equal to the header, starting at line 6";
+        let joined = "sep=;\na;b\n1;\"\n\u{feff}\"\n\u{feff}sep=;\na;b\n";
+        check(
+            &Layout::default(),
+            joined,
+            &["~ {\"a\":\"1\",\"b\":\"\\n\u{feff}\"}", r#"~ {"a":"a","b":"b"}"#, repeated],
+        );
     }
 
     #[test]

@@ -57,6 +57,10 @@ impl<R: Read> Lines<R> {
         }
     }
 
+    pub(super) fn input(&self) -> &R {
+        &self.input
+    }
+
     /// Whether everything was read and handed out.
     pub(super) fn is_done(&self) -> bool {
         self.is_ended && self.from == self.to && self.passed == 0

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::progress::{Progress, Signs, counted};
-use client::input::Decoded;
+use client::input::{Decoded, without_mark};
 use client::producer::{Producer, ProducerSettings};
 use client::record::Typed;
 use client::text::escaped_message;
@@ -194,9 +194,7 @@ impl Parser<'_> {
         let lines::Line::Whole(line) = line else {
             return if let Parser::Table(table) = self { table.skip().map(|()| None) } else { Ok(None) };
         };
-        // Concatenated files have a byte order mark at the start of later lines too.
-        let is_text = matches!(self, Parser::Text(_));
-        let line = line.strip_prefix("\u{feff}".as_bytes()).filter(|_| !is_text).unwrap_or(line);
+        let line = if matches!(self, Parser::Json | Parser::Events(_)) { without_mark(line) } else { line };
 
         match self {
             // Between records of JSON a line of blanks says nothing.
@@ -343,7 +341,7 @@ impl Typing<'_> {
             }
             self.producer.pump();
             self.report(io);
-            if self.producer.wait(Some(lines.fd()), STEP) {
+            if lines.input().is_malformed() || self.producer.wait(Some(lines.fd()), STEP) {
                 lines.read().map_err(wrong)?;
             }
         }

@@ -55,7 +55,7 @@ impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Advice::RestoreSegment => {
-                "these records are not served and nothing is appended to a log whose end is bad; put the file back from a \
+                "these records are not served, and if they are the log's last, nothing is appended; put the file back from a \
                  replica or a backup, or start the broker and give them up with `ringlog skip-corrupt`"
             }
             Advice::RestoreMissing => {

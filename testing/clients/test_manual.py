@@ -419,6 +419,7 @@ def test_add_and_remove_a_broker(network, page):
 
     # With the id in use again, a rebalance fills the new broker.
     first.run(page.take("recommission"))
+    assert "CurrentVoters" in first.run(page.take("describe --status"))
     shutil.rmtree(added.log_dir())
     added.serve("ringlog server.properties")
     first.await_healthy()
@@ -610,6 +611,7 @@ def test_the_metadata_of_a_single_node_is_rebuilt(network, page):
 def test_a_missing_segment_and_a_stray_directory(network, page):
     host = with_orders(network)
     host.terminate()
+    assert "payload: book" in host.run(page.take("kafka-dump-log"))
     stray = host.log_dir() / "orders-0.ID-stray"
     (host.log_dir() / "orders-0").rename(stray)
     assert "accept-loss" in host.run(page.take("verify"), code=1)

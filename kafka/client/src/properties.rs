@@ -30,6 +30,12 @@ pub struct SyntaxError {
 
 const ESCAPE: &str = "\\u is followed by four hexadecimal digits; write \\\\u for a backslash and a u";
 
+/// Replaces the lines of PEM that was pasted without backslashes. Java reads each as a key, and unknown keys are printed, which
+/// would reveal a private key.
+const BASE64_KEY: &str = "(Base64 text)";
+/// A full line of PEM has 64 characters, of which two can be padding.
+const PEM_LINE_CHARS_MIN: usize = 62;
+
 /// Reads a whole file. Bytes that are neither UTF-8 nor UTF-16 count as Latin-1, which is what Java takes them for.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
     let bytes = input::try_decode(bytes).map_err(|why| SyntaxError { line: 1, why })?;
@@ -42,7 +48,17 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
     }
 
     let mut entries = Vec::new();
-    for (line, logical) in with_pem_joined(logical_lines(&text)) {
+    for (line, logical) in logical_lines(&text) {
+        let is_after_base64 = entries.last().is_some_and(|entry: &Entry| entry.key == BASE64_KEY);
+        if is_base64(&logical, is_after_base64) {
+            entries.extend((!is_after_base64).then(|| Entry {
+                line,
+                key: BASE64_KEY.to_owned(),
+                value: String::new(),
+            }));
+            continue;
+        }
+
         let (key, value) = split(&logical);
         let unescaped = |raw: &str| unescape(raw).ok_or(SyntaxError { line, why: ESCAPE });
         entries.push(Entry { line, key: unescaped(key)?, value: unescaped(value)?.trim().to_owned() });
@@ -81,29 +97,13 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// Joins the lines of PEM that was pasted without backslashes. As settings of their own, the lines of a private key would be
-/// printed as unknown keys.
-fn with_pem_joined(lines: Vec<(usize, String)>) -> Vec<(usize, String)> {
-    let mut joined: Vec<(usize, String)> = Vec::with_capacity(lines.len());
-    for (number, line) in lines {
-        match joined.last_mut() {
-            Some((_, before)) if continues_pem(before, &line) => before.extend([" ", &line]),
-            _ => joined.push((number, line)),
-        }
-    }
-    joined
-}
-
-fn continues_pem(before: &str, line: &str) -> bool {
-    const BEGIN: &str = "-----BEGIN ";
-    const END: &str = "-----END ";
-
-    if line.starts_with(BEGIN) {
-        return before.contains(END) || split(before).1.is_empty();
-    }
-    let first_word = line.split(is_space).next().unwrap_or_default().trim_end_matches('=');
-    let is_base64 = first_word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
-    before.rfind(BEGIN) > before.rfind(END) && (is_base64 || line.contains(END))
+/// Whether a line belongs to the body of PEM. Only the last line of a body is short, and it follows a full one.
+fn is_base64(line: &str, is_after_base64: bool) -> bool {
+    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let digits = word.trim_end_matches('=');
+    let is_last_line = is_after_base64 && (rest.trim().is_empty() || rest.contains("-----END "));
+    digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte))
+        && (digits.len() >= PEM_LINE_CHARS_MIN || is_last_line)
 }
 
 /// Splits at the first `=`, `:` or white space that is not escaped; one `=` or `:` may stand among the white space.
@@ -149,18 +149,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pem_without_backslashes_is_one_value() {
-        let block = "-----BEGIN X-----\nAb+/\nCd==\n-----END X-----";
-        let flat = block.replace('\n', " ");
-        for (value, expect) in [
-            (block.to_owned(), flat.clone()),
-            (format!("\n{block}\n{block}"), format!("{flat} {flat}")),
-            (block.replacen("/\n", "/ \\\n", 1), flat.clone()),
-            ("-----BEGIN X-----\nAb+/".to_owned(), "-----BEGIN X----- Ab+/".to_owned()),
-        ] {
-            let entries = parse(format!("ssl.keystore.key={value}\nacks=1").as_bytes()).expect("valid");
+    fn the_body_of_pem_without_backslashes_is_hidden() {
+        let full = "Ab+/".repeat(16);
+        for (start, end) in [("#key=-----BEGIN X-----\n", "\n"), ("", "\u{a0}\r\n"), ("", " \\\n")] {
+            let text = format!("a=\n{start}{full}{end}{full}\nCd==\nacks = 1\nretries=");
+            let entries = parse(text.as_bytes()).expect("valid");
             let pairs = Vec::from_iter(entries.iter().map(|it| (it.key.as_str(), it.value.as_str())));
-            assert_eq!(pairs, [("ssl.keystore.key", expect.as_str()), ("acks", "1")]);
+            assert_eq!(pairs, [("a", ""), (BASE64_KEY, ""), ("acks", "1"), ("retries", "")], "{text}");
         }
     }
 

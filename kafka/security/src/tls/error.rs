@@ -47,7 +47,7 @@ pub enum TlsError {
     OldEncryption,
     /// The PEM text is malformed.
     #[error("it is damaged: {}", match .0 {
-        pem::Error::MissingSectionEnd { .. } => "its -----END line is missing; copy the whole PEM text again",
+        pem::Error::MissingSectionEnd { .. } => "its -----END line is missing; in a properties file, each line before that ends in \\",
         _ => "the text between -----BEGIN and -----END is not base64",
     })]
     Pem(pem::Error),

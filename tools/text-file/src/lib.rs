@@ -66,7 +66,10 @@ pub fn with_unix_line_endings(text: &str) -> String {
 /// Lines that start with `#` are removed, so that a certificate can be commented out.
 pub fn pem(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
-    let is_comment = |line: &&str| line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#');
+    // A value of a properties file is one line, which may start with a label and still hold whole certificates.
+    let has_block = |line: &str| line.contains("-----BEGIN ") && line.contains("-----END ");
+    let is_comment =
+        |line: &&str| line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#') && !has_block(line);
     let text: String = text.split_inclusive(['\r', '\n']).filter(|line| !is_comment(line)).collect();
 
     let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
@@ -106,6 +109,7 @@ mod tests {
     fn pem_that_is_commented_out_is_removed() {
         let text = pem(b"# -----BEGIN A-----\r# Ab\r# -----END A-----\r  -----BEGIN B-----\rCd\r-----END B-----");
         assert_eq!(text.trim(), "-----BEGIN B-----\nCd\n-----END B-----");
+        assert!(pem(b"# Root CA -----BEGIN B----- Cd -----END B-----").contains("\n-----BEGIN B-----\nCd\n"));
     }
 
     #[test]

@@ -160,6 +160,8 @@ def test_configuration(network, page):
     assert re.search(r"log.retention.ms +259200000", host.run(describe))
     host.run(page.take("configs unset"))
     assert not re.search(r"log.retention.ms +259200000", host.run(describe))
+    host.run(page.take("--alter"))
+    assert "retention.ms=86400000" in host.run(page.take("--describe"))
 
     host.terminate()
     host.configure(properties(page.take("advertised.listeners")))

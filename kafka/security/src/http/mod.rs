@@ -11,7 +11,7 @@ use ureq::unversioned::transport::{Connector, TcpConnector};
 
 /// More than any set of keys or any token.
 const ANSWER_BYTES_MAX: u64 = 256 << 10;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// For a GET. A POST carries credentials, and follows none.
 const REDIRECTS_MAX: u32 = 10;
 
@@ -58,7 +58,7 @@ impl Endpoint {
 
     /// It uses no proxy, and no redirect leads from HTTPS to HTTP.
     fn agent(&self, redirects_max: u32) -> ureq::Agent {
-        let config = ureq::Agent::config_builder().timeout_global(Some(PATIENCE)).proxy(None);
+        let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None);
         let config = config.max_redirects(redirects_max).https_only(self.url.starts_with("https:"));
         let connector = ().chain(TcpConnector::default()).chain(self.tls.clone());
         ureq::Agent::with_parts(config.build(), connector, DefaultResolver::default())
@@ -67,7 +67,7 @@ impl Endpoint {
 
 fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
     let answer = answer.map_err(|error| match error {
-        ureq::Error::Timeout(_) => format!("it did not respond within {} s", PATIENCE.as_secs()),
+        ureq::Error::Timeout(_) => format!("it did not respond within {} s", TIMEOUT.as_secs()),
         error => error.to_string(),
     })?;
     if !answer.status().is_success() {

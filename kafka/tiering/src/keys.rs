@@ -2,9 +2,34 @@
 
 use crate::journal::StreamId;
 use crate::request::{RemotePartition, RemoteTopic};
+use std::ops::RangeInclusive;
 
 /// Longer topic names are truncated, so that a name and an id fit the 255 bytes of a file name in a directory bucket.
 const TOPIC_NAME_CHARS_MAX: usize = 200;
+
+/// Separates the cluster id from the name of a later history.
+const FORK_INFIX: &str = ".history-";
+
+/// The directory of a cluster's later history. It takes the place of the cluster id in all keys but the probe's.
+pub fn fork_directory(cluster_id: &str, random: u32) -> String {
+    format!("{cluster_id}{FORK_INFIX}{random:08x}")
+}
+
+/// The id of the cluster whose history is in `directory`.
+pub fn cluster_id_of(directory: &str) -> &str {
+    let is_random = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    directory.rsplit_once(FORK_INFIX).filter(|(_, random)| is_random(random)).map_or(directory, |(id, _)| id)
+}
+
+/// The key of the object with a history's token.
+pub fn history(directory: &str) -> String {
+    format!("{directory}/history")
+}
+
+/// Whether `key` is that of such an object.
+pub fn is_history(key: &str) -> bool {
+    key.ends_with("/history")
+}
 
 /// `<cluster id>/<topic name>-<topic id in hex>/`
 pub fn topic_directory(topic: &RemoteTopic) -> String {
@@ -78,6 +103,39 @@ pub fn journal_name(cluster_id: &str, key: &str) -> Option<(StreamId, u64)> {
     let stream = StreamId { number: number.parse().ok()?, random: u64::from_str_radix(random, 16).ok()? };
     let sequence = sequence.parse().ok()?;
     (journal_object(cluster_id, stream, sequence) == key).then_some((stream, sequence))
+}
+
+/// The name of a marker: the latest state has not needed these journal objects since that time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Retirement {
+    pub(crate) stream: StreamId,
+    pub(crate) sequences: RangeInclusive<u64>,
+    pub(crate) retired_ms: i64,
+}
+
+impl Retirement {
+    pub(crate) fn key(&self, cluster_id: &str) -> String {
+        let (StreamId { number, random }, first, last) = (self.stream, self.sequences.start(), self.sequences.end());
+        format!(
+            "{}{number:010}-{random:016x}-{first:020}-{last}-{}.retired",
+            journal_directory(cluster_id),
+            self.retired_ms
+        )
+    }
+
+    pub(crate) fn parse(cluster_id: &str, key: &str) -> Option<Retirement> {
+        let mut fields = key.rsplit('/').next()?.strip_suffix(".retired")?.splitn(5, '-');
+        let stream =
+            StreamId { number: fields.next()?.parse().ok()?, random: u64::from_str_radix(fields.next()?, 16).ok()? };
+        let sequences = fields.next()?.parse().ok()?..=fields.next()?.parse().ok()?;
+        let marker = Retirement { stream, sequences, retired_ms: fields.next()?.parse().ok()? };
+        (marker.key(cluster_id) == key).then_some(marker)
+    }
+}
+
+/// The first offset of an extent's object.
+pub(crate) fn base_offset(key: &str) -> Option<i64> {
+    key.rsplit('/').next()?.split_once('-')?.0.parse().ok()
 }
 
 /// The epoch of the leader that uploaded an extent or a page; `None` for any other key.

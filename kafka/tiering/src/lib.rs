@@ -8,14 +8,17 @@ pub mod bucket;
 pub mod clock;
 pub mod counters;
 pub mod format;
+pub mod history;
 pub mod journal;
 pub mod keys;
 pub mod manifest;
 pub mod memory;
+pub mod past;
 pub mod request;
 pub mod restore;
 pub mod service;
 pub mod summary;
+pub mod task;
 
 #[cfg(test)]
 mod tests;

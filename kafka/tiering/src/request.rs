@@ -2,6 +2,7 @@
 
 use crate::journal::{JournalRequest, Survey};
 use crate::summary::{EpochStart, RetentionLimits, Summary};
+use crate::task::{Reply, Task};
 use records::batch::AbortedTransaction;
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,6 +29,15 @@ pub trait Port {
 
     /// Names the brokers that must share the bucket, before the next request. A port that ignores them checks nothing.
     fn set_members(&mut self, _members: Members) {}
+
+    /// Starts a task. Requests and tasks draw their tickets from one sequence. Only a cluster below `ringlog.version` 3
+    /// can do with a port that ignores them.
+    fn submit_task(&mut self, _ticket: u64, _task: Task) {}
+
+    /// As [`Port::poll`], for tasks.
+    fn poll_task(&mut self) -> Option<(u64, Result<Reply, Failure>)> {
+        None
+    }
 }
 
 /// A cluster's brokers, as one node knows them.
@@ -44,7 +54,8 @@ pub struct Members {
 /// Names a topic in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RemoteTopic {
-    /// The cluster id, so that clusters and regions can share a bucket.
+    /// The cluster id, so that clusters and regions can share a bucket, or the [directory](crate::keys::fork_directory) of
+    /// a later history.
     pub cluster_id: Arc<str>,
     /// The topic's name, for operators who browse the bucket.
     pub name: Arc<str>,

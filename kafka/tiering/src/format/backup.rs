@@ -1,14 +1,18 @@
-//! The bytes of a backup's head, checkpoints and metadata snapshots.
+//! The bytes of a backup's head, restore points, checkpoints and metadata snapshots, and of a history's token.
 
-use super::codec::{self, fields};
+use super::codec::{self, Field, fields};
 use super::{FormatError, require};
 use crate::backup::{
     Checkpoint, Claim, Config, DeletedTopic, GroupCheckpoint, GroupOffset, Head, PartitionCheckpoint, RestorePoint,
     Snapshot, StoredObject, Topic, Writer,
 };
+use crate::history::{Record, Token};
+use crate::past::{LogPosition, StoredPoint};
 use records::crc::crc32c;
 
 const HEAD: [u8; 4] = *b"RLBH";
+const POINT: [u8; 4] = *b"RLBP";
+const HISTORY: [u8; 4] = *b"RLHI";
 const CHECKPOINT: [u8; 4] = *b"RLBC";
 const SNAPSHOT: [u8; 4] = *b"RLBS";
 const ENCRYPTED: [u8; 4] = *b"RLBE";
@@ -33,23 +37,20 @@ fields!(Topic: name, id, remote_id, partition_count, replication_factor, is_comp
 fields!(Config: key, value);
 fields!(DeletedTopic: topic, deleted_at_ms);
 fields!(Encrypted: nonce, ciphertext);
+fields!(StoredPoint: head, positions);
+fields!(LogPosition: topic_id, index, leader_epoch, log_start);
+fields!(Record: token, place, interval_ms, write_id);
+fields!(Token: offset, random);
 
 impl Head {
     /// Its bytes, which end with their checksum.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = codec::encode(HEAD, self);
-        let checksum = crc32c(&bytes);
-        bytes.extend_from_slice(&checksum.to_be_bytes());
-        bytes
+        encode_with_checksum(HEAD, self)
     }
 
     /// The inverse of [`Head::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Head, FormatError> {
-        let (body, checksum) = bytes.split_last_chunk::<4>().ok_or(FormatError::Checksum)?;
-        if crc32c(body) != u32::from_be_bytes(*checksum) {
-            return Err(FormatError::Checksum);
-        }
-        let head: Head = codec::decode(HEAD, body)?;
+        let head: Head = decode_with_checksum(HEAD, bytes)?;
         require(head.sequence < u64::MAX, "its sequence cannot rise")?;
         Ok(head)
     }
@@ -84,4 +85,39 @@ impl Encrypted {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Encrypted, FormatError> {
         codec::decode(ENCRYPTED, bytes)
     }
+}
+
+impl StoredPoint {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encode_with_checksum(POINT, self)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<StoredPoint, FormatError> {
+        decode_with_checksum(POINT, bytes)
+    }
+}
+
+impl Record {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encode_with_checksum(HISTORY, self)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Record, FormatError> {
+        decode_with_checksum(HISTORY, bytes)
+    }
+}
+
+/// For an object that no other names, and so has the checksum of.
+fn encode_with_checksum(magic: [u8; 4], body: &impl Field) -> Vec<u8> {
+    let mut bytes = codec::encode(magic, body);
+    crc32c(&bytes).write(&mut bytes);
+    bytes
+}
+
+fn decode_with_checksum<T: Field>(magic: [u8; 4], bytes: &[u8]) -> Result<T, FormatError> {
+    let (body, checksum) = bytes.split_last_chunk::<4>().ok_or(FormatError::Checksum)?;
+    if crc32c(body) != u32::from_be_bytes(*checksum) {
+        return Err(FormatError::Checksum);
+    }
+    codec::decode(magic, body)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Section {
     /// They cover `offsets` without a gap.
     pub(crate) blocks: Vec<BlockEntry>,
     pub(crate) aborted: Vec<AbortedTransaction>,
-    epochs: Vec<EpochStart>,
+    pub(crate) epochs: Vec<EpochStart>,
 }
 fields!(Section: topic_id, partition_index, bytes, offsets, producers, blocks, aborted, epochs);
 fields!(AbortedTransaction: producer_id, first, last);

@@ -78,9 +78,16 @@ impl Index {
         let extents = log_start..manifest.offsets.end.max(log_start);
         let mut plan = Plan { offsets: extents.clone(), extents, pieces: Vec::new(), missing: Vec::new() };
 
-        let Some(progress) = progress.filter(is_current) else { return plan };
+        if let Some(progress) = progress.filter(is_current) {
+            self.add_runs(&mut plan, progress);
+        }
+        plan
+    }
+
+    /// Continues `plan` with the sections of the runs in `progress`.
+    pub(crate) fn add_runs(&self, plan: &mut Plan, progress: &Progress) {
         for run in &progress.runs {
-            let sections = self.sections.get(partition).and_then(|by_writer| by_writer.get(&run.writer));
+            let sections = self.sections.get(&progress.partition).and_then(|by_writer| by_writer.get(&run.writer));
             let mut sections = Vec::from_iter(sections.into_iter().flatten());
             sections.sort_by_key(|section| section.offsets.start);
             for section in sections {
@@ -94,11 +101,23 @@ impl Index {
             }
         }
         plan.skip_to(progress.end());
-        plan
     }
 }
 
 impl Plan {
+    /// Drops the offsets from `end` on.
+    pub(crate) fn truncate(&mut self, end: i64) {
+        let end = end.clamp(self.offsets.start, self.offsets.end);
+        self.pieces.retain(|piece| piece.offsets.start < end);
+        self.missing.retain(|offsets| offsets.start < end);
+        let last_pieces = self.pieces.last_mut().map(|piece| &mut piece.offsets);
+        for offsets in
+            [&mut self.offsets, &mut self.extents].into_iter().chain(last_pieces).chain(self.missing.last_mut())
+        {
+            offsets.end = offsets.end.min(end);
+        }
+    }
+
     fn skip_to(&mut self, offset: i64) {
         if offset > self.offsets.end {
             self.missing.push(self.offsets.end..offset);

@@ -115,10 +115,7 @@ impl Manifest {
     /// The oldest extents that the manifest lists itself, once there are enough for a page.
     pub(crate) fn next_page(&self) -> Option<Page> {
         let unpaged = &self.entries[self.first_unpaged()..];
-        let extents = unpaged.iter().take(PAGE_EXTENTS).filter_map(|entry| match entry {
-            Entry::Extent(extent) => Some(extent.clone()),
-            Entry::Page(_) => None,
-        });
+        let extents = unpaged.iter().take(PAGE_EXTENTS).filter_map(|entry| entry.as_extent().cloned());
         (unpaged.len() >= PAGE_EXTENTS + RECENT_EXTENTS).then(|| Page { extents: extents.collect() })
     }
 
@@ -126,6 +123,30 @@ impl Manifest {
     pub(crate) fn spill(&mut self, page: PageEntry) {
         let first = self.first_unpaged();
         self.entries.splice(first..first + PAGE_EXTENTS, [Entry::Page(page)]);
+    }
+
+    /// The first run of garbage that fills a page, with its position. During a backup's window, a busy partition has
+    /// as much garbage as it uploads in a day.
+    pub(crate) fn next_garbage_page(&self) -> Option<(usize, Page)> {
+        let is_run = |a: &Garbage, b: &Garbage| {
+            let is_next = a.entry.offsets().end == b.entry.offsets().start && a.due_ms.is_some() && b.due_ms.is_some();
+            is_next && matches!((&a.entry, &b.entry), (Entry::Extent(_), Entry::Extent(_)))
+        };
+        let mut position = 0;
+        for run in self.garbage.chunk_by(is_run) {
+            if run.len() >= PAGE_EXTENTS + RECENT_EXTENTS {
+                let extents = run[..PAGE_EXTENTS].iter().filter_map(|garbage| garbage.entry.as_extent().cloned());
+                return Some((position, Page { extents: extents.collect() }));
+            }
+            position += run.len();
+        }
+        None
+    }
+
+    /// Replaces the garbage of [`Manifest::next_garbage_page`] with the stored page, which is due with its last extent.
+    pub(crate) fn spill_garbage(&mut self, position: usize, page: PageEntry) {
+        let due_ms = self.garbage.drain(position..position + PAGE_EXTENTS).filter_map(|garbage| garbage.due_ms).max();
+        self.garbage.insert(position, Garbage { due_ms, entry: Entry::Page(page) });
     }
 
     fn first_unpaged(&self) -> usize {
@@ -144,7 +165,7 @@ impl Manifest {
     }
 
     /// Restricts the epoch history to the offsets.
-    fn clip_epochs(&mut self) {
+    pub(crate) fn clip_epochs(&mut self) {
         let offsets = &self.offsets;
         self.epochs.retain(|epoch| !offsets.is_empty() && epoch.start < offsets.end);
         let begun_count = self.epochs.partition_point(|epoch| epoch.start <= offsets.start);

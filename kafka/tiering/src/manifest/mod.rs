@@ -192,6 +192,10 @@ impl Entry {
         }
     }
 
+    pub(crate) fn as_extent(&self) -> Option<&Extent> {
+        if let Entry::Extent(extent) = self { Some(extent) } else { None }
+    }
+
     pub(crate) fn size_bytes(&self) -> u64 {
         match self {
             Entry::Extent(Extent { size_bytes, .. }) | Entry::Page(PageEntry { size_bytes, .. }) => *size_bytes,

@@ -97,14 +97,19 @@ impl Inner {
         outcome
     }
 
-    /// Moves old entries to pages, and adds the key of each attempted page to `page_keys`.
-    async fn spill(
+    /// Moves old entries and garbage to pages, and adds the key of each attempted page to `page_keys`.
+    pub(super) async fn spill(
         &self,
         partition: &RemotePartition,
         manifest: &mut Manifest,
         page_keys: &mut Vec<String>,
     ) -> Result<(), Failure> {
-        while let Some(page) = manifest.next_page() {
+        loop {
+            let of_garbage = || manifest.next_garbage_page().map(|(position, page)| (Some(position), page));
+            let Some((garbage_position, page)) = manifest.next_page().map(|page| (None, page)).or_else(of_garbage)
+            else {
+                break;
+            };
             let base_offset = page.extents.first().map_or(0, |extent| extent.offsets.start);
             let key = keys::page(partition, base_offset, manifest.leader_epoch, self.calls.random());
             let bytes = page.encode();
@@ -112,7 +117,10 @@ impl Inner {
 
             page_keys.push(entry.key.clone());
             self.calls.put(&entry.key, bytes.into()).await?;
-            manifest.spill(entry);
+            match garbage_position {
+                Some(position) => manifest.spill_garbage(position, entry),
+                None => manifest.spill(entry),
+            }
         }
         Ok(())
     }

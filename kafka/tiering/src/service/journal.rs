@@ -23,7 +23,12 @@ pub(super) struct ListedObject {
     pub(super) key: String,
     pub(super) name: (StreamId, u64),
     pub(super) size_bytes: u64,
+    /// Since when only earlier restore points have needed it.
+    pub(super) retired_ms: Option<i64>,
 }
+
+/// The objects of each stream, in order.
+pub(super) type Streams = BTreeMap<StreamId, Vec<ListedObject>>;
 
 pub(super) enum Loaded {
     Footer(Footer),
@@ -89,9 +94,9 @@ impl Inner {
     }
 
     async fn survey_journal(&self, cluster_id: &str) -> Result<Survey, Failure> {
-        let streams = self.list_journal(cluster_id).await?;
-        let number = streams.keys().next_back().map_or(0, |last| last.number.saturating_add(1));
-        let progress = self.newest_progress(&streams).await?.into_vec();
+        let journal = self.list_whole_journal(cluster_id).await?;
+        let number = journal.streams.keys().next_back().map_or(0, |last| last.number.saturating_add(1));
+        let progress = self.newest_progress(&journal.into_live()).await?.into_vec();
         Ok(Survey { new_stream: StreamId { number, random: self.calls.random() }, progress })
     }
 
@@ -106,24 +111,37 @@ impl Inner {
     /// Returns the number of streams. What it deletes stays unneeded for good, so any number of shards may do this at once.
     async fn collect_journal(&self, cluster_id: &str, overdue_before_ms: i64) -> Result<usize, Failure> {
         let streams = self.list_journal(cluster_id).await?;
-        let mut evidence = Evidence { newest: self.newest_progress(&streams).await?, tiered_ends: BTreeMap::new() };
-        for objects in streams.values() {
-            self.collect_stream(objects, &mut evidence, overdue_before_ms).await?;
+        for (_, unneeded) in self.find_unneeded(&streams, overdue_before_ms).await? {
+            self.calls.delete(&Vec::from_iter(unneeded.iter().map(|object| object.key.clone()))).await?;
         }
         Ok(streams.len())
     }
 
-    /// Objects become unneeded roughly in order. One that is overdue, as for a deleted topic, must not keep the later ones.
-    async fn collect_stream(
+    /// The objects of each stream that the latest state does not need, in order.
+    pub(super) async fn find_unneeded<'a>(
         &self,
-        objects: &[ListedObject],
+        streams: &'a Streams,
+        overdue_before_ms: i64,
+    ) -> Result<Vec<(StreamId, Vec<&'a ListedObject>)>, Failure> {
+        let mut evidence = Evidence { newest: self.newest_progress(streams).await?, tiered_ends: BTreeMap::new() };
+        let mut unneeded = Vec::new();
+        for (stream, objects) in streams {
+            unneeded.push((*stream, self.search_stream(objects, &mut evidence, overdue_before_ms).await?));
+        }
+        Ok(unneeded)
+    }
+
+    /// Objects become unneeded roughly in order. One that is overdue, as for a deleted topic, must not keep the later ones.
+    async fn search_stream<'a>(
+        &self,
+        objects: &'a [ListedObject],
         evidence: &mut Evidence,
         overdue_before_ms: i64,
-    ) -> Result<(), Failure> {
-        let newest_name = objects.last().map(|object| object.name);
+    ) -> Result<Vec<&'a ListedObject>, Failure> {
+        let (newest_name, mut unneeded) = (objects.last().map(|object| object.name), Vec::new());
         for candidates in objects.chunks(CONCURRENT_CANDIDATES) {
             let footers = try_join_all(candidates.iter().map(|object| self.load_footer(object))).await?;
-            let (mut unneeded, mut is_done) = (Vec::new(), false);
+            let mut is_done = false;
             for (object, loaded) in candidates.iter().zip(footers) {
                 // Nothing shows what a damaged object holds, so it is left to the operator.
                 let Loaded::Footer(footer) = loaded else { continue };
@@ -132,16 +150,14 @@ impl Inner {
                 if is_needed {
                     is_done |= footer.written_ms >= overdue_before_ms;
                 } else {
-                    unneeded.push(object.key.clone());
+                    unneeded.push(object);
                 }
             }
-
-            self.calls.delete(&unneeded).await?;
             if is_done {
                 break;
             }
         }
-        Ok(())
+        Ok(unneeded)
     }
 
     async fn has_needed_sections(&self, footer: &Footer, evidence: &mut Evidence) -> Result<bool, Failure> {
@@ -181,25 +197,13 @@ impl Inner {
         Ok(end)
     }
 
-    /// The objects of each stream, in order.
-    pub(super) async fn list_journal(
-        &self,
-        cluster_id: &str,
-    ) -> Result<BTreeMap<StreamId, Vec<ListedObject>>, Failure> {
-        let mut streams = BTreeMap::<StreamId, Vec<ListedObject>>::new();
-        for listed in self.calls.list(&keys::journal_directory(cluster_id)).await? {
-            let Some(name) = keys::journal_name(cluster_id, &listed.key) else { continue };
-            let object = ListedObject { key: listed.key, name, size_bytes: listed.size_bytes };
-            streams.entry(name.0).or_default().push(object);
-        }
-        for objects in streams.values_mut() {
-            objects.sort_unstable_by_key(|object| object.name);
-        }
-        Ok(streams)
+    /// The objects that are not retired.
+    pub(super) async fn list_journal(&self, cluster_id: &str) -> Result<Streams, Failure> {
+        Ok(self.list_whole_journal(cluster_id).await?.into_live())
     }
 
     /// Without a stream's footer, its partitions are journaled again and its objects stay longer. Neither loses records.
-    async fn newest_progress(&self, streams: &BTreeMap<StreamId, Vec<ListedObject>>) -> Result<Newest, Failure> {
+    async fn newest_progress(&self, streams: &Streams) -> Result<Newest, Failure> {
         let objects = Vec::from_iter(streams.values().filter_map(|objects| objects.last()));
         let mut newest = Newest::default();
         for objects in objects.chunks(CONCURRENT_FOOTERS) {
@@ -224,7 +228,7 @@ impl Inner {
     }
 
     async fn read_footer(&self, object: &ListedObject) -> Result<Footer, ReadError> {
-        let ListedObject { key, name, size_bytes } = object;
+        let ListedObject { key, name, size_bytes, .. } = object;
         let trailer = size_bytes.saturating_sub(TRAILER_BYTES)..(*size_bytes).max(1);
         let read = async || -> Result<Footer, ReadError> {
             let decode = |bytes: Vec<u8>| journal::decode_trailer(&bytes, *size_bytes);

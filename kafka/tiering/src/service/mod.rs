@@ -5,10 +5,13 @@ mod calls;
 mod claim;
 mod commit;
 mod delete;
+mod history;
 mod journal;
 mod load;
 mod pace;
+mod past;
 mod probe;
+mod purge;
 mod queue;
 mod read;
 mod restore;
@@ -16,10 +19,13 @@ mod restore_journal;
 mod restore_point;
 mod resume;
 mod retention;
+mod retire;
 mod rewrite;
 mod sharing;
 mod spare;
 mod upload;
+
+pub use purge::{Purgeable, Replaceable};
 
 use crate::bucket::Bucket;
 use crate::clock::Clock;
@@ -27,6 +33,7 @@ use crate::counters::Counters;
 use crate::format::extent::Section;
 use crate::manifest::Page;
 use crate::request::{Failure, Members, Operation, RemotePartition, Request, Response};
+use crate::task::{Reply, Task};
 use cache::{Loads, Lru};
 use calls::Calls;
 use futures_util::future::LocalBoxFuture;
@@ -45,7 +52,7 @@ const FOOTER_CACHE_BYTES: usize = 8 << 20;
 /// Orphans that are forgotten beyond this limit are left to the next leader's sweep.
 const ORPHAN_KEYS_BYTES: usize = 2 << 20;
 
-type Reply = LocalBoxFuture<'static, Result<Response, Failure>>;
+type Pending = LocalBoxFuture<'static, Result<Response, Failure>>;
 
 /// Carries out requests. Clones share their state.
 #[derive(Clone)]
@@ -64,6 +71,10 @@ struct Inner {
 
     has_passed_probe: Cell<bool>,
     probes: Loads<(), Result<(), Failure>>,
+
+    /// See [`Service::set_place`].
+    place: Cell<u64>,
+    has_renewal_failed: Cell<bool>,
 
     /// `None` for a tool, which is no node of the cluster.
     members: RefCell<Option<Members>>,
@@ -90,6 +101,8 @@ impl Service {
             section_loads: Loads::new(),
             has_passed_probe: Cell::new(false),
             probes: Loads::new(),
+            place: Cell::new(0),
+            has_renewal_failed: Cell::new(false),
             members: RefCell::default(),
             shared_by: RefCell::default(),
             sharing_checks: Loads::new(),
@@ -116,11 +129,9 @@ impl Service {
             Request::Probe { cluster_id } => {
                 Box::pin(async move { inner.probe(&cluster_id).await.map(|()| Response::Done) })
             }
-            Request::RestorePoint { cluster_id, writer, operation } => {
-                Box::pin(
-                    async move { inner.write_backup(&cluster_id, writer, operation).await.map(Response::RestorePoint) },
-                )
-            }
+            Request::RestorePoint { cluster_id, writer, operation } => Box::pin(async move {
+                inner.write_backup(&cluster_id, writer, operation, None).await.map(Response::RestorePoint)
+            }),
             Request::Partition(partition, operation) => {
                 let reply = dispatch(Rc::clone(&inner), partition.clone(), operation);
                 Box::pin(async move {
@@ -136,10 +147,29 @@ impl Service {
             }
         }
     }
+
+    /// Submits a task. As with a request, the host must poll all futures concurrently.
+    pub fn handle_task(&self, task: Task) -> LocalBoxFuture<'static, Result<Reply, Failure>> {
+        let inner = Rc::clone(&self.0);
+        match task {
+            Task::RenewHistory(renewal) => {
+                Box::pin(async move { inner.renew_history(&renewal).await.map(Reply::History) })
+            }
+            Task::RestorePoint { directory, writer, operation, window } => Box::pin(async move {
+                let outcome = inner.write_backup(&directory, writer, operation, Some(window)).await?;
+                Ok(Reply::Response(Response::RestorePoint(outcome)))
+            }),
+            Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms } => {
+                Box::pin(
+                    async move { inner.retire_journal(&directory, overdue_before_ms, now_ms, window_start_ms).await },
+                )
+            }
+        }
+    }
 }
 
 /// A write takes its place in the partition's queue here, before its future is first polled.
-fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) -> Reply {
+fn dispatch(inner: Rc<Inner>, partition: RemotePartition, operation: Operation) -> Pending {
     match operation {
         Operation::Describe => Box::pin(async move {
             let stored = inner.fetch_manifest(&partition).await?;

@@ -33,7 +33,8 @@ impl EtagForm {
 
 impl Inner {
     /// Probes the bucket unless it has passed before, and checks that it is the cluster's.
-    pub(super) async fn require_probe(self: &Rc<Self>, cluster_id: &Arc<str>) -> Result<(), Failure> {
+    pub(super) async fn require_probe(self: &Rc<Self>, directory: &Arc<str>) -> Result<(), Failure> {
+        let cluster_id = &Arc::from(keys::cluster_id_of(directory));
         if !self.has_passed_probe.get() {
             self.probe(cluster_id).await?;
         }

@@ -145,7 +145,7 @@ impl Inner {
         Ok((extent.key, range))
     }
 
-    async fn read_from(
+    pub(super) async fn read_from(
         self: &Rc<Self>,
         partition: &RemotePartition,
         manifest: &Manifest,

@@ -1,8 +1,8 @@
 //! How a restore takes over the records of a backup: it reads its logs, and inherits their extents.
 
-use super::Service;
 use super::journal::batches_of;
-use super::load::ReadError;
+use super::load::{ReadError, corrupt};
+use super::{Inner, Service};
 use crate::journal::{Downloaded, Index, Piece};
 use crate::keys;
 use crate::manifest::{Kept, Manifest};
@@ -45,9 +45,20 @@ impl Service {
         offsets: Range<i64>,
         journal: &Downloaded,
     ) -> Result<BackupRead, Failure> {
+        self.read_range(log, None, offsets, journal).await
+    }
+
+    /// Extents are taken from `past`, or else from the partition's current manifest.
+    pub(super) async fn read_range(
+        &self,
+        log: &BackupLog,
+        past: Option<&Manifest>,
+        offsets: Range<i64>,
+        journal: &Downloaded,
+    ) -> Result<BackupRead, Failure> {
         let (mut from, log_end) = (offsets.start.max(log.plan.offsets.start), log.plan.offsets.end);
         while from < log_end.min(offsets.end) {
-            let (stored, next) = self.download(log, from..offsets.end, journal).await?;
+            let (stored, next) = self.download(log, past, from..offsets.end, journal).await?;
             let next = next.clamp(from + 1, log_end);
             match stored.and_then(|stored| verified_batches(&stored, from, log_end)) {
                 Ok(batches) if batches.is_empty() => from = next,
@@ -84,17 +95,18 @@ impl Service {
             manifest.set_aside_from(end, &extents, Kept::default());
         }
 
-        let mut heir = partition.clone();
-        heir.topic.cluster_id = heir_id.into();
-        let leader_epoch = manifest.epochs.last().map_or(0, |last| last.epoch);
-        let manifest = Manifest { leader_epoch, garbage: Vec::new(), set_aside: Vec::new(), ..manifest };
-        Ok(self.0.calls.put(&keys::manifest(&heir), manifest.encode().into()).await?)
+        self.0.put_inherited(partition, heir_id, manifest).await
     }
 
     /// The topic directories that have a partition's extents and pages. After restores they belong to several clusters.
     pub async fn extent_directories(&self, partition: &RemotePartition) -> Result<BTreeSet<String>, Failure> {
-        let (stored, mut directories) = (self.0.fetch_manifest(partition).await?, BTreeSet::new());
-        for entry in &stored.live()?.entries {
+        self.extent_directories_of(self.0.fetch_manifest(partition).await?.live()?).await
+    }
+
+    /// As [`Service::extent_directories`], for any manifest.
+    pub async fn extent_directories_of(&self, manifest: &Manifest) -> Result<BTreeSet<String>, Failure> {
+        let mut directories = BTreeSet::new();
+        for entry in &manifest.entries {
             let extents = unless_lost(self.0.extents(entry).await)?.unwrap_or_default();
             let objects = extents.iter().map(|extent| extent.key.as_str()).chain([entry.key()]);
             directories.extend(objects.filter_map(keys::topic_directory_of).map(str::to_owned));
@@ -105,9 +117,13 @@ impl Service {
     /// The base offsets of the extents that a listing lacks, and of the pages that cannot be read. A running cluster may have
     /// trimmed them meanwhile, so only [`Service::read_backup_log`] proves a loss.
     pub async fn unlisted_extents(&self, partition: &RemotePartition) -> Result<Vec<i64>, Failure> {
-        let stored = self.0.fetch_manifest(partition).await?;
+        self.unlisted_extents_of(self.0.fetch_manifest(partition).await?.live()?).await
+    }
+
+    /// As [`Service::unlisted_extents`], for any manifest.
+    pub async fn unlisted_extents_of(&self, manifest: &Manifest) -> Result<Vec<i64>, Failure> {
         let (mut directories, mut listed, mut offsets) = (BTreeSet::new(), BTreeSet::<String>::new(), Vec::new());
-        for entry in &stored.live()?.entries {
+        for entry in &manifest.entries {
             let Some(extents) = unless_lost(self.0.extents(entry).await)? else {
                 offsets.push(entry.offsets().start);
                 continue;
@@ -126,7 +142,13 @@ impl Service {
     }
 
     /// A block of an extent, or some pieces of the journal.
-    async fn download(&self, log: &BackupLog, offsets: Range<i64>, journal: &Downloaded) -> Result<Download, Failure> {
+    async fn download(
+        &self,
+        log: &BackupLog,
+        past: Option<&Manifest>,
+        offsets: Range<i64>,
+        journal: &Downloaded,
+    ) -> Result<Download, Failure> {
         let offset = offsets.start;
         if offset >= log.plan.extents.end {
             let pieces = log.next_pieces(offsets);
@@ -139,14 +161,25 @@ impl Service {
             }
         }
 
-        match self.0.read(&log.partition, offset, log.manifest.sequence).await {
+        let block = match past {
+            None => self.0.read(&log.partition, offset, log.manifest.sequence).await,
+            Some(manifest) => {
+                // The plan lists a gap as missing.
+                let next = manifest.entries_from(offset).first().map_or(manifest.offsets.end, |it| it.offsets().start);
+                if offset < next {
+                    return Ok((Ok(Vec::new()), next));
+                }
+                self.0.read_from(&log.partition, manifest, offset, None).await.map_err(Failure::from)
+            }
+        };
+        match block {
             Ok(block) => Ok((Ok(block.batches), block.offsets.end)),
             Err(Failure::NotCovered(offsets)) if offset < offsets.start => Ok((Ok(Vec::new()), offsets.start)),
             Err(Failure::NotCovered(_)) => {
                 let directory = keys::partition_directory(&log.partition);
                 Err(Failure::Corrupt(format!("the object with offset {offset} of {directory} is gone")))
             }
-            Err(Failure::Corrupt(problem)) => Ok((Err(problem), self.lost_end(&log.partition, offset).await?)),
+            Err(Failure::Corrupt(problem)) => Ok((Err(problem), self.lost_end(&log.partition, past, offset).await?)),
             Err(failure) => Err(failure),
         }
     }
@@ -174,9 +207,14 @@ impl Service {
     }
 
     /// Where the page, extent or block ends that makes `offset` unreadable.
-    async fn lost_end(&self, partition: &RemotePartition, offset: i64) -> Result<i64, Failure> {
+    async fn lost_end(
+        &self,
+        partition: &RemotePartition,
+        past: Option<&Manifest>,
+        offset: i64,
+    ) -> Result<i64, Failure> {
         let stored = self.0.fetch_manifest(partition).await?;
-        let manifest = stored.live()?;
+        let manifest = past.map_or_else(|| stored.live(), Ok)?;
         let Some(entry) = manifest.entries_from(offset).first() else {
             return Err(Failure::NotCovered(manifest.offsets.clone()));
         };
@@ -187,6 +225,26 @@ impl Service {
         let (section, end) = (unless_lost(self.0.section(partition, &extent).await)?, extent.offsets.end);
         let block_end = section.and_then(|it| it.blocks_in(offset..end).first().map(|block| block.offsets.end));
         Ok(block_end.map_or(end, |block_end| block_end.min(end)))
+    }
+}
+
+impl Inner {
+    /// Writes the first manifest of `partition` in another directory, where no leader has written yet.
+    pub(super) async fn put_inherited(
+        &self,
+        partition: &RemotePartition,
+        directory: &str,
+        manifest: Manifest,
+    ) -> Result<(), Failure> {
+        let mut heir = partition.clone();
+        heir.topic.cluster_id = directory.into();
+        let leader_epoch = manifest.epochs.last().map_or(0, |last| last.epoch.max(0));
+        let mut manifest = Manifest { leader_epoch, garbage: Vec::new(), set_aside: Vec::new(), ..manifest };
+        self.spill(&heir, &mut manifest, &mut Vec::new()).await?;
+
+        let key = keys::manifest(&heir);
+        manifest.check().map_err(|error| corrupt(&key, error))?;
+        Ok(self.calls.put(&key, manifest.encode().into()).await?)
     }
 }
 
@@ -205,7 +263,7 @@ fn verified_batches(stored: &[u8], from: i64, log_end: i64) -> Result<Vec<u8>, S
 }
 
 /// `None` if the object is missing or damaged.
-fn unless_lost<T>(result: Result<T, ReadError>) -> Result<Option<T>, Failure> {
+pub(super) fn unless_lost<T>(result: Result<T, ReadError>) -> Result<Option<T>, Failure> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(ReadError::Missing(_) | ReadError::Failed(Failure::Corrupt(_))) => Ok(None),

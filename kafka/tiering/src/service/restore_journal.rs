@@ -10,10 +10,10 @@ use crate::request::Failure;
 use futures_util::future::try_join_all;
 use std::ops::Range;
 
-const CONCURRENT_GETS: usize = 32;
+pub(super) const CONCURRENT_GETS: usize = 32;
 
 /// The first guess at the size of a footer. It fits some 250 partitions.
-const TAIL_BYTES_MIN: u64 = 64 << 10;
+pub(super) const TAIL_BYTES_MIN: u64 = 64 << 10;
 /// One odd footer must not make all later reads large. This fits some 16,000 partitions on a shard.
 const TAIL_BYTES_MAX: u64 = 4 << 20;
 
@@ -31,10 +31,7 @@ impl Service {
             for (object, (loaded, tail)) in objects.iter().zip(tails) {
                 match loaded {
                     Loaded::Footer(footer) => {
-                        // The next footers are probably about as large.
-                        let position = footer.sections.last().map_or(0, |last| last.span.range().end);
-                        let footer_bytes = (object.size_bytes - position).min(TAIL_BYTES_MAX);
-                        tail_bytes = tail_bytes.max(footer_bytes + footer_bytes / 4);
+                        tail_bytes = next_tail_bytes(tail_bytes, object, &footer);
                         index.add(&object.key, footer);
                     }
                     Loaded::Gone => {}
@@ -63,7 +60,7 @@ impl Service {
 
 impl Inner {
     /// An object's footer, and its last `size_bytes`.
-    async fn load_tail(&self, object: &ListedObject, size_bytes: u64) -> Result<(Loaded, Vec<u8>), Failure> {
+    pub(super) async fn load_tail(&self, object: &ListedObject, size_bytes: u64) -> Result<(Loaded, Vec<u8>), Failure> {
         let range = object.size_bytes.saturating_sub(size_bytes)..object.size_bytes.max(1);
         let Some(tail) = self.get_unless_gone(&object.key, range.clone()).await? else {
             return Ok((Loaded::Gone, Vec::new()));
@@ -104,4 +101,11 @@ impl Inner {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// The next footers are probably about as large as this one.
+pub(super) fn next_tail_bytes(tail_bytes: u64, object: &ListedObject, footer: &Footer) -> u64 {
+    let position = footer.sections.last().map_or(0, |last| last.span.range().end);
+    let footer_bytes = (object.size_bytes - position).min(TAIL_BYTES_MAX);
+    tail_bytes.max(footer_bytes + footer_bytes / 4)
 }

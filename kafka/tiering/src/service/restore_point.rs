@@ -12,6 +12,7 @@ use crate::backup::{
 use crate::bucket::{BucketError, Condition, Version};
 use crate::format::backup::Encrypted;
 use crate::format::{FormatError, Span};
+use crate::past::Window;
 use crate::request::Failure;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -89,6 +90,7 @@ impl Inner {
         cluster_id: &Arc<str>,
         writer: Writer,
         operation: Operation,
+        window: Option<Window>,
     ) -> Result<Outcome, Failure> {
         self.require_probe(cluster_id).await?;
         let (old, version) = self.fetch_head(cluster_id).await?.unzip();
@@ -98,15 +100,24 @@ impl Inner {
             Err(denial) => return Ok(Outcome::Denied(denial)),
         };
 
-        let mut has_new_objects = false;
+        let (mut replaces_objects, mut window_start_ms) = (false, None);
         if let Operation::Write(Some(new)) = operation {
-            has_new_objects = new.checkpoint.is_some() || new.snapshot.is_some();
+            replaces_objects = window.is_none() && (new.checkpoint.is_some() || new.snapshot.is_some());
             head.point = Some(self.upload_point(cluster_id, &head, new).await?);
+            if let Some(Window { positions, start_ms }) = window {
+                self.put_point(cluster_id, &head, positions).await?;
+                window_start_ms = start_ms;
+            }
         }
         self.put_head(cluster_id, &head, version.map_or(Condition::Absent, Condition::Unchanged)).await?;
 
         // The next sweep deletes whatever this one leaves.
-        if has_new_objects && let Err(error) = self.sweep_points(cluster_id, &head).await {
+        let swept = match window_start_ms {
+            Some(start_ms) => self.expire_points(cluster_id, &head, start_ms).await,
+            None if replaces_objects => self.sweep_points(cluster_id, &head).await.map_err(Failure::from),
+            None => Ok(()),
+        };
+        if let Err(error) = swept {
             tracing::debug!(%error, "old restore points were not deleted");
         }
         if !is_beginning {
@@ -155,7 +166,12 @@ impl Inner {
         self.calls.delete(&garbage).await
     }
 
-    async fn fetch_point(&self, cluster_id: &str, head: Head, cipher: &dyn Cipher) -> Result<Option<Backup>, Failure> {
+    pub(super) async fn fetch_point(
+        &self,
+        cluster_id: &str,
+        head: Head,
+        cipher: &dyn Cipher,
+    ) -> Result<Option<Backup>, Failure> {
         let Some(point) = &head.point else { return Ok(None) };
         let checkpoint = self.fetch_object(&point.checkpoint, Checkpoint::decode).await?;
         let Encrypted { nonce, ciphertext } = self.fetch_object(&point.snapshot, Encrypted::decode).await?;
@@ -217,7 +233,7 @@ fn next_head(old: Option<Head>, writer: Writer, operation: &Operation) -> Result
     }
 }
 
-fn directory(cluster_id: &str) -> String {
+pub(super) fn directory(cluster_id: &str) -> String {
     format!("{BACKUPS}{cluster_id}/")
 }
 
@@ -230,6 +246,6 @@ fn salt(cluster_id: &str, head: &Head) -> String {
     format!("{cluster_id}/{:016x}", head.writer.backup_id)
 }
 
-fn unreadable(key: &str, error: &dyn std::error::Error) -> Failure {
+pub(super) fn unreadable(key: &str, error: &dyn std::error::Error) -> Failure {
     Failure::Corrupt(format!("cannot read the backup's object {key}: {error}"))
 }

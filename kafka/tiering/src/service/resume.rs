@@ -22,7 +22,10 @@ impl Inner {
         let partition = ticket.partition();
         let align = async |manifest: &mut Manifest| match divergence(&manifest.offsets, &manifest.epochs, &log, epochs)
         {
-            Some(offset) => Ok(self.set_aside(partition, manifest, offset).await?),
+            Some(offset) => {
+                marks::reached!("tiering: a manifest diverged from its leader's log");
+                Ok(self.set_aside(partition, manifest, offset).await?)
+            }
             None => Ok(()),
         };
         let stored = self.update(ticket, None, align).await?;
@@ -88,13 +91,12 @@ impl Inner {
         Ok(Resumed { summary: manifest.summary(), offset: extent.offsets.end, producers })
     }
 
-    async fn set_aside(
+    pub(super) async fn set_aside(
         self: &Rc<Self>,
         partition: &RemotePartition,
         manifest: &mut Manifest,
         offset: i64,
     ) -> Result<(), ReadError> {
-        marks::reached!("tiering: a manifest diverged from its leader's log");
         if offset <= manifest.offsets.start {
             manifest.set_all_aside();
             return Ok(());

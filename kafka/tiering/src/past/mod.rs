@@ -1,0 +1,106 @@
+//! Earlier states of a backup. `BACKUP.md` explains the design.
+//!
+//! During the *window* nothing is deleted that a restore point has needed: manifests list it as garbage or as set aside,
+//! and journal objects are only marked as retired. So a point stores just two numbers for each log, and a restore finds the
+//! log again among those objects.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `timeline` | Which footers describe a log at that time, and so which sections it has |
+//! | `extents` | Which of the extents that a manifest still lists belonged to it |
+
+mod extents;
+mod timeline;
+
+pub(crate) use extents::Pool;
+pub use timeline::PastIndex;
+
+use crate::backup::{Backup, Head, Topic};
+use crate::manifest::Manifest;
+use crate::restore::BackupLog;
+
+/// What the controller adds to a write of the head.
+#[derive(Clone, Debug, Default)]
+pub struct Window {
+    /// Those of the new restore point, if there is one, ordered by topic id and index.
+    pub positions: Vec<LogPosition>,
+    /// If present, the restore points that were taken before this time are deleted, except the newest.
+    pub start_ms: Option<i64>,
+}
+
+/// What a checkpoint does not say of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The topic id.
+    pub topic_id: [u8; 16],
+    /// The partition index.
+    pub index: i32,
+    /// The epoch of its leader.
+    pub leader_epoch: i32,
+    /// Its log start offset; -1 if it had no leader.
+    pub log_start: i64,
+}
+
+/// A restore point in a listing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct ListedPoint {
+    /// [`Head::sequence`] of the head that first named it.
+    pub sequence: u64,
+    /// When it was taken, in milliseconds since the Unix epoch.
+    pub taken_ms: i64,
+    /// The key of its object.
+    pub key: String,
+}
+
+/// The object of a restore point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredPoint {
+    pub(crate) head: Head,
+    pub(crate) positions: Vec<LogPosition>,
+}
+
+/// A backup as it was at some time.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PastBackup {
+    /// The last restore point before that time. It has the metadata and the group offsets.
+    pub backup: Backup,
+    /// The time, in milliseconds since the Unix epoch. The logs continue up to it.
+    pub at_ms: i64,
+    /// Ordered by topic id and index.
+    pub positions: Vec<LogPosition>,
+}
+
+/// One partition's log as it was.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PastLog {
+    /// Its manifest has the sequence of the current one.
+    pub log: BackupLog,
+    /// It lists the extents of that time, without pages. It has a gap where one is lost, and only the current leader epochs.
+    pub manifest: Manifest,
+}
+
+/// What a restore point says of one log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) leader_epoch: i32,
+    pub(crate) log_start: Option<i64>,
+    pub(crate) high_watermark: i64,
+}
+
+impl PastBackup {
+    /// A partition that is newer than the checkpoint was empty.
+    pub(crate) fn bounds(&self, topic: &Topic, index: i32) -> Bounds {
+        let (partitions, wanted) = (&self.backup.checkpoint.partitions, (topic.id, index));
+        let checkpoint = partitions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index));
+        let position = self.positions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index));
+        let position = position.ok().map(|at| self.positions[at]);
+        Bounds {
+            leader_epoch: position.map_or(0, |it| it.leader_epoch),
+            log_start: position.map_or(Some(0), |it| (it.log_start >= 0).then_some(it.log_start)),
+            high_watermark: checkpoint.map_or(0, |at| partitions[at].high_watermark),
+        }
+    }
+}

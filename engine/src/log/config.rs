@@ -31,6 +31,8 @@ pub enum RetentionHold {
     /// an expired active segment so that it can be uploaded, and a timestamp in the future does not keep a sealed
     /// segment from expiring.
     Upload,
+    /// A backup has yet to copy the records.
+    Backup,
 }
 
 /// The offset from which each [`RetentionHold`] keeps a log's records.
@@ -38,6 +40,7 @@ pub enum RetentionHold {
 pub(crate) struct RetentionHolds {
     replication: Offset,
     upload: Offset,
+    backup: Offset,
 }
 
 impl Default for RetentionHolds {
@@ -48,12 +51,14 @@ impl Default for RetentionHolds {
 
 impl RetentionHolds {
     /// Keeps nothing.
-    pub(crate) const NONE: RetentionHolds = RetentionHolds { replication: Offset::MAX, upload: Offset::MAX };
+    pub(crate) const NONE: RetentionHolds =
+        RetentionHolds { replication: Offset::MAX, upload: Offset::MAX, backup: Offset::MAX };
 
     pub(crate) fn set(&mut self, hold: RetentionHold, from: Offset) {
         match hold {
             RetentionHold::Replication => self.replication = from,
             RetentionHold::Upload => self.upload = from,
+            RetentionHold::Backup => self.backup = from,
         }
     }
 
@@ -68,7 +73,7 @@ impl RetentionHolds {
 
     /// Retention may delete only records below this offset.
     pub(crate) fn lowest(&self) -> Offset {
-        self.replication.min(self.upload)
+        self.replication.min(self.upload).min(self.backup)
     }
 }
 

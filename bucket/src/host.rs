@@ -17,6 +17,7 @@ use tiering::clock::Clock;
 use tiering::counters::Counters;
 use tiering::request::{Failure, Members, Port, Request, Response};
 use tiering::service::Service;
+use tiering::task::{Reply, Task};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 use tokio::time::Instant;
@@ -28,12 +29,40 @@ const WORKERS_MAX: usize = 4;
 pub(crate) const BLOCKING_THREADS_MAX: usize = 8;
 
 type Outcome = Result<Response, Failure>;
+type TaskOutcome = Result<Reply, Failure>;
 
 struct Job {
     /// They apply before the request.
     members: Option<Members>,
-    request: Request,
-    reply: Box<dyn FnOnce(Outcome) + Send>,
+    work: Work,
+}
+
+enum Work {
+    Request(Request, Box<dyn FnOnce(Outcome) + Send>),
+    Task(Task, Box<dyn FnOnce(TaskOutcome) + Send>),
+}
+
+impl Work {
+    fn fail(self, failure: Failure) {
+        match self {
+            Work::Request(_, reply) => reply(Err(failure)),
+            Work::Task(_, reply) => reply(Err(failure)),
+        }
+    }
+
+    /// The service orders appends by its calls, so they are made here and not in the spawned futures.
+    fn start(self, service: &Service) {
+        match self {
+            Work::Request(request, reply) => {
+                let outcome = service.handle(request);
+                tokio::task::spawn_local(async move { reply(outcome.await) });
+            }
+            Work::Task(task, reply) => {
+                let outcome = service.handle_task(task);
+                tokio::task::spawn_local(async move { reply(outcome.await) });
+            }
+        }
+    }
 }
 
 /// A handle to the service. The service stops once all handles and ports are dropped.
@@ -70,18 +99,18 @@ impl Host {
 
     /// A port for one shard. Another thread calls `wake` after each result.
     pub fn port(&self, wake: impl Fn() + Send + Sync + 'static) -> Box<dyn Port> {
-        let (sender, results) = mpsc::channel();
-        Box::new(ShardPort { host: self.clone(), members: None, sender, results, wake: Arc::new(wake) })
+        let (requests, tasks) = (mpsc::channel(), mpsc::channel());
+        Box::new(ShardPort { host: self.clone(), members: None, requests, tasks, wake: Arc::new(wake) })
     }
 
     /// Starts a request. `reply` gets its result on the service's thread, and must not block.
     pub fn submit(&self, request: Request, reply: impl FnOnce(Result<Response, Failure>) + Send + 'static) {
-        self.send(Job { members: None, request, reply: Box::new(reply) });
+        self.send(Job { members: None, work: Work::Request(request, Box::new(reply)) });
     }
 
     fn send(&self, job: Job) {
         if let Err(unsent) = self.jobs.send(job) {
-            (unsent.0.reply)(Err(Failure::Unavailable("the tiering service has stopped".to_owned())));
+            unsent.0.work.fail(Failure::Unavailable("the tiering service has stopped".to_owned()));
         }
     }
 }
@@ -101,21 +130,21 @@ impl ServiceThread {
             Err(error) => {
                 let failure = Failure::Refused(format!("cannot start the bucket's client: {error}. Restart the node"));
                 while let Some(job) = jobs.blocking_recv() {
-                    (job.reply)(Err(failure.clone()));
+                    job.work.fail(failure.clone());
                 }
                 return;
             }
         };
 
         LocalSet::new().block_on(&runtime, async move {
+            let place = store.place();
             let service = Service::new(store.into_bucket(), Rc::new(SystemClock::new()), counters);
-            while let Some(Job { members, request, reply }) = jobs.recv().await {
+            service.set_place(place.unwrap_or(0));
+            while let Some(Job { members, work }) = jobs.recv().await {
                 if let Some(members) = members {
                     service.set_members(members);
                 }
-                // The service orders appends by this call, so it is made here and not in the task.
-                let outcome = service.handle(request);
-                tokio::task::spawn_local(async move { reply(outcome.await) });
+                work.start(&service);
             }
         });
 
@@ -128,21 +157,39 @@ struct ShardPort {
     host: Host,
     /// For the next job.
     members: Option<Members>,
-    sender: mpsc::Sender<(u64, Outcome)>,
-    results: mpsc::Receiver<(u64, Outcome)>,
+    requests: Results<Outcome>,
+    tasks: Results<TaskOutcome>,
     wake: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl Port for ShardPort {
-    fn submit(&mut self, ticket: u64, request: Request) {
-        let (sender, wake) = (self.sender.clone(), Arc::clone(&self.wake));
-        let reply = move |outcome: Outcome| {
+/// A channel for results, each with its ticket.
+type Results<T> = (mpsc::Sender<(u64, T)>, mpsc::Receiver<(u64, T)>);
+
+impl ShardPort {
+    fn reply_to<T: Send + 'static>(&self, (sender, _): &Results<T>, ticket: u64) -> Box<dyn FnOnce(T) + Send> {
+        let (sender, wake) = (sender.clone(), Arc::clone(&self.wake));
+        Box::new(move |outcome| {
             // The send fails if the shard has stopped.
             if sender.send((ticket, outcome)).is_ok() {
                 wake();
             }
-        };
-        self.host.send(Job { members: self.members.take(), request, reply: Box::new(reply) });
+        })
+    }
+}
+
+impl Port for ShardPort {
+    fn submit(&mut self, ticket: u64, request: Request) {
+        let work = Work::Request(request, self.reply_to(&self.requests, ticket));
+        self.host.send(Job { members: self.members.take(), work });
+    }
+
+    fn submit_task(&mut self, ticket: u64, task: Task) {
+        let work = Work::Task(task, self.reply_to(&self.tasks, ticket));
+        self.host.send(Job { members: self.members.take(), work });
+    }
+
+    fn poll_task(&mut self) -> Option<(u64, TaskOutcome)> {
+        self.tasks.1.try_recv().ok()
     }
 
     fn set_members(&mut self, members: Members) {
@@ -150,7 +197,7 @@ impl Port for ShardPort {
     }
 
     fn poll(&mut self) -> Option<(u64, Outcome)> {
-        self.results.try_recv().ok()
+        self.requests.1.try_recv().ok()
     }
 
     fn next_deadline_ms(&self) -> Option<u64> {

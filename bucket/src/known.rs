@@ -76,8 +76,11 @@ impl KnownBucket {
     }
 
     /// The bucket has the object `key`. Any manifest confirms it, so the loss of the expected one stops no other
-    /// partition for long.
+    /// partition for long. So does a history's token, without which a node reads no manifest.
     async fn handle_found(&self, key: String) {
+        if keys::is_history(&key) && *self.state.borrow() != State::Confirmed {
+            self.state.replace(State::Unused);
+        }
         if !keys::is_manifest(&key) || self.state.replace(State::Confirmed) == State::Confirmed {
             return;
         }

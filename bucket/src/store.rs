@@ -4,6 +4,8 @@ use crate::cloud::CloudBucket;
 use crate::directory::DirectoryBucket;
 use crate::known::KnownBucket;
 use crate::settings::{Location, Settings, SettingsError};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tiering::bucket::Bucket;
@@ -34,6 +36,16 @@ impl Store {
     #[must_use]
     pub fn for_node(self, log_dir: &Path) -> Store {
         Store { log_dir: Some(log_dir.to_owned()), ..self }
+    }
+
+    /// See [`Service::set_place`](tiering::service::Service::set_place). A copy of the log directory has another inode, is
+    /// on another device, or is on a machine with another boot id.
+    pub(crate) fn place(&self) -> Option<u64> {
+        let log_dir = std::fs::metadata(self.log_dir.as_ref()?).ok()?;
+        let boot_id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+        let mut hasher = DefaultHasher::new();
+        (boot_id, log_dir.dev(), log_dir.ino()).hash(&mut hasher);
+        Some(hasher.finish())
     }
 
     /// The bucket. Its calls must be made within a tokio runtime.

@@ -6,6 +6,7 @@
 pub use crate::cluster::tiered::{refuse as refuse_tiered_topics, topics as tiered_topics};
 pub use crate::compat::store_adapter::ViaStore;
 pub use crate::config::snapshot_cipher::SnapshotCipher;
+pub use crate::controller::bucket_steps::BucketStep;
 pub use crate::controller::plan::rebuild::rebuilt_image;
 pub use crate::controller::restore_steps::{RestorePurpose, RestoreStep, RestoredSetting, RestoredTopic};
 pub use crate::memory::{MemoryLimit, MemoryUsage};

@@ -78,6 +78,10 @@ pub struct Report {
     pub partitions: Vec<PartitionTiers>,
     /// Present if the cluster's backup is enabled. It comes from the metadata, so all nodes report the same.
     pub backup: Option<BackupStatus>,
+    /// The directory of the cluster's history in the bucket. Release 0.4 reports none, and uses the cluster id.
+    pub directory: Option<String>,
+    /// How many tiered partitions the whole cluster has. Only [`Scope::AllTopics`] counts them.
+    pub tiered_partition_count: usize,
 }
 
 /// The state of a cluster's continuous backup.
@@ -129,6 +133,8 @@ pub struct PartitionTiers {
     pub local_start: i64,
     /// The first offset that is not uploaded; `None` if the bucket has no records.
     pub tiered_end: Option<i64>,
+    /// The topic's id in the bucket; zero from release 0.4.
+    pub remote_id: crate::Uuid,
 }
 
 impl Report {
@@ -142,6 +148,8 @@ impl Report {
         self.disk_full_in_ms = self.disk_full_in_ms.into_iter().chain(other.disk_full_in_ms).min();
         self.partitions.extend(other.partitions);
         self.backup = self.backup.take().or(other.backup);
+        self.directory = self.directory.take().or(other.directory);
+        self.tiered_partition_count = self.tiered_partition_count.max(other.tiered_partition_count);
     }
 
     /// The entry names of a response.
@@ -155,6 +163,8 @@ impl Report {
         lines.extend(self.disk_full_in_ms.map(|ms| format!("full-in {ms}")));
         lines.extend(self.outage.as_ref().map(|outage| format!("outage {} {}", outage.duration_ms, outage.cause)));
         lines.extend(self.backup.as_ref().map(BackupStatus::encode));
+        lines.extend(self.directory.as_ref().map(|directory| format!("directory {directory}")));
+        lines.extend((self.tiered_partition_count > 0).then(|| format!("tiered {}", self.tiered_partition_count)));
         lines.extend(self.partitions.iter().map(PartitionTiers::encode));
         lines
     }
@@ -174,6 +184,8 @@ impl Report {
                     report.outage = fields.and_then(|(ms, cause)| Some(Outage::new(ms.parse().ok()?, cause)));
                 }
                 "backup" => report.backup = BackupStatus::decode(rest),
+                "directory" => report.directory = Some(rest.to_owned()),
+                "tiered" => report.tiered_partition_count = rest.parse().unwrap_or(0),
                 "partition" => report.partitions.extend(PartitionTiers::decode(rest)),
                 _ => {}
             }
@@ -204,7 +216,8 @@ impl PartitionTiers {
         let PartitionTiers { topic, partition, local_bytes, remote_bytes, set_aside_bytes, local_start, .. } = self;
         let tiered_end = self.tiered_end.unwrap_or(-1);
         format!(
-            "partition {topic} {partition} {local_bytes} {remote_bytes} {set_aside_bytes} {local_start} {tiered_end}"
+            "partition {topic} {partition} {local_bytes} {remote_bytes} {set_aside_bytes} {local_start} {tiered_end} {}",
+            self.remote_id
         )
     }
 
@@ -219,6 +232,7 @@ impl PartitionTiers {
             set_aside_bytes: fields.next()?.parse().ok()?,
             local_start: fields.next()?.parse().ok()?,
             tiered_end: Some(fields.next()?.parse::<i64>().ok()?).filter(|end| *end >= 0),
+            remote_id: fields.next().and_then(|id| id.parse().ok()).unwrap_or_default(),
         })
     }
 }
@@ -236,9 +250,12 @@ mod tests {
             set_aside_bytes: 4,
             local_start: 5,
             tiered_end: Some(6),
+            remote_id: crate::Uuid([7; 16]),
         };
         Report {
             shards: 2,
+            directory: Some("a cluster".to_owned()),
+            tiered_partition_count: 2,
             outage: Some(Outage::new(outage_ms, cause)),
             remote_bytes: 10,
             pending_upload_bytes: 20,

@@ -8,6 +8,7 @@ use broker::internal::Storage;
 use engine::time::Mono;
 use std::collections::VecDeque;
 use tiering::request::{Failure, Port, Request, Response};
+use tiering::task::Task;
 
 impl<R> Shard<R>
 where
@@ -29,16 +30,27 @@ where
         while let Some((ticket, result)) = port.poll() {
             self.broker.handle_remote_result(ticket, result, now);
         }
+        while let Some((ticket, result)) = port.poll_task() {
+            self.broker.handle_remote_reply(ticket, result, now);
+        }
     }
 
     pub(super) fn submit_remote_requests(&mut self) {
         while let Some((ticket, request)) = self.broker.poll_remote_request() {
-            let port = self.remote.get_or_insert_with(|| Box::new(NoBucket::default()));
-            if let Some(members) = self.broker.poll_bucket_members() {
-                port.set_members(members);
-            }
-            port.submit(ticket, request);
+            self.current_port().submit(ticket, request);
         }
+        while let Some((ticket, task)) = self.broker.poll_remote_task() {
+            self.current_port().submit_task(ticket, task);
+        }
+    }
+
+    /// The port, which knows the brokers of the current metadata.
+    fn current_port(&mut self) -> &mut dyn Port {
+        let port = self.remote.get_or_insert_with(|| Box::new(NoBucket::default()));
+        if let Some(members) = self.broker.poll_bucket_members() {
+            port.set_members(members);
+        }
+        &mut **port
     }
 
     pub(super) fn remote_deadline(&self) -> Option<Mono> {
@@ -55,6 +67,11 @@ struct NoBucket {
 
 impl Port for NoBucket {
     fn submit(&mut self, ticket: u64, _: Request) {
+        self.tickets.push_back(ticket);
+    }
+
+    /// A failure has the same form for both, so [`NoBucket::poll`] returns it.
+    fn submit_task(&mut self, ticket: u64, _: Task) {
         self.tickets.push_back(ticket);
     }
 

@@ -131,6 +131,10 @@ impl<R> LogStorage<R> for EngineStore<R> {
         self.logs.set_retention_hold(log, RetentionHold::Replication, offset);
     }
 
+    fn set_backup_hold(&mut self, log: LogId, offset: Option<i64>) {
+        self.logs.set_retention_hold(log, RetentionHold::Backup, offset.unwrap_or(i64::MAX));
+    }
+
     fn set_upload_hold(&mut self, log: LogId, offset: Option<i64>) {
         self.logs.set_retention_hold(log, RetentionHold::Upload, offset.unwrap_or(i64::MAX));
     }

@@ -185,7 +185,9 @@ const BUGS: &[(&str, &[Feature])] = {
         ("tiering: sweep listed objects", &[Tiered, Reassignments, Elections]),
         ("tiering: sweep uploads in flight", &[Tiered, Reassignments, Elections, FlakyBucket, BucketOutage]),
         ("tiering: take a failed journal write for a write", &[Tiered, Backup, FlakyBucket, BucketOutage]),
+        ("tiering: take over another history", &[Tiered, Backup]),
         ("tiering: take the local start for the log start after a restart", &[Tiered, Restart, Kill]),
+        ("tiering: the backup follows a loss", &[Tiered, Backup, Retention, DeleteRecords]),
         (
             "tiering: trim before the log start offset is replicated",
             &[Tiered, Retention, DeleteRecords, Partitions, Kill],

@@ -9,6 +9,7 @@ pub(crate) mod context;
 mod disk_forecast;
 pub(crate) mod forward;
 pub mod health;
+pub(crate) mod history;
 pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod metadata_replica;

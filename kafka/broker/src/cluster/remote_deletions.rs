@@ -64,7 +64,7 @@ impl RemoteDeletions {
         let pending = image.remote_deletions().filter(|deletion| !self.completed.contains(&deletion.remote_id));
         let due = pending.filter(|deletion| !image.backup_retains(deletion));
         let next = due.min_by_key(|deletion| (deletion.remote_id <= self.latest, deletion.remote_id))?;
-        let cluster_id = image.cluster_id()?;
+        let cluster_id = image.bucket_directory()?;
         if !is_responsible(image) || !self.deletion.try_start(timer) {
             return None;
         }

@@ -161,6 +161,10 @@ impl<T: Store> LogStorage for T {
         Store::retain_from(self, log, offset)
     }
 
+    fn set_backup_hold(&mut self, log: LogId, offset: Option<i64>) {
+        forward!(self.native_storage_mut(), LogStorage::set_backup_hold(log, offset));
+    }
+
     fn set_upload_hold(&mut self, log: LogId, offset: Option<i64>) {
         forward!(self.native_storage_mut(), LogStorage::set_upload_hold(log, offset));
     }

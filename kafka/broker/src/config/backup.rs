@@ -18,13 +18,15 @@ const PUTS_PER_DAY: u64 = 229_120;
 /// With the default interval: four extents with their manifests, and two writes to trim each.
 const PARTITION_PUTS_PER_DAY: u64 = 16;
 const STREAM_INTERVAL_MS_MIN: u64 = 5_000;
+/// A new leader lists all stream objects of the window, and those of the six hours that an extent takes.
+const STREAM_OBJECTS_MAX: u64 = 150_000;
 const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BackupSettings {
     pub(crate) is_enabled: bool,
     pub(crate) interval_ms: u64,
-    /// How long a deleted topic stays in the bucket.
+    /// The window: how long deleted records and topics stay restorable.
     pub(crate) deleted_retention_ms: u64,
 }
 
@@ -47,14 +49,15 @@ impl BackupSettings {
 /// The interval between a shard's stream objects. Unless the operator has set one, the stream gets the PUTs that the
 /// partitions leave of a fixed budget, so a small cluster loses less. The counts are those of the whole cluster.
 pub(crate) fn stream_interval_ms(layers: Layers<'_>, shard_count: usize, partition_count: usize) -> u64 {
-    let interval_ms = BackupSettings::resolve(layers).interval_ms;
+    let BackupSettings { interval_ms, deleted_retention_ms, .. } = BackupSettings::resolve(layers);
     if layers.broker_value(INTERVAL_MS).is_some_and(|(_, source)| source != Source::Default) {
         return interval_ms;
     }
 
     let stream_puts = PUTS_PER_DAY.saturating_sub(PARTITION_PUTS_PER_DAY * partition_count as u64).max(1);
     let stream_count = shard_count.min(partition_count) as u64;
-    (stream_count * DAY_MS).div_ceil(stream_puts).max(STREAM_INTERVAL_MS_MIN).min(interval_ms)
+    let listable_ms = stream_count.saturating_mul(deleted_retention_ms.saturating_add(DAY_MS / 4)) / STREAM_OBJECTS_MAX;
+    (stream_count * DAY_MS).div_ceil(stream_puts).max(listable_ms).max(STREAM_INTERVAL_MS_MIN).min(interval_ms)
 }
 
 /// The password in a node's static settings.
@@ -71,7 +74,7 @@ mod tests {
         let (none, set) = (&Values::new(), &Values::from([(INTERVAL_MS.to_owned(), "30000".to_owned())]));
         for (statics, shard_count, partition_count, expected) in [
             (none, 6, 200, 5_000),
-            (none, 24, 200, 9_179),
+            (none, 24, 200, 17_280),
             (none, 96, 3, 5_000),
             (none, 24, 10_000, 30_000),
             (none, 24, 100_000, 30_000),

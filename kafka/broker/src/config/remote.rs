@@ -117,6 +117,10 @@ pub(crate) struct RemoteSettings {
     pub(crate) backup_id: Option<u64>,
     /// `remote.log.backup.interval.ms`.
     pub(crate) backup_interval_ms: u64,
+    /// `remote.log.backup.deleted.retention.ms`.
+    pub(crate) window_ms: u64,
+    /// Present during a purge of the backup. It differs for each.
+    pub(crate) purging_since_ms: Option<i64>,
 }
 
 impl RemoteSettings {
@@ -126,6 +130,7 @@ impl RemoteSettings {
             layers.broker_parsed(key).filter(|value| *value > 0).unwrap_or_else(|| broker::default(key))
         };
         let rate = |key| Some(number(key)).filter(|rate| *rate < i64::MAX.unsigned_abs()).unwrap_or(u64::MAX);
+        let backup = BackupSettings::resolve(layers);
         let tail_only = layers.broker_value("follower.fetch.last.tiered.offset.enable");
         Self {
             has_bucket: has_bucket(layers.statics),
@@ -135,7 +140,9 @@ impl RemoteSettings {
             fetch_bytes_per_s: rate("remote.log.manager.fetch.max.bytes.per.second"),
             follower_starts_at_tiered_end: tail_only.is_some_and(|(value, _)| is_true(&value)),
             backup_id: None,
-            backup_interval_ms: BackupSettings::resolve(layers).interval_ms,
+            backup_interval_ms: backup.interval_ms,
+            window_ms: backup.deleted_retention_ms,
+            purging_since_ms: None,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
 
 pub(crate) mod balancer;
+pub(crate) mod bucket_steps;
 pub(crate) mod clocks;
 pub(crate) mod compare;
 pub(crate) mod disk_report;

@@ -10,6 +10,7 @@ mod configs;
 mod differences;
 mod directories;
 mod features;
+mod history;
 mod inherited;
 mod internal;
 mod leaders;

@@ -19,7 +19,8 @@ use tiering::backup::{Config, DeletedTopic, Topic};
 /// The broker whose configs they are.
 pub(crate) const RESOURCE: &str = "-3";
 
-/// The [backup id](tiering::backup::Writer::backup_id). It is committed before the bucket is first written, and never changes.
+/// The [backup id](tiering::backup::Writer::backup_id). It is committed before the bucket is first written, and changes only with
+/// the [history](super::history).
 pub(crate) const ID: &str = "id";
 /// [`RUNNING`] or [`CLAIMED`]; absent otherwise.
 pub(crate) const PHASE: &str = "phase";
@@ -29,8 +30,10 @@ pub(crate) const HAS_OBJECTS: &str = "has.objects";
 pub(crate) const SINCE_MS: &str = "since.ms";
 /// When the restore point in the bucket was taken.
 pub(crate) const TAKEN_MS: &str = "taken.ms";
-/// The restore point does not list the topics that were deleted up to this time, so their objects may be deleted.
+/// The start of the window. No restore point needs what has left the logs up to this time, so its objects may be deleted.
 pub(crate) const PURGED_MS: &str = "purged.ms";
+/// Present during a purge, which suspends the window.
+pub(crate) const PURGING_SINCE_MS: &str = "purging.since.ms";
 /// What stops or delays the backup, or what its restore point lacks.
 pub(crate) const PROBLEM: &str = "problem";
 
@@ -60,6 +63,14 @@ impl MetadataImage {
     pub(crate) fn stream_interval_ms(&self, shard_count: u16) -> Option<u64> {
         self.running_backup()?;
         Some(stream_interval_ms(self.layers(), self.brokers().len() * usize::from(shard_count), self.partition_count()))
+    }
+
+    /// See [`PURGED_MS`]; `None` unless earlier restore points are kept. Only a new restore point advances it, so nothing
+    /// expires while the backup is stalled.
+    pub(crate) fn window_start_ms(&self) -> Option<i64> {
+        self.running_backup()
+            .filter(|_| self.has_histories())
+            .map(|_| self.backup_number(PURGED_MS).unwrap_or(0).max(0))
     }
 
     pub(crate) fn is_backup_claimed(&self) -> bool {

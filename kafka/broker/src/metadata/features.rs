@@ -28,15 +28,17 @@ pub const RINGLOG_QUIC: &str = "ringlog.quic";
 /// Ours, and never in force: a broker that registers with it has a bucket for tiered storage.
 pub(crate) const RINGLOG_BUCKET: &str = "ringlog.bucket";
 /// Ours. Level 1 ends the option of a rollback to release 19c43844, and allows the formats which that release misreads.
-/// Level 2 does the same for release 0.3.
+/// Level 2 does the same for release 0.3, and level 3 for release 0.4.
 pub const RINGLOG_VERSION: &str = "ringlog.version";
-pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 2);
+pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 3);
 /// The first [`RINGLOG_VERSION`] in which a journal may be outside its log directory.
 pub(crate) const EXTERNAL_JOURNALS_SINCE: i16 = 2;
 /// The first in which a journal may hold the creation of logs and segments.
 pub(crate) const JOURNALED_CREATION_SINCE: i16 = 2;
 /// The first in which topics may use tiered storage.
 pub(crate) const TIERED_STORAGE_SINCE: i16 = 2;
+/// The first in which a cluster identifies its history in the bucket, and keeps earlier restore points.
+pub(crate) const HISTORY_SINCE: i16 = 3;
 /// A broker that supports this level keeps the generations of its log directories, whatever level is in force.
 pub(crate) const GENERATIONS_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.

@@ -5,7 +5,7 @@
 
 use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
-use super::features::{self, GROUP_VERSION, RINGLOG_VERSION, TIERED_STORAGE_SINCE};
+use super::features::{self, GROUP_VERSION, RINGLOG_VERSION};
 use super::record::{self, FEATURES, METADATA_VERSION, METADATA_VERSIONS, Record, config_changes};
 use super::replay::Replay;
 use crate::config::resource::ResourceType;
@@ -66,9 +66,7 @@ fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
             levels.retain(|(name, level)| *level > 0 || *name == GROUP_VERSION);
         }
     }
-    if target.begins_with_tiered_storage() || target.begins_with_schemas() {
-        levels.push((RINGLOG_VERSION, TIERED_STORAGE_SINCE));
-    }
+    levels.extend(target.first_ringlog_version().map(|level| (RINGLOG_VERSION, level)));
     levels
 }
 

@@ -17,7 +17,8 @@ mod records;
 mod remote;
 mod shards;
 
-use super::backup::PHASE;
+use super::backup::{PHASE, PURGING_SINCE_MS};
+use super::history::DIRECTORY;
 use super::quorum::QuorumState;
 use super::record::METADATA_VERSION;
 use crate::config::resource::ResourceType;
@@ -386,7 +387,7 @@ impl MetadataImage {
         let (own, others) = (self.layers(), other.layers());
         own.broker == others.broker
             && own.cluster == others.cluster
-            && self.backup_value(PHASE) == other.backup_value(PHASE)
+            && [PHASE, PURGING_SINCE_MS, DIRECTORY].iter().all(|key| self.backup_value(key) == other.backup_value(key))
     }
 
     /// The first producer id that is not in an allocated block.

@@ -14,6 +14,7 @@ pub mod features;
 pub mod first_segment;
 pub(crate) mod hash;
 pub(crate) mod health;
+pub(crate) mod history;
 pub mod image;
 pub mod quorum;
 pub mod record;

@@ -6,7 +6,7 @@ use crate::io::{Now, Offset};
 use crate::partition::PartitionKey;
 use crate::partition::fetch::disk::DiskRead;
 use crate::partition::remote::leader::{TieringLeaders, extent_age_ms};
-use crate::partition::remote::{BucketLink, RemoteCall};
+use crate::partition::remote::{BucketLink, RemoteCall, response};
 use crate::partition::replay::concat_chunks;
 use crate::partition::replica::Partition;
 use crate::partition::replicas::Replicas;
@@ -15,6 +15,7 @@ use protocol::ErrorCode;
 use std::sync::Arc;
 use tiering::journal::JournalRequest;
 use tiering::request::{BLOCK_BYTES, EXTENT_BYTES_MAX, Failure, Request, Response};
+use tiering::task::{Reply, Task};
 
 /// The limits on the number and total size of in-memory reads per tick. Client requests are served between ticks.
 const READS_PER_TICK_MAX: usize = 64;
@@ -60,7 +61,17 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         }
     }
 
-    pub(super) fn handle_result(&mut self, now: Now, call: StreamCall, result: &Result<Response, Failure>) {
+    pub(super) fn handle_result(&mut self, now: Now, call: StreamCall, result: Result<Reply, Failure>) {
+        let result = &match result {
+            Ok(Reply::Retired { stream_count, has_retired }) => {
+                if has_retired {
+                    self.stream.require_collection();
+                }
+                Ok(Response::Collected { stream_count })
+            }
+            result => response(result),
+        };
+
         let (limits, replicas) = (self.limits(), &self.replicas);
         let epoch_end = |key: PartitionKey, epoch: i32| {
             let (found, end) = replicas.table.get(&key)?.find_epoch_end(replicas.store, epoch)?;
@@ -69,6 +80,14 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         self.stream.handle_result(&call, result, epoch_end, now.mono_ms, limits);
         if matches!(call, StreamCall::Write { .. }) && result.is_ok() {
             self.uploads.end_outage();
+        }
+
+        for key in self.stream.keys() {
+            if let Some(log) = self.replicas.table.get(&key).map(|partition| partition.log) {
+                self.replicas
+                    .store
+                    .set_backup_hold(log, self.stream.retention_hold(key, now.mono_ms, limits.interval_ms));
+            }
         }
     }
 
@@ -98,6 +117,11 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
                 // A restart can postpone an extent by one period.
                 let overdue_ms = 2 * extent_age_ms(self.bucket.settings.backup_interval_ms);
                 let overdue_before_ms = now.wall_ms.saturating_sub(overdue_ms);
+                if let Some(window_start_ms) = self.bucket.window_start_ms {
+                    let (directory, now_ms) = (cluster_id, now.wall_ms);
+                    let task = Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms };
+                    return self.bucket.send_task(task, RemoteCall::Backup(StreamCall::Collect), self.replicas.now_ms);
+                }
                 (JournalRequest::Collect { cluster_id, overdue_before_ms }, StreamCall::Collect)
             }
         };

@@ -13,7 +13,7 @@
 use super::backup::BackupWriter;
 use super::region::{Regions, ShardRegion};
 use super::remote::read::{RemoteReads, TierReads};
-use super::remote::{BucketLink, RemoteCall, ShardTiering, Tiering, TieringStatus};
+use super::remote::{BucketLink, RemoteCall, ShardTiering, Tiering, TieringStatus, response};
 use super::repair::{RepairFetch, RepairStatus, Repairs, ShardRepairs};
 use super::replicas::{Change, FollowUp, Queues, Replicas};
 use super::table::PartitionTable;
@@ -22,7 +22,8 @@ use crate::backup::stream::BackupStream;
 use crate::io::{Now, Timer};
 use crate::metadata::MetadataImage;
 use crate::store::Storage;
-use tiering::request::{Failure, Response};
+use tiering::request::Failure;
+use tiering::task::Reply;
 
 /// The features' state. The core may read some of it, but changes it only through their machines.
 #[derive(Debug)]
@@ -44,6 +45,7 @@ impl<C> Features<C> {
     #[inline]
     pub(super) fn next_remote_deadline(&self, bucket: &BucketLink, table: &PartitionTable<C>, now: Now) -> u64 {
         let write_ms = self.tiering.next_deadline(bucket, table).min(self.backup.next_deadline());
+        let write_ms = write_ms.min(bucket.next_denial_ms());
         write_ms.max(now.mono_ms).min(self.reads.next_deadline())
     }
 
@@ -155,18 +157,21 @@ impl<S: Storage> Partitions<S> {
     }
 
     /// Passes a result of the tiering service to the sender of its request.
-    pub(crate) fn handle_remote_result(&mut self, now: Now, ticket: u64, result: Result<Response, Failure>) {
+    pub(crate) fn handle_remote_reply(&mut self, now: Now, ticket: u64, result: Result<Reply, Failure>) {
         let Some((call, key)) = self.bucket.complete(ticket, result.as_ref().err(), now.mono_ms) else { return };
         match call {
-            RemoteCall::Tiering(call) => self.with_tiering(|tiering| tiering.handle_result(call, key, result)),
+            RemoteCall::Tiering(call) => {
+                self.with_tiering(|tiering| tiering.handle_result(call, key, response(result)))
+            }
             RemoteCall::Read(call) => {
                 // A search that the result continues may queue another lookup.
-                self.with_tier_reads(|reads| reads.handle_result(call, result));
+                self.with_tier_reads(|reads| reads.handle_result(call, response(result)));
                 self.with_tier_reads(|reads| reads.send_lookups());
             }
-            RemoteCall::Backup(call) => self.with_backup(|backup| backup.handle_result(now, call, &result)),
+            RemoteCall::Backup(call) => self.with_backup(|backup| backup.handle_result(now, call, result)),
             RemoteCall::DeleteTopic => self.bucket.topic_deletion = Some(result.map(drop)),
-            RemoteCall::RestorePoint => self.bucket.restore_point = Some(result),
+            RemoteCall::RestorePoint => self.bucket.restore_point = Some(response(result)),
+            RemoteCall::History => self.bucket.renewal = Some(result),
         }
     }
 

@@ -95,6 +95,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.permits_expiry = self.image.permits_expiry();
         self.partitions.producer_memory.expiration_ms = self.image.layers().broker_parsed("producer.id.expiration.ms");
         self.partitions.bucket.stream_interval_ms = self.image.stream_interval_ms(self.shard_count);
+        self.partitions.bucket.apply_image(&self.image, self.now.mono_ms);
         self.partitions.apply_remote_settings(self.has_image.then_some(&*old), &self.image);
         self.apply_partition_changes(&old, changes);
 

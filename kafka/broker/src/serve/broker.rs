@@ -357,6 +357,7 @@ impl<S: Storage> Broker<S> {
         self.audit.handle_timers(self.now.mono_ms);
 
         self.partitions.evict_producers(self.now);
+        self.deny_remote_requests();
         self.partitions.drive_remote(self.now);
         self.retry_blocked();
         self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));

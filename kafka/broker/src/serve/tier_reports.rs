@@ -25,6 +25,7 @@ impl<S: Storage> Broker<S> {
         report.pending_upload_bytes = stats.pending_upload_bytes;
         report.set_aside_bytes = stats.set_aside_bytes;
         report.disk_full_in_ms = self.cluster.disk_full_in_ms();
+        report.directory = self.image.bucket_directory().map(str::to_owned);
         report.backup = self.image.backup_status(self.now.wall_ms);
         report
     }
@@ -60,6 +61,10 @@ impl<S: Storage> Broker<S> {
 
         let mut report = self.tier_report();
         report.partitions = self.partitions.tiering_status().describe_tiers(scope);
+        if scope == Scope::AllTopics {
+            let tiered = self.image.topics().filter(|topic| is_tiered(&topic.overrides));
+            report.tiered_partition_count = tiered.map(|topic| topic.partitions.len()).sum();
+        }
         Ok(report)
     }
 }

@@ -114,6 +114,9 @@ pub trait LogStorage<Route = Direct> {
 
     // Tiered storage
 
+    /// Keeps retention from deleting the records at and above `offset`, which the backup still needs.
+    fn set_backup_hold(&mut self, log: LogId, offset: Option<i64>);
+
     /// With an offset, the log's retention is local retention, and deletes nothing at or above it.
     /// [`StorageEvent::UploadHoldReached`](super::StorageEvent::UploadHoldReached) reports when only that keeps a
     /// segment. A log opens without a hold.

@@ -26,6 +26,7 @@ use tiering::clock::Clock;
 use tiering::memory::MemoryBucket;
 use tiering::request::{Failure, Operation, Port, Request, Response};
 use tiering::service::Service;
+use tiering::task::{Reply, Task};
 
 const NANOS_PER_MS: u64 = 1_000_000;
 
@@ -69,8 +70,8 @@ impl ServiceHost {
 
     /// Gives a shard its port. `waker` is that of the shard's driver.
     pub(crate) fn attach(&self, shard: &mut Shard<Direct>, waker: Arc<dyn engine::io::Waker>) {
-        let port =
-            SimPort { service: self.service.clone(), tasks: Rc::clone(&self.tasks), results: Rc::default(), waker };
+        let (service, tasks, (results, replies)) = (self.service.clone(), Rc::clone(&self.tasks), Default::default());
+        let port = SimPort { service, tasks, results, replies, waker };
         node::internal::attach_bucket(shard, Box::new(port), self.upload_bytes, self.cache_bytes);
     }
 
@@ -91,12 +92,13 @@ impl ServiceHost {
     }
 }
 
-type Results = VecDeque<(u64, Result<Response, Failure>)>;
+type Results<T> = VecDeque<(u64, Result<T, Failure>)>;
 
 struct SimPort {
     service: Service,
     tasks: Rc<Tasks>,
-    results: Rc<RefCell<Results>>,
+    results: Rc<RefCell<Results<Response>>>,
+    replies: Rc<RefCell<Results<Reply>>>,
     waker: Arc<dyn engine::io::Waker>,
 }
 
@@ -115,6 +117,23 @@ impl Port for SimPort {
 
     fn poll(&mut self) -> Option<(u64, Result<Response, Failure>)> {
         self.results.borrow_mut().pop_front()
+    }
+
+    fn submit_task(&mut self, ticket: u64, task: Task) {
+        tracing::info!("tiering task {ticket}: {:.400}", format!("{task:?}"));
+        let (reply, replies, waker) =
+            (self.service.handle_task(task), Rc::clone(&self.replies), Arc::clone(&self.waker));
+        self.tasks.running.borrow().push(Box::pin(async move {
+            let result = reply.await;
+            tracing::info!("tiering reply {ticket}: {:.400}", format!("{result:?}"));
+            replies.borrow_mut().push_back((ticket, result));
+            engine::io::Waker::wake(&*waker);
+        }));
+        self.tasks.is_woken.0.store(true, Ordering::Relaxed);
+    }
+
+    fn poll_task(&mut self) -> Option<(u64, Result<Reply, Failure>)> {
+        self.replies.borrow_mut().pop_front()
     }
 
     fn next_deadline_ms(&self) -> Option<u64> {

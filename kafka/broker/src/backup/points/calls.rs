@@ -4,7 +4,7 @@ use super::Context;
 use crate::cluster::links::{Call, Channel, IN_PROCESS, Outcome};
 use crate::io::LeaderEpoch;
 use crate::metadata::MetadataImage;
-use crate::partition::list_offsets::{BACKED_UP_END, LATEST};
+use crate::partition::list_offsets::{BACKED_UP_END, EARLIEST, LATEST};
 use crate::region::error_name;
 use crate::region::sample::{list_ends, listed_offsets};
 use crate::{Chunk, PartitionKey};
@@ -37,6 +37,7 @@ pub(super) enum CallKind {
 /// An offset that every partition's leader knows.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Listing {
+    LogStart,
     LastStable,
     HighWatermark,
     BackedUpEnd,
@@ -83,6 +84,7 @@ impl Calls {
     pub(super) fn list(&mut self, cx: &mut Context<'_>, listing: Listing, is_wanted: &dyn Fn(PartitionKey) -> bool) {
         for (leader, partitions) in by_leader(cx.image, is_wanted) {
             let call = match listing {
+                Listing::LogStart => cx.list_call(&partitions, EARLIEST),
                 Listing::HighWatermark => cx.list_call(&partitions, LATEST),
                 Listing::BackedUpEnd => cx.list_call(&partitions, BACKED_UP_END),
                 Listing::LastStable => {

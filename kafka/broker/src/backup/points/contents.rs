@@ -1,6 +1,6 @@
 //! Turns a sample and a metadata image into the checkpoint and the snapshot of a restore point.
 
-use super::calls::leaders;
+use super::calls::{Offsets, leaders};
 use super::sampler::Sample;
 use crate::PartitionKey;
 use crate::config::resource::ResourceType;
@@ -12,6 +12,7 @@ use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use tiering::backup::{Checkpoint, GroupCheckpoint, GroupOffset, PartitionCheckpoint, Snapshot};
+use tiering::past::LogPosition;
 
 /// What `sample` lacks, because it has not waited for a partition or a coordinator, is taken from the `previous` checkpoint.
 pub(super) fn checkpoint(image: &MetadataImage, sample: &Sample, previous: &Checkpoint) -> Checkpoint {
@@ -32,6 +33,16 @@ pub(super) fn checkpoint(image: &MetadataImage, sample: &Sample, previous: &Chec
     groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
 
     Checkpoint { partitions: partitions.into_values().collect(), groups }
+}
+
+/// A log that begins at 0 under its first leader needs no entry.
+pub(super) fn positions(image: &MetadataImage, log_starts: &Offsets) -> Vec<LogPosition> {
+    let by_key = image.partitions().map(|it| (key_of(it.topic_id.0, it.partition_id), it.leader_epoch)).collect_map();
+    let positions = by_key.into_iter().map(|(key, leader_epoch)| {
+        let log_start = log_starts.get(&key).copied().unwrap_or(-1);
+        LogPosition { topic_id: key.topic.0, index: key.index, leader_epoch, log_start }
+    });
+    positions.filter(|it| (it.leader_epoch, it.log_start) != (0, 0)).collect()
 }
 
 /// Topics that were deleted up to `purged_ms` are left out, so that their objects may go.

@@ -17,11 +17,16 @@ use crate::config::snapshot_cipher::SnapshotCipher;
 use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::MetadataImage;
-use crate::metadata::backup::{CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, RUNNING, SINCE_MS, TAKEN_MS};
+use crate::metadata::backup::{
+    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS,
+};
+use crate::partition::remote::Outgoing;
 use sampler::{Sample, Sampler};
 use std::sync::Arc;
 use tiering::backup::{self as bucket, Checkpoint, Denial, NewPoint, Operation, Snapshot, Writer};
+use tiering::past::{LogPosition, Window};
 use tiering::request::{Failure, Request, Response};
+use tiering::task::Task;
 
 type Context<'a> = crate::region::context::Context<'a, SampleCall>;
 
@@ -29,6 +34,11 @@ type Context<'a> = crate::region::context::Context<'a, SampleCall>;
 const RETRY_MS_MAX: u64 = 5_000;
 /// The pause before the metadata is checked again, if it does not allow a write yet.
 const RECHECK_MS: u64 = 200;
+/// Old restore points are deleted so many times per window, because that lists them all.
+const SWEEPS_PER_WINDOW: u64 = 100;
+
+const PURGING: &str = "a purge is under way, so there are no earlier restore points. If `ringlog restore --purge` was \
+                       interrupted, run it again";
 
 /// Calling order: [`RestorePoints::handle_response`] or [`RestorePoints::handle_result`], then
 /// [`RestorePoints::drive`], then [`RestorePoints::poll_request`].
@@ -40,7 +50,7 @@ pub(crate) struct RestorePoints {
     run: u64,
     /// The run whose write is in flight. Even a new term waits for it, so that restore points are written in order.
     writing: Option<u64>,
-    outbox: Option<Request>,
+    outbox: Option<Outgoing>,
     /// Parsed once per image.
     settings: Option<BackupSettings>,
     /// It outlives terms, because it has the derived key.
@@ -50,6 +60,8 @@ pub(crate) struct RestorePoints {
 #[derive(Debug)]
 struct Term {
     controller_epoch: LeaderEpoch,
+    /// The history's directory in the bucket.
+    directory: Arc<str>,
     /// When the head is next written even without a new restore point, in monotonic milliseconds.
     due_ms: u64,
     /// Present once this controller has taken over the head.
@@ -67,6 +79,8 @@ struct Running {
     next: Option<Point>,
     /// The round that the bucket has reached.
     round: u64,
+    /// The start of the window when the restore points before it were last deleted.
+    swept_ms: i64,
 }
 
 #[derive(Debug)]
@@ -76,6 +90,7 @@ struct Point {
     purged_ms: i64,
     checkpoint: Arc<Checkpoint>,
     snapshot: Arc<Snapshot>,
+    positions: Vec<LogPosition>,
     round: Option<u64>,
     shortfall: Option<String>,
 }
@@ -93,7 +108,7 @@ impl RestorePoints {
     }
 
     /// The next request to the bucket. Its result goes to [`RestorePoints::handle_result`].
-    pub(crate) fn poll_request(&mut self) -> Option<Request> {
+    pub(crate) fn poll_request(&mut self) -> Option<Outgoing> {
         self.outbox.take()
     }
 
@@ -113,10 +128,12 @@ impl RestorePoints {
             return stop(cx, Some(reason));
         }
 
-        self.term.take_if(|term| term.controller_epoch != controller_epoch);
+        let directory = cx.image.bucket_directory().unwrap_or_default();
+        self.term.take_if(|term| term.controller_epoch != controller_epoch || *term.directory != *directory);
         if self.term.is_none() {
             self.run += 1;
-            self.term = Some(Box::new(Term { controller_epoch, due_ms: 0, running: None }));
+            self.term =
+                Some(Box::new(Term { controller_epoch, directory: directory.into(), due_ms: 0, running: None }));
         }
         if self.writing.is_none() {
             self.sample(cx, settings, timer);
@@ -137,7 +154,8 @@ impl RestorePoints {
 
     pub(crate) fn handle_result(&mut self, cx: &mut Context<'_>, result: Result<Response, Failure>) {
         let is_current = self.writing.take() == Some(self.run);
-        let Some(term) = self.term.as_mut().filter(|_| is_current) else { return };
+        let directory = cx.image.bucket_directory().unwrap_or_default();
+        let Some(term) = self.term.as_mut().filter(|term| is_current && *term.directory == *directory) else { return };
         let settings = BackupSettings::resolve(cx.image.layers());
         term.due_ms = cx.now.mono_ms + heartbeat_ms(settings);
 
@@ -149,7 +167,7 @@ impl RestorePoints {
             Ok(bucket::Outcome::Begun(previous)) => {
                 self.run += 1;
                 let (sampler, previous) = (Sampler::new(self.run), Arc::new(previous.unwrap_or_default()));
-                term.running = Some(Running { sampler, previous, written: None, next: None, round: 0 });
+                term.running = Some(Running { sampler, previous, written: None, next: None, round: 0, swept_ms: 0 });
                 handle_begun(cx);
             }
             Ok(bucket::Outcome::Written) => term.running.iter_mut().for_each(|it| it.handle_written(cx, settings)),
@@ -188,8 +206,7 @@ impl RestorePoints {
         term.due_ms = timer.after(RECHECK_MS);
         let Some(backup_id) = prepare(cx) else { return };
         let image = cx.image;
-        let (Some(cluster_id), Some(password)) = (image.cluster_id(), config::password(&image.settings().statics))
-        else {
+        let Some(password) = config::password(&image.settings().statics).filter(|_| !term.directory.is_empty()) else {
             return;
         };
 
@@ -206,7 +223,13 @@ impl RestorePoints {
             now_ms: cx.now.wall_ms,
             interval_ms: heartbeat_ms(settings),
         };
-        self.outbox = Some(Request::RestorePoint { cluster_id: cluster_id.into(), writer, operation });
+        let directory = Arc::clone(&term.directory);
+        self.outbox = Some(if image.has_histories() {
+            let window = term.running.as_mut().map(|running| running.window(image, settings)).unwrap_or_default();
+            Outgoing::Task(Task::RestorePoint { directory, writer, operation, window })
+        } else {
+            Outgoing::Request(Request::RestorePoint { cluster_id: directory, writer, operation })
+        });
         self.writing = Some(self.run);
     }
 }
@@ -221,6 +244,16 @@ impl Running {
             snapshot: written.is_none_or(|it| it.snapshot != next.snapshot).then(|| Arc::clone(&next.snapshot)),
             cipher,
         })
+    }
+
+    fn window(&mut self, image: &MetadataImage, settings: BackupSettings) -> Window {
+        let Some(next) = &self.next else { return Window::default() };
+        let is_sweep_due = image.backup_value(PURGING_SINCE_MS).is_some()
+            || next.purged_ms.abs_diff(self.swept_ms) >= settings.deleted_retention_ms / SWEEPS_PER_WINDOW;
+        if is_sweep_due {
+            self.swept_ms = next.purged_ms;
+        }
+        Window { positions: next.positions.clone(), start_ms: is_sweep_due.then_some(next.purged_ms) }
     }
 
     fn handle_written(&mut self, cx: &mut Context<'_>, settings: BackupSettings) {
@@ -245,14 +278,20 @@ impl Running {
 impl Point {
     fn of(cx: &Context<'_>, settings: BackupSettings, sample: Sample, previous: &Checkpoint) -> Point {
         let taken_ms = cx.now.wall_ms.saturating_sub_unsigned(cx.now.mono_ms - sample.checkpoint.started_ms);
-        let purged_ms = taken_ms.saturating_sub_unsigned(settings.deleted_retention_ms);
+        let is_purging = cx.image.backup_value(PURGING_SINCE_MS).is_some();
+        let window_ms = if is_purging { 0 } else { settings.deleted_retention_ms };
+
+        // What a purge or a shorter window has given up does not come back. A clock that was ahead has given up too much.
+        let given_up_ms = cx.image.backup_number(PURGED_MS).unwrap_or(i64::MIN).min(taken_ms);
+        let purged_ms = taken_ms.saturating_sub_unsigned(window_ms).max(given_up_ms);
         Point {
             taken_ms,
             purged_ms,
             checkpoint: Arc::new(contents::checkpoint(cx.image, &sample, previous)),
             snapshot: Arc::new(contents::snapshot(cx.image, purged_ms)),
+            positions: sample.positions,
             round: sample.round,
-            shortfall: sample.shortfall,
+            shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),
         }
     }
 }
@@ -307,7 +346,7 @@ fn stop(cx: &mut Context<'_>, reason: Option<&str>) {
 
     let since_ms = reason.map(|_| cx.image.backup_value(SINCE_MS).map_or(cx.now.wall_ms.to_string(), str::to_owned));
     change(cx, |plan| {
-        [PHASE, TAKEN_MS, PURGED_MS].into_iter().for_each(|key| plan.set_backup(key, None));
+        [PHASE, TAKEN_MS, PURGED_MS, PURGING_SINCE_MS].into_iter().for_each(|key| plan.set_backup(key, None));
         if since_ms.is_none() || plan.image().backup_value(SINCE_MS).is_none() {
             plan.set_backup(SINCE_MS, since_ms.as_deref());
         }
@@ -327,14 +366,14 @@ fn handle_begun(cx: &mut Context<'_>) {
 }
 
 fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
-    let cluster_id = cx.image.cluster_id().unwrap_or_default();
+    let cluster_id = cx.image.bucket_directory().unwrap_or_default();
     let (phase, problem) = match denial {
         Denial::OtherCluster => (
             cx.image.backup_value(PHASE).filter(|phase| *phase == CLAIMED),
             format!(
                 "the bucket has the backup of another cluster with the id {cluster_id}, so this cluster is not backed up. To \
                  restore it, start an empty cluster with another id and run `ringlog restore`. To keep both, give this cluster \
-                 another id or another {URL}. To discard it, delete backups/{cluster_id}/ and \
+                 another id or another {URL}, or run `ringlog restore --new-history`. To discard it, delete backups/{cluster_id}/ and \
                  {cluster_id}/journal/ in the bucket"
             ),
         ),

@@ -1,7 +1,7 @@
 //! Takes a [`Checkpoint`] of this cluster, and waits until the bucket has reached it.
 //!
 //! ```text
-//! baseline      last stable offsets ─► high watermarks
+//! baseline      log start offsets ─► last stable offsets ─► high watermarks
 //! checkpoint    group offsets ─► ongoing transactions ─► high watermarks              ◄─┐ until one
 //! positions     last stable offsets ─► open transactions ─► high watermarks           ──┘ is reached
 //! coverage      backed-up ends, until they have passed the positions' high watermarks
@@ -12,7 +12,7 @@
 
 use super::Context;
 use super::calls::{CallKind, Calls, Listing, Offsets, by_leader, leaders, partition_name};
-use super::groups;
+use super::{contents, groups};
 use crate::cluster::links::{Call, Outcome};
 use crate::io::Timer;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
@@ -23,6 +23,7 @@ use crate::{Chunk, PartitionKey};
 use protocol::btree::CollectBTree;
 use protocol::messages::{DescribeProducersResponse, ListTransactionsRequest, ListTransactionsResponse};
 use std::collections::{BTreeMap, BTreeSet};
+use tiering::past::LogPosition;
 
 /// The longest pause before a step is repeated, except that each partition adds a quarter of a millisecond.
 const PAUSE_MS_MAX: u64 = 1_000;
@@ -37,6 +38,8 @@ pub(super) struct Sample {
     pub(super) round: Option<u64>,
     /// How far the bucket must have each partition that has a leader.
     pub(super) high_watermarks: Offsets,
+    /// Where each log began, and who led it.
+    pub(super) positions: Vec<LogPosition>,
     /// The partitions with a stall that the checkpoint has not waited for.
     pub(super) waived: BTreeSet<PartitionKey>,
     /// What the checkpoint lacks, for the operator.
@@ -66,6 +69,7 @@ enum Stage {
     Idle {
         due_ms: u64,
     },
+    LogStarts,
     ScanStarts {
         round: u64,
     },
@@ -99,6 +103,7 @@ pub(super) struct Sampler {
     stage: Stage,
     /// When the current baseline was begun.
     started_ms: u64,
+    log_starts: Offsets,
     baseline: Baseline,
     checkpoint: Checkpoint,
     positions: Positions,
@@ -134,6 +139,12 @@ impl Sampler {
             self.stage = match std::mem::take(&mut self.stage) {
                 Stage::Start | Stage::Idle { .. } => {
                     (self.started_ms, self.pending) = (now_ms, Pending::default());
+                    let keeps_points = cx.image.has_histories();
+                    self.calls.list(cx, Listing::LogStart, &|_| keeps_points);
+                    Stage::LogStarts
+                }
+                Stage::LogStarts => {
+                    self.log_starts = listed;
                     self.calls.list(cx, Listing::LastStable, &|_| true);
                     Stage::ScanStarts { round: cx.image.round().unwrap_or(0) }
                 }
@@ -317,7 +328,8 @@ impl Sampler {
         // partition, a restore would miss the markers of complete transactions there, and revoke them everywhere else.
         let Baseline { round, bounds, offline } = std::mem::take(&mut self.baseline);
         let (round, bounds) = if offline.is_subset(&waived) { (Some(round), bounds) } else { Default::default() };
-        Some(Sample { checkpoint, bounds, round, high_watermarks, waived, shortfall })
+        let positions = contents::positions(image, &self.log_starts);
+        Some(Sample { checkpoint, bounds, round, high_watermarks, positions, waived, shortfall })
     }
 
     /// A broker's refusal explains more than its effect.
@@ -370,7 +382,6 @@ impl Awaited {
 
 #[cfg(test)]
 mod tests {
-    use super::super::contents;
     use super::*;
     use crate::metadata::record;
     use protocol::Uuid;

@@ -42,6 +42,11 @@ const COLLECTION_INTERVALS: u64 = 30;
 /// often start together.
 const FIRST_COLLECTION_INTERVALS: u64 = 240;
 
+/// Retention waits for a record to reach the bucket for so many intervals, but at least this long. An outage must not fill
+/// the disks.
+const HOLD_INTERVALS: u64 = 10;
+const HOLD_MS_MIN: u64 = 60_000;
+
 /// See the module comment. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct BackupStream {
@@ -57,6 +62,8 @@ pub(crate) struct BackupStream {
     next_interval_ms: u64,
     /// The partitions that have not reached their targets. Each read moves one to the back.
     backlog: VecDeque<PartitionKey>,
+    /// The next interval writes an object even without changes.
+    needs_object: bool,
     /// A failure was logged, and no object was written since.
     is_paused: bool,
 }
@@ -159,6 +166,31 @@ impl BackupStream {
     /// See [`Track::backed_up_end`].
     pub(crate) fn backed_up_end(&self, key: PartitionKey, leader_epoch: i32) -> Option<i64> {
         self.tracks.get(&key).filter(|track| track.leader_epoch() == leader_epoch)?.backed_up_end()
+    }
+
+    /// Retention must keep the records of a led partition from this offset on, because the bucket lacks them.
+    pub(crate) fn retention_hold(&self, key: PartitionKey, now_ms: u64, interval_ms: u64) -> Option<i64> {
+        let Some(track) = self.tracks.get(&key) else { return Some(0) };
+        let wait_ms = interval_ms.saturating_mul(HOLD_INTERVALS).max(HOLD_MS_MIN);
+        let has_waited = track.behind_since_ms().is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= wait_ms);
+        (!has_waited).then(|| track.backed_up_end().unwrap_or(0))
+    }
+
+    /// The partitions that the stream has.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = PartitionKey> {
+        self.tracks.keys().copied()
+    }
+
+    /// The stream's newest object may have deleted records, and can go only once another follows it.
+    pub(crate) fn require_object(&mut self) {
+        (self.needs_object, self.is_awake) = (true, true);
+    }
+
+    /// Retired objects await their deletion, so another collection is due even if nothing is written.
+    pub(crate) fn require_collection(&mut self) {
+        if let Some(stream) = &mut self.cursor {
+            stream.has_written |= !self.tracks.is_empty();
+        }
     }
 
     /// For how long the oldest committed record that the bucket lacks has been waiting.
@@ -317,9 +349,10 @@ impl BackupStream {
 
     /// `None` if there is nothing to write.
     fn finish_object(&mut self, draft: Draft, now: Now, limits: Limits) -> Option<NewObject> {
-        let has_changes =
-            !self.tracks.is_empty() && (!draft.is_empty() || self.tracks.values().any(Track::has_changes));
+        let has_changes = !self.tracks.is_empty()
+            && (self.needs_object || !draft.is_empty() || self.tracks.values().any(Track::has_changes));
         let Some(stream) = self.cursor.as_mut().filter(|_| has_changes) else {
+            self.needs_object = false;
             self.end_object();
             return None;
         };
@@ -340,6 +373,7 @@ impl BackupStream {
     fn handle_written(&mut self, now_ms: u64) {
         assert!(matches!(self.phase, Phase::Writing), "one object is in flight at a time");
         self.tracks.values_mut().for_each(|track| track.handle_written(now_ms));
+        self.needs_object = false;
         if let Some(stream) = &mut self.cursor {
             stream.has_written |= !self.tracks.is_empty();
         }
@@ -356,7 +390,7 @@ impl BackupStream {
 
     fn end_object(&mut self) {
         self.phase = Phase::Idle;
-        self.is_awake = self.tracks.values().any(Track::has_work);
+        self.is_awake = self.needs_object || self.tracks.values().any(Track::has_work);
     }
 
     /// `stream_count` is `None` after a failure, and the collection is then repeated.

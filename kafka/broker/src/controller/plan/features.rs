@@ -4,8 +4,8 @@ use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
 use crate::metadata::features::{
-    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES, RINGLOG_VERSION,
-    TIERED_STORAGE_SINCE,
+    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, HISTORY_SINCE, KRAFT_VERSION, RECORD_CHANGES,
+    RINGLOG_VERSION, TIERED_STORAGE_SINCE,
 };
 use crate::metadata::record::{self, METADATA_VERSION};
 use protocol::ErrorCode;
@@ -50,8 +50,8 @@ impl Plan {
                 }
             }
 
-            if self.image.begins_with_tiered_storage() || self.image.begins_with_schemas() {
-                self.push_level(RINGLOG_VERSION, TIERED_STORAGE_SINCE);
+            if let Some(level) = self.image.first_ringlog_version() {
+                self.push_level(RINGLOG_VERSION, level);
             }
             self.add_kafkas_first_users();
         }
@@ -119,7 +119,10 @@ impl Plan {
 
     /// Checks that a supported level can be reached from the current one.
     fn check_move(&self, name: &str, level: i16, direction: Direction) -> Result<(), String> {
-        let in_use = || self.tiering_prevents_level(level).or_else(|| self.schemas_prevent_level(level));
+        let in_use = || {
+            let reason = self.tiering_prevents_level(level).or_else(|| self.schemas_prevent_level(level));
+            reason.or_else(|| self.history_prevents_level(level))
+        };
         if let Some(reason) = (name == RINGLOG_VERSION).then(in_use).flatten() {
             return Err(reason);
         }
@@ -155,6 +158,9 @@ impl Plan {
         self.push(record::feature(name, level));
         if name == RINGLOG_VERSION {
             self.follow_ringlog_version();
+        }
+        if name == RINGLOG_VERSION && level < HISTORY_SINCE {
+            self.forget_history();
         }
         if name == RINGLOG_VERSION && level < TIERED_STORAGE_SINCE {
             self.forget_tiered_topics();

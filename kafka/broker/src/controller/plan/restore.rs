@@ -14,6 +14,7 @@ use crate::metadata::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC, recovery};
 use protocol::ErrorCode;
 use protocol::metadata_record::MetadataRecord;
 use security::printable;
+use tiering::keys;
 
 impl Plan {
     /// Plans one step. The caller has authorized it.
@@ -71,8 +72,13 @@ impl Plan {
         if self.image.region_role() != RegionRole::First {
             return Err(refusal("the cluster is one of two regions; restore into a new one"));
         }
-        if self.image.cluster_id() == Some(source) {
+        // A restore to an earlier time names that after the directory.
+        let directory = source.rsplit_once(" at ").map_or(source, |(directory, _)| directory);
+        if self.image.cluster_id() == Some(keys::cluster_id_of(directory)) {
             return Err(refusal("the cluster has the id of the old one; format it with a new cluster id"));
+        }
+        if self.image.bucket_directory() != self.image.cluster_id() {
+            return Err(refusal("the cluster has an earlier history in the bucket; restore into a new one"));
         }
         if !(0..GENERATION_MAX).contains(&old_generation) {
             return Err(refusal(format!("no region generation follows {old_generation}")));

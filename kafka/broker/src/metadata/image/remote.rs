@@ -2,7 +2,8 @@
 
 use super::{MetadataImage, TopicImage};
 use crate::config::remote::{self, EVER_TIERED, RemoteSettings, RemoteTopicConfig};
-use crate::metadata::features::RINGLOG_BUCKET;
+use crate::metadata::backup::PURGING_SINCE_MS;
+use crate::metadata::features::{HISTORY_SINCE, RINGLOG_BUCKET, TIERED_STORAGE_SINCE};
 use protocol::Uuid;
 
 impl TopicImage {
@@ -26,14 +27,18 @@ impl MetadataImage {
 
     /// This broker's tiered storage settings. They are parsed on each call.
     pub(crate) fn remote_settings(&self) -> RemoteSettings {
-        RemoteSettings { backup_id: self.running_backup(), ..RemoteSettings::resolve(self.layers()) }
+        let purging_since_ms = self.backup_number(PURGING_SINCE_MS);
+        RemoteSettings { backup_id: self.running_backup(), purging_since_ms, ..RemoteSettings::resolve(self.layers()) }
     }
 
-    /// Whether a new metadata log with these topics begins at the `ringlog.version` of tiered storage. A new cluster with
+    /// The `ringlog.version` at which a new metadata log with these topics begins, if it is above 0. A new cluster with
     /// a bucket has nothing to roll back to, and rebuilt metadata may have tiered topics already.
-    pub(crate) fn begins_with_tiered_storage(&self) -> bool {
-        (self.topic_count() == 0 && remote::has_bucket(&self.settings.statics))
-            || self.topics().any(|topic| remote::is_tiered(&topic.overrides))
+    pub(crate) fn first_ringlog_version(&self) -> Option<i16> {
+        if self.topic_count() == 0 && remote::has_bucket(&self.settings.statics) {
+            return Some(HISTORY_SINCE);
+        }
+        let is_needed = self.topics().any(|topic| remote::is_tiered(&topic.overrides)) || self.begins_with_schemas();
+        is_needed.then_some(TIERED_STORAGE_SINCE)
     }
 
     /// Whether a broker has a bucket.

@@ -1,4 +1,4 @@
-//! One shard's view of the bucket's health, from the results of its requests. Nothing polls the bucket.
+//! One shard's view of the bucket's health, from the results of its requests.
 //!
 //! An outage ends with a successful request, but a read does not end one that a write caused: with read-only
 //! credentials, successful reads and failed writes alternate. An outage also ends once nothing has failed for a while,
@@ -6,6 +6,7 @@
 
 use tiering::journal::JournalRequest;
 use tiering::request::{Failure, Operation, Request};
+use tiering::task::Task;
 
 /// An outage expires after this time without a failure. It exceeds a read's timeout plus the longest backoff.
 const OUTAGE_EXPIRY_MS: u64 = 120_000;
@@ -27,6 +28,11 @@ pub(super) enum Access {
 }
 
 impl Access {
+    /// A renewal is too small to show that uploads work, so it counts as a read.
+    pub(super) fn of_task(task: &Task) -> Access {
+        if matches!(task, Task::RestorePoint { .. }) { Access::Write } else { Access::Read }
+    }
+
     pub(super) fn of(request: &Request) -> Access {
         match request {
             Request::Partition(_, Operation::Append { .. } | Operation::Rewrite { .. } | Operation::Trim { .. })

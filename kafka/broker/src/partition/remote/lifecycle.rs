@@ -65,12 +65,13 @@ impl<S: Storage> Tiering<'_, S> {
             self.bucket.register(key, &id, self.replicas.now_ms);
             Box::new(RemoteLog::new(id.clone(), config, StateFile::default()))
         });
-        // Stale metadata may have lacked the id. Requests under the old one still find their replica.
+        // Stale metadata may have lacked the id, or a new history has begun. Requests under the old one still find their replica.
         if remote.id != id {
             self.bucket.by_remote_id.remove(&remote.id);
             self.bucket.by_remote_id.insert(id.clone(), key);
-            remote.id = id;
-            self.state.leaders.forget(key);
+            (remote.id, remote.confirmed_end) = (id, Offset(0));
+            remote.check.upload_wait.forget_read();
+            self.state.leaders.restart(key, self.replicas.now_ms);
         }
         let old = std::mem::replace(&mut remote.config, config);
         partition.record_tiered_at(image.version());
@@ -99,7 +100,13 @@ impl<S: Storage> Tiering<'_, S> {
     ) -> BTreeSet<PartitionKey> {
         let mut keys = std::mem::take(&mut self.state.awaiting_metadata);
         if old.is_none_or(|old| !image.has_same_broker_configs(old)) {
-            self.bucket.settings = image.remote_settings();
+            let before = std::mem::replace(&mut self.bucket.settings, image.remote_settings());
+            if old.is_some_and(|old| old.bucket_directory() != image.bucket_directory()) {
+                self.backup.stop();
+            }
+            if self.bucket.settings.purging_since_ms > before.purging_since_ms {
+                self.backup.require_object();
+            }
             self.apply_copy_quota(image);
             keys.extend(self.bucket.replicas.keys());
             if self.bucket.settings.backup_id.is_some() {
@@ -191,7 +198,7 @@ fn is_really_disabled(enabled_at: i64, metadata_offset: i64, was_ever_tiered: bo
 }
 
 fn name_in_bucket(image: &MetadataImage, key: PartitionKey, topic: &TopicImage) -> RemotePartition {
-    let cluster_id = image.cluster_id().unwrap_or_default().into();
+    let cluster_id = image.bucket_directory().unwrap_or_default().into();
     RemotePartition {
         topic: RemoteTopic { cluster_id, name: Arc::clone(&topic.name), id: topic.remote_id().0 },
         index: key.index,

@@ -1,13 +1,17 @@
 //! One shard's exchange of requests and results with the tiering service.
 
 use super::TieringCall;
+use super::gate::{Gate, Need};
 use super::health::{Access, BucketHealth};
 use super::read::ReadCall;
 use crate::backup::stream::StreamCall;
 use crate::config::remote::RemoteSettings;
+use crate::metadata::MetadataImage;
 use crate::partition::PartitionKey;
 use std::collections::{BTreeMap, VecDeque};
-use tiering::request::{Failure, RemotePartition, Request, Response};
+use tiering::backup;
+use tiering::request::{Failure, Operation, RemotePartition, Request, Response};
+use tiering::task::{Reply, Task};
 
 /// The purpose of a request to the tiering service. It is returned with the result.
 #[derive(Debug)]
@@ -19,6 +23,38 @@ pub(crate) enum RemoteCall {
     DeleteTopic,
     /// Its result goes to [`BucketLink::restore_point`].
     RestorePoint,
+    /// Its result goes to [`BucketLink::renewal`].
+    History,
+}
+
+/// Either kind of request to the tiering service.
+#[derive(Debug)]
+pub(crate) enum Outgoing {
+    Request(Request),
+    Task(Task),
+}
+
+impl Outgoing {
+    fn need(&self) -> Need {
+        match self {
+            Outgoing::Request(Request::Probe { .. })
+            | Outgoing::Request(Request::Partition(
+                _,
+                Operation::Read { .. } | Operation::ReadRun { .. } | Operation::FindTimestamp { .. },
+            ))
+            | Outgoing::Task(Task::RenewHistory(_)) => Need::Nothing,
+            Outgoing::Task(Task::RestorePoint { operation: backup::Operation::Begin, .. }) => Need::HistoryIfBegun,
+            Outgoing::Request(_) | Outgoing::Task(_) => Need::History,
+        }
+    }
+}
+
+/// The result of a [`Request`].
+pub(crate) fn response(result: Result<Reply, Failure>) -> Result<Response, Failure> {
+    match result? {
+        Reply::Response(response) => Ok(response),
+        _ => Err(Failure::Corrupt("the reply does not match the request".to_owned())),
+    }
 }
 
 /// The memory that one shard may use for tiered storage.
@@ -47,6 +83,11 @@ pub(crate) struct BucketLink {
     pub(crate) topic_deletion: Option<Result<(), Failure>>,
     /// The result of a [`RemoteCall::RestorePoint`], until the broker takes it.
     pub(crate) restore_point: Option<Result<Response, Failure>>,
+    /// The result of a [`RemoteCall::History`], until the broker takes it.
+    pub(crate) renewal: Option<Result<Reply, Failure>>,
+    /// See [`MetadataImage::window_start_ms`].
+    pub(crate) window_start_ms: Option<i64>,
+    pub(crate) gate: Gate,
     /// The version of the metadata whose brokers the tiering service was last given.
     pub(crate) members_version: Option<i64>,
     /// The open partitions that have a remote tier, each with the number that distinguishes it from its predecessors.
@@ -57,6 +98,12 @@ pub(crate) struct BucketLink {
     /// Since when `replicas` has not been empty, in monotonic milliseconds.
     pub(super) first_replica_ms: u64,
     outbox: VecDeque<(u64, Request)>,
+    task_outbox: VecDeque<(u64, Task)>,
+    /// What the gate has not admitted yet, in order, with its ticket and since when.
+    held: VecDeque<(u64, Outgoing, u64)>,
+    /// The directory that the held requests are for, and the tickets of those that were for an earlier one.
+    directory: String,
+    obsolete: Vec<u64>,
     /// By ticket.
     in_flight: BTreeMap<u64, InFlight>,
     last_ticket: u64,
@@ -74,25 +121,83 @@ struct InFlight {
 impl BucketLink {
     /// Queues a request for the tiering service. The node must have a bucket, or no result ever arrives.
     pub(crate) fn send(&mut self, request: Request, call: RemoteCall, now_ms: u64) {
-        let key = match &request {
-            Request::Partition(id, _) => self.by_remote_id.get(id).copied(),
-            Request::Probe { .. }
-            | Request::Journal(_)
-            | Request::RestorePoint { .. }
-            | Request::DeleteTopic { .. } => None,
+        self.send_any(Outgoing::Request(request), call, now_ms);
+    }
+
+    /// As [`BucketLink::send`].
+    pub(crate) fn send_task(&mut self, task: Task, call: RemoteCall, now_ms: u64) {
+        self.send_any(Outgoing::Task(task), call, now_ms);
+    }
+
+    /// As [`BucketLink::send`].
+    pub(crate) fn send_any(&mut self, outgoing: Outgoing, call: RemoteCall, now_ms: u64) {
+        let key = match &outgoing {
+            Outgoing::Request(Request::Partition(id, _)) => self.by_remote_id.get(id).copied(),
+            Outgoing::Request(_) | Outgoing::Task(_) => None,
         };
         let replica = key.and_then(|key| Some((key, *self.replicas.get(&key)?)));
 
-        let access = Access::of(&request);
+        let access = match &outgoing {
+            Outgoing::Request(request) => Access::of(request),
+            Outgoing::Task(task) => Access::of_task(task),
+        };
         self.health.handle_sent(access, now_ms);
         self.last_ticket += 1;
         self.in_flight.insert(self.last_ticket, InFlight { call, access, replica });
-        self.outbox.push_back((self.last_ticket, request));
+        self.route(self.last_ticket, outgoing, now_ms);
+    }
+
+    /// Takes what changes with each restore point and each renewal from a new image.
+    pub(crate) fn apply_image(&mut self, image: &MetadataImage, now_ms: u64) {
+        // A request for the last history's directory must not pass once the next one's gate opens.
+        let directory = image.bucket_directory().unwrap_or_default();
+        if self.directory != directory {
+            directory.clone_into(&mut self.directory);
+            self.obsolete.extend(self.held.drain(..).map(|(ticket, ..)| ticket));
+        }
+
+        self.window_start_ms = image.window_start_ms();
+        self.gate.apply_image(image, now_ms);
+        for (ticket, outgoing, since_ms) in std::mem::take(&mut self.held) {
+            self.route(ticket, outgoing, since_ms);
+        }
     }
 
     /// The next request for the tiering service, with its ticket.
     pub(crate) fn poll_request(&mut self) -> Option<(u64, Request)> {
         self.outbox.pop_front()
+    }
+
+    /// As [`BucketLink::poll_request`].
+    pub(crate) fn poll_task(&mut self) -> Option<(u64, Task)> {
+        self.task_outbox.pop_front()
+    }
+
+    /// The ticket of a request that will not be sent, and its result.
+    pub(crate) fn poll_denial(&mut self, now_ms: u64) -> Option<(u64, Failure)> {
+        if let Some(ticket) = self.obsolete.pop() {
+            return Some((ticket, Failure::Conflict));
+        }
+        let is_due = self.next_denial_ms() <= now_ms;
+        let (ticket, ..) = self.held.pop_front_if(|_| is_due)?;
+        Some((ticket, self.gate.denial()))
+    }
+
+    /// When [`BucketLink::poll_denial`] is due, in monotonic milliseconds.
+    #[inline]
+    pub(crate) fn next_denial_ms(&self) -> u64 {
+        let held_ms = self.held.front().map_or(u64::MAX, |(.., since_ms)| self.gate.deadline_ms(*since_ms));
+        if self.obsolete.is_empty() { held_ms } else { 0 }
+    }
+
+    fn route(&mut self, ticket: u64, outgoing: Outgoing, since_ms: u64) {
+        match outgoing {
+            _ if self.settings.has_bucket && !self.gate.admits(outgoing.need()) => {
+                self.held.push_back((ticket, outgoing, since_ms));
+            }
+            Outgoing::Request(request) => self.outbox.push_back((ticket, request)),
+            Outgoing::Task(task) => self.task_outbox.push_back((ticket, task)),
+        }
     }
 
     /// Ends a request. Returns its purpose, and its replica unless that has been removed or replaced since.

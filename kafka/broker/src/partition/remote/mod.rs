@@ -5,6 +5,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | [`link`] | The requests to the tiering service, which reads and the backup share |
+//! | [`gate`] | Which requests the cluster's history allows |
 //! | [`state`] | What a replica knows of the bucket, and when that is durable |
 //! | [`mod@file`] | The format of the remote state file |
 //! | [`lifecycle`] | Opening a tiered replica; enabling and disabling tiering |
@@ -21,6 +22,7 @@
 mod backoff;
 mod epochs;
 mod file;
+mod gate;
 mod health;
 pub(super) mod leader;
 mod lifecycle;
@@ -37,7 +39,7 @@ mod verify;
 
 pub(crate) use file::stored_log_start;
 pub use health::BucketFailure;
-pub(crate) use link::{BucketLink, RemoteCall, RemoteLimits};
+pub(crate) use link::{BucketLink, Outgoing, RemoteCall, RemoteLimits, response};
 pub use report::RemoteStats;
 pub(crate) use report::TieringStatus;
 pub(super) use restart::initial_snapshot;
@@ -164,9 +166,17 @@ impl<'a, S: Storage> Tiering<'a, S> {
         self.bucket.send(request, RemoteCall::Tiering(call), self.replicas.now_ms);
     }
 
+    /// This shard no longer backs the partition up, at least not from where it was.
+    fn retire_from_backup(&mut self, key: PartitionKey) {
+        self.backup.retire(key, self.replicas.now_ms);
+        if let Some(partition) = self.replicas.table.get(&key) {
+            self.replicas.store.set_backup_hold(partition.log, None);
+        }
+    }
+
     /// The replica is closed, or no longer has a remote tier.
     fn forget(&mut self, key: PartitionKey, id: &RemotePartition) {
-        self.backup.retire(key, self.replicas.now_ms);
+        self.retire_from_backup(key);
         self.bucket.unregister(key, id);
         self.state.awaiting_metadata.remove(&key);
         self.state.leaders.forget(key);

@@ -51,7 +51,8 @@ impl<S: Storage> TieringStatus<'_, S> {
     /// Why this shard cannot use the bucket, if it cannot.
     fn bucket_failure(&self) -> Option<BucketFailure> {
         if self.bucket.settings.has_bucket {
-            return self.bucket.health.failure(self.now_ms).cloned().or_else(|| self.held_uploads());
+            let failure = self.bucket.gate.failure().or(self.bucket.health.failure(self.now_ms));
+            return failure.cloned().or_else(|| self.held_uploads());
         }
         let mut replicas = self.bucket.replicas.keys().filter_map(|key| self.table.get(key));
         let is_needed = replicas.any(|partition| partition.tiered().is_some());
@@ -90,6 +91,7 @@ impl<S: Storage> TieringStatus<'_, S> {
 
             let mut tiers = PartitionTiers::default();
             (tiers.topic, tiers.partition) = (partition.name.to_string(), key.index);
+            tiers.remote_id = protocol::Uuid(remote.id().topic.id);
             tiers.local_bytes = self.store.size_bytes(partition.log);
             tiers.local_start = partition.client_visible_local_start().0;
             if let Some(summary) = remote.summary() {

@@ -4,6 +4,7 @@
 use super::controller_request::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
+use crate::controller::bucket_steps::BucketStep;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::controller::restore_steps::{RestorePurpose, RestoreStep};
 use crate::loggers::{LoggerError, Loggers};
@@ -56,7 +57,7 @@ pub(crate) fn decode<C: Chunk>(request: &Request<C>) -> Result<IncrementalAlterC
 }
 
 /// Plans all resources of a request. A rejected resource does not affect the others.
-pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mode) -> Planned {
+pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode: Mode) -> Planned {
     let (mut plan, mut loggers) = (planning.controller.plan(), planning.loggers.clone());
     let mut occurrences: HashMap<(i8, &str), usize> = HashMap::new();
     resources.iter().for_each(|it| *occurrences.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
@@ -71,6 +72,14 @@ pub(crate) fn plan(planning: &Planning<'_>, resources: &[Resource<'_>], mode: Mo
             } else {
                 Err(denial())
             };
+        }
+        if let Some(step) = BucketStep::decode(resource).filter(|_| mode == Mode::Incremental) {
+            let needed = if step.is_of_broker() { &[acl::Operation::ClusterAction][..] } else { &RESTORE_PERMISSIONS };
+            if !needed.iter().all(|operation| planning.access.may_on_cluster(*operation)) {
+                let message = "This needs the ALTER, ALTER_CONFIGS and CLUSTER_ACTION permissions on the cluster.";
+                return Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message));
+            }
+            return plan.bucket_step(&step, planning.controller.random().next_u64(), planning.now.wall_ms);
         }
         if occurrences.get(&(kind, name)) != Some(&1) {
             return Err(invalid("Each resource must appear at most once."));

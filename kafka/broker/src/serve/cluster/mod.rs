@@ -6,6 +6,7 @@
 
 mod faults;
 mod forward;
+mod history;
 mod in_process;
 mod isolation;
 mod membership;
@@ -17,6 +18,7 @@ use crate::api::k90_describe_share_group_offsets::{ListOffsetsCall, handle_remot
 use crate::backup::points::{RestorePoints, SampleCall};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
+use crate::cluster::history::HistoryKeeper;
 use crate::cluster::links::{Channel, Links, Outcome};
 use crate::cluster::remote_deletions::RemoteDeletions;
 use crate::cluster::replica_check::{ReplicaCheck, ReplicaCheckCall};
@@ -66,6 +68,7 @@ macro_rules! purposes {
         pub(super) enum Purpose {
             ProducerIds,
             RemoteDeletions,
+            History,
             $($machine($call)),*
         }
 
@@ -95,6 +98,7 @@ pub(crate) struct Cluster<C> {
     membership: Option<Box<Membership>>,
     forwards: Forwards<C>,
     remote_deletions: RemoteDeletions,
+    history: HistoryKeeper,
     pub(super) fetchers: Fetchers,
     pub(super) region: Region,
     restore_points: RestorePoints,
@@ -125,6 +129,7 @@ impl<C: Chunk> Cluster<C> {
             membership: None,
             forwards: Forwards::new(),
             remote_deletions: RemoteDeletions::default(),
+            history: HistoryKeeper::default(),
             fetchers: Default::default(),
             region: Default::default(),
             restore_points: Default::default(),
@@ -241,6 +246,7 @@ impl<S: Storage> Broker<S> {
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
+        self.drive_history(&mut timer);
         self.drive_remote_deletions(&mut timer);
         self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
@@ -299,6 +305,7 @@ impl<S: Storage> Broker<S> {
             }
             Purpose::ProducerIds => self.handle_producer_id_block(granted_block(outcome)),
             Purpose::RemoteDeletions => self.cluster.remote_deletions.handle_report_end(self.now.mono_ms),
+            Purpose::History => self.cluster.history.handle_report_end(),
             Purpose::Balancer(measurement) => {
                 if let Some(controller) = self.controller_host.controller() {
                     controller
@@ -393,6 +400,7 @@ impl<S: Storage> Broker<S> {
             self.coordinators.transactions.coordinator.ids = Block::default();
         }
 
+        self.apply_image_to_history();
         self.cluster.restore_points.apply_image();
         self.with_region(|region, cx| region.apply_image(cx, old));
         self.cluster.wake_ms = 0;

@@ -132,8 +132,8 @@ impl<S: Storage> Broker<S> {
             self.drain_quorum();
         }
 
-        if let Some(request) = self.cluster.restore_points.poll_request() {
-            self.partitions.bucket.send(request, RemoteCall::RestorePoint, self.partitions.now_ms);
+        if let Some(write) = self.cluster.restore_points.poll_request() {
+            self.partitions.bucket.send_any(write, RemoteCall::RestorePoint, self.partitions.now_ms);
         }
         while let Some(event) = self.cluster.region.poll_event() {
             match event {

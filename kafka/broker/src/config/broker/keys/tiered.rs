@@ -17,7 +17,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("remote.list.offsets.request.timeout.ms", Some("30000"), Min(1), Cluster)
         .used("Maximum time that ListOffsets waits for tiered storage."),
     long("remote.log.backup.deleted.retention.ms", Some("86400000"), Min(0), Cluster)
-        .used("Ringlog only: how long a deleted topic stays in the backup."),
+        .used("Ringlog only: how far back a restore can go, and so how long deleted records and topics stay in the backup."),
     boolean("remote.log.backup.enable", Some("false"), Any, Cluster).used(
         "Ringlog only: whether all topics, offsets and metadata are backed up to the bucket. The active controller's \
          value decides.",

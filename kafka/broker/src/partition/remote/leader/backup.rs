@@ -32,8 +32,10 @@ pub(super) struct BackupView {
     pub(super) due_end: i64,
     /// When `due_end` rises next, in milliseconds since the Unix epoch.
     pub(super) next_period_ms: i64,
-    /// The log is compacted, and each record that has superseded another is in the bucket.
+    /// The log is compacted, and each record that has superseded another is in the bucket. Or a purge is under way.
     pub(super) may_rewrite: bool,
+    /// Garbage that was due by this time is worth a request. `None` if the backup keeps no earlier restore points.
+    pub(super) expired_ms: Option<i64>,
 }
 
 /// Makes a partition's records due once per period of the wall clock. Unlike a timer, that survives restarts and elections.
@@ -42,9 +44,17 @@ pub(super) struct Schedule {
     period_end_ms: Option<i64>,
     due_end: i64,
     final_end: i64,
+    /// The purge that is under way, and the high watermark when this leader learned of it.
+    purge: Option<(i64, i64)>,
 }
 
 impl Schedule {
+    /// A purge makes the records due that share stream objects with deleted ones.
+    pub(super) fn follow_purge(&mut self, since_ms: Option<i64>, high_watermark: i64) {
+        let known = self.purge.filter(|(known_ms, _)| Some(*known_ms) == since_ms);
+        self.purge = known.or(since_ms.map(|since_ms| (since_ms, high_watermark)));
+    }
+
     /// The last value of [`BackupView::final_end`].
     pub(super) fn final_end(&self) -> i64 {
         self.final_end
@@ -60,7 +70,8 @@ impl Schedule {
         if self.period_end_ms.replace(next_period_ms).is_some_and(|end_ms| end_ms <= wall_ms) {
             self.due_end = final_end;
         }
-        BackupView { final_end, due_end: self.due_end.min(final_end), next_period_ms, may_rewrite: false }
+        let due_end = self.due_end.max(self.purge.map_or(0, |(_, end)| end)).min(final_end);
+        BackupView { final_end, due_end, next_period_ms, ..BackupView::default() }
     }
 }
 
@@ -130,7 +141,7 @@ mod tests {
     use protocol::Uuid;
 
     fn view(final_end: i64, due_end: i64, segment_mib: u64) -> LogView {
-        let backup = BackupView { final_end, due_end, next_period_ms: 61_000, may_rewrite: true };
+        let backup = BackupView { final_end, due_end, next_period_ms: 61_000, may_rewrite: true, expired_ms: None };
         let mut view = LogView { backup: Some(backup), ..LogView::example() };
         view.segments.iter_mut().for_each(|segment| segment.size_bytes = (segment_mib << 20).max(1000));
         view

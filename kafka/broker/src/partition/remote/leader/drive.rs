@@ -28,7 +28,7 @@ impl<S: Storage> Tiering<'_, S> {
         let old = self.state.leaders.remove(key);
         let Some(partition) = self.replicas.table.get(&key).filter(|partition| partition.status.is_leader()) else {
             self.state.leaders.forget(key);
-            return self.backup.retire(key, now.mono_ms);
+            return self.retire_from_backup(key);
         };
         let Some(remote) = partition.remote.as_deref() else { return };
         let term = partition.remote_term(remote);
@@ -45,6 +45,9 @@ impl<S: Storage> Tiering<'_, S> {
             self.continue_extent(now, key, session, &mut timer);
         }
         let mut view = LogView { backup, ..self.log_view(now, key) };
+        if let (Some(session), Some(purge)) = (leader.session_mut(), self.bucket.settings.purging_since_ms) {
+            session.follow_purge(purge, &view, self.replicas.table[&key].rules.is_compacted());
+        }
         let mut is_extent_due = false;
         if term.is_usable {
             let work = self.decide(key, &leader, &mut view, &mut timer);
@@ -62,6 +65,8 @@ impl<S: Storage> Tiering<'_, S> {
             self.report_to_backup(key, session, is_extent_due || session.is_none_or(Session::is_uploading));
         } else if !term.is_enabled && leader.session().is_some_and(Session::is_bucket_empty) {
             return self.close_remote_log(key);
+        } else {
+            self.retire_from_backup(key);
         }
         let summary = leader.session().map(Session::summary).or(self.remote_log(key).summary());
         let tiered_end = summary.map_or(0, |summary| summary.offsets.end);
@@ -83,7 +88,11 @@ impl<S: Storage> Tiering<'_, S> {
         let none = Summary::default();
         let mut work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         if let Some(log_start) = work.log_start {
-            self.expire_records(key, log_start);
+            let hold = view.backup.and_then(|_| self.backup_hold(key)).filter(|hold| *hold < log_start);
+            if hold.is_some() {
+                timer.after(RECHECK_MS);
+            }
+            self.expire_records(key, hold.unwrap_or(log_start));
             *view = LogView { backup: view.backup, ..self.log_view(view.now, key) };
             work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         }
@@ -126,12 +135,11 @@ impl<S: Storage> Tiering<'_, S> {
             }
             (Step::Trim(log_start), Some(session)) => {
                 session.begin_trim(now.mono_ms + interval_ms.min(RECHECK_MS));
-                let grace_ms = self.remote_log(key).config().file_delete_delay_ms;
-                (
-                    session.id(),
-                    CallKind::Trim,
-                    Operation::Trim { leader_epoch, log_start, now_ms: now.wall_ms, grace_ms },
-                )
+                // Garbage is due by the wall clock, but is deleted only once the start of the window has passed that time.
+                let now_ms = self.window_start_ms().map_or(now.wall_ms, |start_ms| start_ms.min(now.wall_ms));
+                let grace_ms =
+                    self.remote_log(key).config().file_delete_delay_ms.saturating_add(now.wall_ms.abs_diff(now_ms));
+                (session.id(), CallKind::Trim, Operation::Trim { leader_epoch, log_start, now_ms, grace_ms })
             }
             (Step::PlanRetention(_) | Step::Trim(_), None) => unreachable!("only a session cleans up"),
         };
@@ -227,15 +235,32 @@ impl<S: Storage> Tiering<'_, S> {
         if final_end != self.replicas.table[&key].last_stable_offset().0 {
             final_end = self.replicas.table.get_mut(&key)?.final_end(self.region, self.replicas.now_ms).0;
         }
-        let view =
-            schedule.advance(key, final_end, now.wall_ms, extent_age_ms(self.bucket.settings.backup_interval_ms));
+        let (partition, settings) = (&self.replicas.table[&key], &self.bucket.settings);
+        let period_ms = extent_age_ms(settings.backup_interval_ms);
+        schedule.follow_purge(settings.purging_since_ms, partition.offsets.high_watermark().0);
+        let view = schedule.advance(key, final_end, now.wall_ms, period_ms);
 
-        let partition = &self.replicas.table[&key];
         let backed_up_end = self.backup.backed_up_end(key, partition.metadata.leader_epoch().0);
         let may_rewrite = config.is_backup_only()
-            && partition.rules.is_compacted()
-            && backed_up_end >= Some(self.replicas.store.first_dirty_offset(partition.log));
-        Some(BackupView { may_rewrite, ..view })
+            && if partition.rules.is_compacted() {
+                backed_up_end >= Some(self.replicas.store.first_dirty_offset(partition.log))
+            } else {
+                settings.purging_since_ms.is_some()
+            };
+
+        // Retention trims a copy about once per period, and that write can forget the garbage too.
+        let is_patient = config.is_backup_only() && settings.purging_since_ms.is_none();
+        let patience_ms = (period_ms + period_ms / 4).min(settings.window_ms.try_into().unwrap_or(i64::MAX));
+        let expired_ms = self.window_start_ms().map(|ms| (ms - if is_patient { patience_ms } else { 0 }).max(0));
+        Some(BackupView { may_rewrite, expired_ms, ..view })
+    }
+
+    fn window_start_ms(&self) -> Option<i64> {
+        self.bucket.window_start_ms.filter(|_| !marks::planted!("tiering: the backup follows a loss"))
+    }
+
+    fn backup_hold(&self, key: PartitionKey) -> Option<i64> {
+        self.backup.retention_hold(key, self.replicas.now_ms, self.bucket.settings.backup_interval_ms)
     }
 
     fn report_to_backup(&mut self, key: PartitionKey, session: Option<&Session>, is_uploading: bool) {
@@ -252,6 +277,8 @@ impl<S: Storage> Tiering<'_, S> {
             is_uploading,
         };
         self.backup.observe(key, remote.id(), log, self.replicas.now_ms);
+        let (log, hold) = (partition.log, self.backup_hold(key));
+        self.replicas.store.set_backup_hold(log, hold);
     }
 
     fn send_leader_request(&mut self, operation: Operation, call: LeaderCall) {

@@ -145,6 +145,6 @@ impl TieringLeader {
 fn has_work(view: &LogView, summary: &Summary, timer: &mut Timer) -> bool {
     upload::choose(view, summary.offsets.end, timer) != Upload::Nothing
         || (summary.oldest.is_some() && view.log_start > summary.offsets.start)
-        || summary.garbage_due_ms.is_some_and(|due_ms| view.is_due(due_ms, timer))
+        || summary.garbage_due_ms.is_some_and(|due_ms| view.is_garbage_due(due_ms, timer))
         || retention::limits_if_due(view, summary, timer).is_some()
 }

@@ -128,6 +128,12 @@ impl TieringLeaders {
         self.held_since_ms.remove(&key);
     }
 
+    /// As [`TieringLeaders::forget`], and a new leader decides in the next tick.
+    pub(super) fn restart(&mut self, key: PartitionKey, now_ms: u64) {
+        self.forget(key);
+        self.scheduler.wake_at(key, now_ms);
+    }
+
     /// The partition whose uploads have been held back the longest, and since when.
     pub(super) fn longest_hold(&self) -> Option<(PartitionKey, u64)> {
         self.held_since_ms.iter().map(|(key, since_ms)| (*key, *since_ms)).min_by_key(|(_, since_ms)| *since_ms)

@@ -47,6 +47,10 @@ pub(super) struct Session {
     next_trim_ms: u64,
     /// Where the rewrite of a compacted log continues, if one is under way.
     rewrite_from: Option<i64>,
+    /// It ends there, or else at the tiered end.
+    rewrite_end: Option<i64>,
+    /// The last purge for which this session has begun a rewrite, or has found none needed.
+    purged_since_ms: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -82,6 +86,8 @@ impl Session {
             next_plan_ms: 0,
             next_trim_ms: 0,
             rewrite_from: None,
+            rewrite_end: None,
+            purged_since_ms: None,
         }
     }
 
@@ -105,7 +111,22 @@ impl Session {
 
     /// Makes the session replace all extents with the local log.
     pub(super) fn require_rewrite(&mut self) {
-        self.rewrite_from = Some(0);
+        (self.rewrite_from, self.rewrite_end) = (Some(0), None);
+    }
+
+    /// Replaces the extents of a copy that may have deleted records: all if the log is compacted, and otherwise the first.
+    pub(super) fn follow_purge(&mut self, since_ms: i64, view: &LogView, is_compacted: bool) {
+        let awaits_trim = self.summary.oldest.is_some_and(|oldest| oldest.end <= view.log_start);
+        let is_idle = self.append_count == 0 && matches!(self.reading, Reading::Idle);
+        if self.purged_since_ms == Some(since_ms) || awaits_trim || !is_idle {
+            return;
+        }
+        self.purged_since_ms = Some(since_ms);
+        if let Some(oldest) =
+            self.summary.oldest.filter(|_| view.config.is_backup_only() && (is_compacted || view.log_start > 0))
+        {
+            (self.rewrite_from, self.rewrite_end) = (Some(0), (!is_compacted).then_some(oldest.end));
+        }
     }
 
     /// What can start now, apart from raising the log start offset.
@@ -141,7 +162,7 @@ impl Session {
         if has_extents && replicated_start < view.log_start.min(self.submitted_end) {
             timer.after(RECHECK_MS);
         }
-        let has_garbage = self.summary.garbage_due_ms.is_some_and(|due_ms| view.is_due(due_ms, timer));
+        let has_garbage = self.summary.garbage_due_ms.is_some_and(|due_ms| view.is_garbage_due(due_ms, timer));
 
         if view.config.is_enabled || view.config.is_backed_up {
             // A higher offset would move the tiered end away from the extent that is being read.
@@ -214,7 +235,9 @@ impl Session {
         self.append_count += 1;
         self.read_backoff = Backoff::default();
         if built.extent.offsets.start < self.submitted_end {
-            self.rewrite_from = Some(built.extent.offsets.end).filter(|end| *end < self.submitted_end);
+            let rewrite_end = self.rewrite_end.unwrap_or(i64::MAX).min(self.submitted_end);
+            self.rewrite_from = Some(built.extent.offsets.end).filter(|end| *end < rewrite_end);
+            self.rewrite_end.take_if(|_| self.rewrite_from.is_none());
             return Some(Progress::Rewrite(built));
         }
         (self.submitted_end, self.producers) = (built.extent.offsets.end, producers);

@@ -10,6 +10,9 @@ use std::ops::Range;
 /// The wall clock may jump, so a timer that is derived from it lasts no longer than this.
 const WALL_TIMER_MS_MAX: u64 = 300_000;
 
+/// The window advances with the restore points, which wake no leader.
+const WINDOW_RECHECK_MS: u64 = 1_000;
+
 /// A snapshot of a partition that this shard leads.
 #[derive(Clone, Debug)]
 pub(super) struct LogView {
@@ -53,6 +56,15 @@ impl LogView {
             timer.after(wall_ms.abs_diff(self.now.wall_ms).min(WALL_TIMER_MS_MAX));
         }
         wall_ms <= self.now.wall_ms
+    }
+
+    /// Whether garbage that is due at `due_ms` is to be deleted. With a backup, its window must have passed too.
+    pub(super) fn is_garbage_due(&self, due_ms: i64, timer: &mut Timer) -> bool {
+        let Some(expired_ms) = self.backup.and_then(|backup| backup.expired_ms).filter(|ms| *ms < due_ms) else {
+            return self.is_due(due_ms, timer);
+        };
+        timer.after(due_ms.abs_diff(expired_ms).clamp(WINDOW_RECHECK_MS, WALL_TIMER_MS_MAX));
+        false
     }
 }
 

@@ -8,6 +8,7 @@ use crate::partition::produce::compressed::CompressedBatchRules;
 use crate::replication::report::Kind;
 use tiering::request::{Operation, Request, Response, Resumed};
 use tiering::summary::Summary;
+use tiering::task::Reply;
 
 impl Rig {
     /// Gives the partition a new state, in which only the first replica is in sync.
@@ -65,7 +66,7 @@ fn a_follower_whose_bucket_lacks_the_leaders_manifest_reports_it() {
         .find(|(_, request)| matches!(request, Request::Partition(_, Operation::FindFollowerStart { .. })))
         .unwrap();
     let absent = Resumed { summary: Summary::default(), offset: 0, producers: Vec::new() };
-    broker.partitions.handle_remote_result(rig.world.now, ticket, Ok(Response::Resumed(absent)));
+    broker.partitions.handle_remote_reply(rig.world.now, ticket, Ok(Reply::Response(Response::Resumed(absent))));
     assert!(broker.remote_stats().failing.unwrap().cause.contains("remote.log.storage.url"));
 }
 
@@ -83,7 +84,7 @@ fn a_follower_that_local_retention_has_overtaken_restarts_at_once_at_the_tiered_
             .find(|(_, it)| matches!(it, Request::Partition(_, Operation::FindFollowerStart { at_least: None })))
             .unwrap();
         let resumed = Resumed { summary: manifest(0, offset).unwrap(), offset, producers: Vec::new() };
-        partitions.handle_remote_result(rig.world.now, ticket, Ok(Response::Resumed(resumed)));
+        partitions.handle_remote_reply(rig.world.now, ticket, Ok(Reply::Response(Response::Resumed(resumed))));
 
         // The test store never makes the state file durable, so the restart is ended here.
         let partition = partitions.table.get_mut(&rig.key).unwrap();

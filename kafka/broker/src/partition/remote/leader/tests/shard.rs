@@ -172,7 +172,7 @@ impl Shard {
             });
             let result =
                 if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
-            self.partitions.handle_remote_result(self.now, ticket, result);
+            self.partitions.handle_remote_reply(self.now, ticket, result.map(tiering::task::Reply::Response));
         } else {
             return false;
         }

@@ -150,6 +150,7 @@ impl LogStorage for SegmentedStore {
         truncate_by_epoch(log: LogId, epoch: i32, end: i64) -> Result<(), AppendError>;
         advance_log_start(log: LogId, offset: i64);
         set_replication_hold(log: LogId, offset: i64);
+        set_backup_hold(log: LogId, offset: Option<i64>);
         compact(log: LogId, terms: CompactionTerms);
         set_peers_first_dirty_offset(log: LogId, offset: i64);
         set_keep_tombstones(log: LogId, keep: bool);

@@ -7,10 +7,11 @@
 //! A [drill](super::drill) has no claim.
 
 use super::claim::{IfInUse, claim, claim_manifests};
-use super::contents::{Contents, StoredLog};
+use super::contents::Contents;
 use super::metadata::{self, Mode};
 use super::passes::{self, Pass};
 use super::source::Source;
+use super::stored_log::StoredLog;
 use super::target::{RESUME, Target, gap_marker, stopped};
 use super::workers::{self, Phase};
 use super::{RestoreArgs, drill, replicas, report};
@@ -69,7 +70,9 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     if !args.drill {
         claim(source, &bucket, &contents, new_id, if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
         // A newer restore point may have more topics to claim.
-        while claim_manifests(source, &contents, signs)? || source.head(&bucket, &old_id)?.point != backup.head.point {
+        while claim_manifests(source, &contents, signs)?
+            || (args.at.is_none() && source.head(&bucket, &old_id)?.point != backup.head.point)
+        {
             drop(contents);
             (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
         }
@@ -171,7 +174,7 @@ fn check_not_superseded(source: &Source, bucket: &BlockingService, backup: &Back
 
 fn begin(target: &mut Target, backup: &Backup, contents: &Contents, args: &RestoreArgs, mode: Mode) -> Outcome {
     let step = RestoreStep::Begin {
-        source: contents.cluster_id().to_owned(),
+        source: contents.name(),
         generation: backup.head.writer.generation,
         fingerprint: contents.fingerprint(backup),
     };
@@ -203,7 +206,7 @@ fn inherited_directories(source: &Source, contents: &Contents, signs: Signs) -> 
     let logs = Vec::from_iter(contents.user_logs().filter(|log| log.is_inherited()));
     let (directories, connect) = (Mutex::new(BTreeSet::new()), || source.connect());
     workers::run(signs, "locating tiered partitions", &logs, connect, |bucket, log, _| {
-        let found = bucket.run(async |it| it.extent_directories(log.remote()).await);
+        let found = bucket.run(async |it| log.origin.extent_directories(it).await);
         let found = found.map_err(|error| source.explain(&error))?;
         directories.lock().unwrap_or_else(PoisonError::into_inner).extend(found);
         Ok(())
@@ -230,7 +233,7 @@ fn inherit_manifests(
         || source.connect(),
         |bucket, log, _| {
             bucket
-                .run(async |it| it.inherit_manifest(log.remote(), new_id, log.inherited_end_max(cut)).await)
+                .run(async |it| log.origin.inherit(it, new_id, log.inherited_end_max(cut)).await)
                 .map_err(|error| source.explain(&error))
         },
     )?;

@@ -1,29 +1,28 @@
 //! Finds the logs of a backup in its manifests and its journal, and reads them.
 
 use super::passes::{self, Pass};
-use super::source::Source;
-use super::target::gap_marker;
+use super::source::{Source, exact_time};
+use super::stored_log::{Origin, StoredLog};
 use super::{RestoreArgs, drill, workers};
 use broker::PartitionKey;
 use broker::internal::{BackupCut, CutFinder, EVER_TIERED};
-use broker::metadata::INTERNAL_TOPICS;
+use broker::metadata::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::progress::{Progress, Signs};
 use client::TopicPartition;
 use protocol::Uuid;
-use protocol::batch::iter_batches;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::{Backup, Topic};
-use tiering::journal::{Downloaded, Index, Piece};
+use tiering::journal::{Downloaded, Index};
 use tiering::keys;
-use tiering::request::{Failure as BucketFailure, Operation, RemotePartition, RemoteTopic, Request, Response};
-use tiering::restore::{BackupLog, BackupRead};
-use tiering::summary::Summary;
+use tiering::past::{PastBackup, PastIndex};
+use tiering::request::{Failure as BucketFailure, RemotePartition, RemoteTopic};
+use tiering::restore::BackupLog;
 
 /// A listing may take the place of at least this many requests for manifests that do not exist.
 const ABSENT_MANIFESTS_MIN: usize = 16;
@@ -38,22 +37,27 @@ pub(super) struct Contents {
     pub(super) journal: Downloaded,
     /// How much of the journal may be in memory.
     pub(super) journal_bytes_max: u64,
+    /// The time whose state it is, unless that is the latest.
+    pub(super) at_ms: Option<i64>,
 }
 
-/// Where one partition's records are.
-pub(super) struct StoredLog {
-    pub(super) key: PartitionKey,
-    pub(super) partition: TopicPartition,
-    /// From the log start offset to the end of the backup.
-    pub(super) offsets: Range<i64>,
-    source: BackupLog,
-    is_tiered: bool,
-    /// The losses that reads have skipped. `None` unless losses are accepted.
-    skipped: Option<Mutex<BTreeSet<String>>>,
+/// One topic of a backup.
+pub(super) struct OneTopic {
+    pub(super) backup: Backup,
+    pub(super) topic: Topic,
+    pub(super) contents: Contents,
+    /// The cut of the whole cluster, for an earlier time. A deleted topic can have none, so the latest state goes without.
+    pub(super) cut: Option<BackupCut>,
+}
+
+/// What the journal says of the logs.
+enum Footers {
+    Latest(Index),
+    Past(PastIndex),
 }
 
 impl Contents {
-    /// The latest restore point, and the logs of all its topics but the excluded ones.
+    /// The restore point that `args` select, and the logs of all its topics but the excluded ones.
     pub(super) fn of_cluster(
         source: &Source,
         bucket: &BlockingService,
@@ -61,7 +65,7 @@ impl Contents {
         args: &RestoreArgs,
         signs: Signs,
     ) -> Result<(Backup, Contents), Failure> {
-        let mut backup = source.read(bucket, cluster_id)?;
+        let (mut backup, past) = source.read_at(bucket, cluster_id, args.at)?;
         for name in &args.exclude {
             find_topic(&backup, name)?;
         }
@@ -72,35 +76,59 @@ impl Contents {
         if args.drill {
             drill::remove_tiering(&mut backup.snapshot);
         }
-        let mut contents =
-            Contents::load(source, bucket, cluster_id, (&backup.snapshot.topics, directory), args, signs)?;
+        let mut contents = Contents::load(
+            source,
+            bucket,
+            cluster_id,
+            (&backup.snapshot.topics, directory),
+            past.as_ref(),
+            args,
+            signs,
+        )?;
         contents.check_complete(&backup, args)?;
         contents.check_inherited(source, signs)?;
         Ok((backup, contents))
     }
 
-    /// The latest restore point and the logs of the one topic that `args` name, which may have been deleted.
+    /// The logs of the one topic that `args` name, which may have been deleted.
     pub(super) fn of_topic(
         source: &Source,
         bucket: &BlockingService,
         cluster_id: &str,
         args: &RestoreArgs,
         signs: Signs,
-    ) -> Result<(Backup, Topic, Contents), Failure> {
+    ) -> Result<OneTopic, Failure> {
         let name = args.topic.as_deref().unwrap_or_default();
         check_not_internal(name)?;
-        let backup = source.read(bucket, cluster_id)?;
+        let (mut backup, past) = source.read_at(bucket, cluster_id, args.at)?;
+        if past.is_some() {
+            backup.snapshot.deleted_topics.clear();
+        }
         let topic = match args.topic_id {
-            Some(id) => find_topic_by_id(&backup, id)?.clone(),
-            None if args.deleted => find_deleted_topic(&backup, name)?.clone(),
-            None => find_topic(&backup, name).or_else(|failure| last_deleted(&backup, name).ok_or(failure))?.clone(),
+            Some(id) => find_topic_by_id(&backup, id),
+            None if args.deleted => find_deleted_topic(&backup, name),
+            None => find_topic(&backup, name).or_else(|failure| last_deleted(&backup, name).ok_or(failure)),
         };
+        let topic = topic.cloned().map_err(|failure| match past {
+            Some(_) => failure.hint("it did not exist at the last restore point before that time"),
+            None => failure,
+        })?;
         check_not_internal(&topic.name)?;
         let directory = (!is_tiered(&topic)).then(|| keys::topic_directory(&remote_topic(cluster_id, &topic)));
-        let mut contents =
-            Contents::load(source, bucket, cluster_id, (std::slice::from_ref(&topic), directory), args, signs)?;
+        let needs_cut = past.is_some() && backup.snapshot.topics.iter().any(|it| it.name == TRANSACTIONS_TOPIC);
+        let topics = if needs_cut { &backup.snapshot.topics[..] } else { std::slice::from_ref(&topic) };
+        let mut contents = Contents::load(source, bucket, cluster_id, (topics, directory), past.as_ref(), args, signs)?;
         contents.check_complete(&backup, args)?;
-        Ok((backup, topic, contents))
+
+        let cut = needs_cut.then(|| contents.find_cut(source, &backup, signs)).transpose()?;
+        contents.logs.retain(|key, _| key.topic.0 == topic.id);
+        Ok(OneTopic { backup, topic, contents, cut })
+    }
+
+    /// Names the backup and the time. An interrupted restore continues only with the same.
+    pub(super) fn name(&self) -> String {
+        let at = self.at_ms.map(|at_ms| format!(" at {}", exact_time(at_ms))).unwrap_or_default();
+        format!("{}{at}", self.cluster_id)
     }
 
     pub(super) fn cluster_id(&self) -> &str {
@@ -159,12 +187,20 @@ impl Contents {
         bucket: &BlockingService,
         cluster_id: &str,
         (topics, directory): (&[Topic], Option<String>),
+        past: Option<&PastBackup>,
         args: &RestoreArgs,
         signs: Signs,
     ) -> Result<Contents, Failure> {
         let progress = Progress::begin(signs, "reading the backup's journal");
-        let journal = bucket.run(async |it| it.read_journal(cluster_id, args.journal_buffer).await);
-        let (index, journal) = journal.map_err(|error| source.explain(&error))?;
+        let journal = bucket.run(async |it| match past {
+            None => {
+                it.read_journal(cluster_id, args.journal_buffer).await.map(|(index, all)| (Footers::Latest(index), all))
+            }
+            Some(past) => {
+                Ok((Footers::Past(it.read_past_journal(cluster_id, past, topics).await?), Downloaded::default()))
+            }
+        });
+        let (footers, journal) = journal.map_err(|error| source.explain(&error))?;
         drop(progress);
 
         let partitions =
@@ -172,30 +208,39 @@ impl Contents {
         let contents = Contents {
             cluster_id: cluster_id.to_owned(),
             logs: BTreeMap::new(),
-            losses: index.damaged().to_vec(),
+            losses: match &footers {
+                Footers::Latest(index) => index.damaged().to_vec(),
+                Footers::Past(index) => index.damaged().to_vec(),
+            },
             journal,
             journal_bytes_max: args.journal_buffer,
+            at_ms: past.map(|past| past.at_ms),
         };
         let (partitions, contents, connect) = (Vec::from_iter(partitions), Mutex::new(contents), || source.connect());
-        let absent = directory.map(|it| absent_manifests(bucket, &it, &index, &partitions)).unwrap_or_default();
+        let absent = match (&footers, directory) {
+            (Footers::Latest(index), Some(directory)) => absent_manifests(bucket, &directory, index, &partitions),
+            _ => BTreeSet::new(),
+        };
         workers::run(signs, "reading manifests", &partitions, connect, |bucket, (topic, remote), _| {
-            let found = if absent.contains(remote) {
-                Ok(BackupLog::without_manifest(&index, remote.clone()))
-            } else {
-                bucket.run(async |it| it.find_backup_log(&index, remote.clone()).await)
-            };
+            let found = bucket.run(async |it| match &footers {
+                Footers::Latest(index) if absent.contains(remote) => {
+                    Ok(Origin::Latest(BackupLog::without_manifest(index, remote.clone())))
+                }
+                Footers::Latest(index) => it.find_backup_log(index, remote.clone()).await.map(Origin::Latest),
+                Footers::Past(index) => it.find_past_log(index, remote.clone()).await.map(Origin::Past),
+            });
             let found = found.map_err(|error| explain_manifest(source, &topic.name, &error))?;
             let log = StoredLog {
                 key: PartitionKey { topic: Uuid(topic.id), index: remote.index },
                 partition: TopicPartition::new(&topic.name, remote.index),
-                offsets: found.plan.offsets.clone(),
-                source: found,
+                offsets: found.log().plan.offsets.clone(),
+                origin: found,
                 is_tiered: is_tiered(topic),
                 skipped: args.accept_loss.then(Mutex::default),
             };
 
             let mut contents = contents.lock().unwrap_or_else(PoisonError::into_inner);
-            contents.losses.extend(log.source.plan.missing.iter().map(|offsets| lacks(&log.partition, offsets)));
+            contents.losses.extend(log.origin.log().plan.missing.iter().map(|offsets| lacks(&log.partition, offsets)));
             contents.logs.insert(log.key, log);
             Ok(())
         })?;
@@ -224,7 +269,7 @@ impl Contents {
     fn check_inherited(&self, source: &Source, signs: Signs) -> Outcome {
         let (logs, connect) = (Vec::from_iter(self.user_logs().filter(|log| log.is_inherited())), || source.connect());
         workers::run(signs, "listing tiered partitions", &logs, connect, |bucket, log, _| {
-            let unlisted = bucket.run(async |it| it.unlisted_extents(log.remote()).await);
+            let unlisted = bucket.run(async |it| log.origin.unlisted_extents(it).await);
             let pass = Pass { log, offsets: log.offsets.clone(), journal: &self.journal, is_first: true };
             for offset in unlisted.map_err(|error| source.explain(&error))? {
                 pass.read(source, bucket, offset)?;
@@ -232,96 +277,6 @@ impl Contents {
             Ok(())
         })?;
         Ok(())
-    }
-}
-
-impl StoredLog {
-    pub(super) fn remote(&self) -> &RemotePartition {
-        &self.source.partition
-    }
-
-    /// Whether its topic has `remote.storage.enable`.
-    pub(super) fn is_tiered(&self) -> bool {
-        self.is_tiered
-    }
-
-    /// Whether the restored cluster reads this log's extents in place, instead of getting a copy of their records.
-    pub(super) fn is_inherited(&self) -> bool {
-        self.is_tiered && !self.source.plan.extents.is_empty()
-    }
-
-    /// No extent is inherited beyond this offset. An extent has its own list of aborted transactions, which no later
-    /// marker changes, so the records that `cut` revokes are copied.
-    pub(super) fn inherited_end_max(&self, cut: &BackupCut) -> i64 {
-        let extents_end = if self.is_inherited() { self.source.plan.extents.end } else { self.offsets.start };
-        cut.first_revoked.get(&self.key).map_or(extents_end, |first| extents_end.min(*first))
-    }
-
-    /// The offset at which the journal takes over.
-    pub(super) fn extents_end(&self) -> i64 {
-        self.source.plan.extents.end
-    }
-
-    /// Its pieces of the journal that end above `offset`.
-    pub(super) fn pieces_from(&self, offset: i64) -> &[Piece] {
-        self.source.pieces_from(offset)
-    }
-
-    /// The sequence number that its manifest had when the backup was read.
-    pub(super) fn manifest_sequence(&self) -> u64 {
-        self.source.manifest.sequence
-    }
-
-    /// The current manifest of this partition in the cluster `id`.
-    pub(super) fn manifest_in(&self, source: &Source, bucket: &BlockingService, id: &str) -> Result<Summary, Failure> {
-        let mut remote = self.remote().clone();
-        remote.topic.cluster_id = id.into();
-        match bucket.run(async |it| it.handle(Request::Partition(remote, Operation::Describe)).await) {
-            Ok(Response::Summary(summary)) => Ok(summary),
-            Ok(_) => unreachable!("Describe returns a summary"),
-            Err(error) => Err(explain_manifest(source, &self.partition.topic, &error)),
-        }
-    }
-}
-
-impl Pass<'_> {
-    /// The next verified batches that end above `offset`. They are empty only at the end of the pass.
-    pub(super) fn read(&self, source: &Source, bucket: &BlockingService, mut offset: i64) -> Result<Vec<u8>, Failure> {
-        let (log, end) = (self.log, self.offsets.end);
-        loop {
-            let read = bucket.run(async |it| it.read_backup_range(&log.source, offset..end, self.journal).await);
-            let (offsets, problem) = match read.map_err(|error| source.explain(&error))? {
-                BackupRead::Batches(batches) => return Ok(batches),
-                BackupRead::End => return Ok(Vec::new()),
-                BackupRead::Lost { offsets, problem } => (offsets, problem),
-            };
-            let loss = lacks(&log.partition, &offsets);
-            let Some(skipped) = &log.skipped else { return Err(damaged(&format!("{loss}: {problem}"))) };
-            skipped.lock().unwrap_or_else(PoisonError::into_inner).insert(loss);
-
-            // The cut does not look below its baseline, so this marker aborts the transactions whose own markers are
-            // lost.
-            if let Some(leader_epoch) = log.source.epoch_at(offsets.start) {
-                return Ok(gap_marker(offsets.end, leader_epoch));
-            }
-            offset = offsets.end;
-        }
-    }
-
-    /// Gives all its batches to `take`, and returns the offset after them.
-    pub(super) fn scan(
-        &self,
-        source: &Source,
-        bucket: &BlockingService,
-        take: &mut dyn FnMut(&[u8]) -> Outcome,
-    ) -> Result<i64, Failure> {
-        let mut offset = self.offsets.start;
-        loop {
-            let batches = self.read(source, bucket, offset)?;
-            let Some(last) = iter_batches(&batches).flatten().last() else { return Ok(offset) };
-            offset = last.next_offset();
-            take(&batches)?;
-        }
     }
 }
 
@@ -353,7 +308,7 @@ fn absent_manifests<'a>(
     absent
 }
 
-fn explain_manifest(source: &Source, topic: &str, error: &BucketFailure) -> Failure {
+pub(super) fn explain_manifest(source: &Source, topic: &str, error: &BucketFailure) -> Failure {
     if *error != BucketFailure::Fenced {
         return source.explain(error);
     }
@@ -361,7 +316,7 @@ fn explain_manifest(source: &Source, topic: &str, error: &BucketFailure) -> Fail
         .hint("remote.log.backup.deleted.retention.ms delays that; --exclude restores the other topics")
 }
 
-fn damaged(loss: &str) -> Failure {
+pub(super) fn damaged(loss: &str) -> Failure {
     Failure::failed(format!("the backup is damaged: {loss}"))
         .hint("recover its objects from the bucket's versions, and check that no lifecycle rule deletes any")
         .hint("--accept-loss restores the rest; with --dry-run it lists what is lost")
@@ -411,6 +366,6 @@ pub(super) fn is_tiered(topic: &Topic) -> bool {
     value(EVER_TIERED).is_some() && value("remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
-fn lacks(partition: &TopicPartition, offsets: &Range<i64>) -> String {
+pub(super) fn lacks(partition: &TopicPartition, offsets: &Range<i64>) -> String {
     format!("{partition} lacks the offsets {} to {}", offsets.start, offsets.end - 1)
 }

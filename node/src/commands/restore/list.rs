@@ -1,6 +1,6 @@
 //! `--list`: what a backup can bring back. It writes nothing, and needs no cluster.
 
-use super::source::Source;
+use super::source::{Source, point_time};
 use super::{RestoreArgs, workers};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -12,7 +12,11 @@ use protocol::Uuid;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::{DeletedTopic, Head};
 use tiering::journal::Index;
+use tiering::past::ListedPoint;
 use tiering::request::Failure as BucketFailure;
+
+/// Time for an election between two restore points.
+const PAUSE_MARGIN_MS: u64 = 10_000;
 
 /// What the bucket has of a deleted topic.
 #[derive(Clone, Copy)]
@@ -30,6 +34,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let cluster_id = source.choose(&bucket, args.from.as_deref(), &is_candidate)?;
     let backup = source.read(&bucket, &cluster_id)?;
     writeln!(io.out, "The backup of cluster {cluster_id} is complete up to {}.", time::text(backup.taken_ms))?;
+    print_points(&source.points(&bucket, &cluster_id)?, backup.head.writer.interval_ms, io)?;
 
     let mut deleted = backup.snapshot.deleted_topics;
     if deleted.is_empty() {
@@ -57,6 +62,24 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     }
     writeln!(io.out, "\n--topic-id restores these deleted topics:")?;
     Ok(table.print(io.out)?)
+}
+
+/// A day has thousands, so each row stands for a run of them without a pause.
+fn print_points(points: &[ListedPoint], interval_ms: u64, io: &mut Io<'_>) -> Outcome {
+    if points.is_empty() {
+        return Ok(writeln!(
+            io.out,
+            "It has no earlier restore points. A cluster keeps them from ringlog.version 3 on."
+        )?);
+    }
+    let pause_ms = interval_ms.saturating_mul(4).saturating_add(PAUSE_MARGIN_MS);
+    let mut table = Table::new(&["FIRST", "LAST", "RESTORE-POINTS"]);
+    for run in points.chunk_by(|point, next| next.taken_ms.abs_diff(point.taken_ms) <= pause_ms) {
+        table.row(vec![point_time(&run[0]), point_time(&run[run.len() - 1]), run.len().to_string()]);
+    }
+    writeln!(io.out, "\n--at restores any time from the first of these on:")?;
+    table.print(io.out)?;
+    Ok(writeln!(io.out)?)
 }
 
 /// One result for each topic.

@@ -1,8 +1,9 @@
 //! Takes many logs from front to back, such that each journal object is downloaded once: first their extents, and then
 //! one [window](tiering::journal::Windows) of the journal after another.
 
-use super::contents::{Contents, StoredLog};
+use super::contents::Contents;
 use super::source::Source;
+use super::stored_log::StoredLog;
 use super::workers::{self, Phase};
 use cli::failure::{Failure, Outcome};
 use cli::progress::Signs;

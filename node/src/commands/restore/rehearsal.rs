@@ -1,8 +1,9 @@
 //! `--dry-run`: reads and verifies what a restore would copy, and prints what it would lose. It writes nothing, and
 //! needs no cluster.
 
-use super::contents::{Contents, StoredLog};
+use super::contents::{Contents, OneTopic};
 use super::source::Source;
+use super::stored_log::StoredLog;
 use super::{RestoreArgs, passes, report};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -16,11 +17,12 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let cluster_id = source.choose(&bucket, args.from.as_deref(), &is_candidate)?;
 
     let (contents, size_bytes) = if args.is_one_topic() {
-        let (backup, topic, contents) = Contents::of_topic(source, &bucket, &cluster_id, args, signs)?;
+        let OneTopic { backup, topic, contents, cut } = Contents::of_topic(source, &bucket, &cluster_id, args, signs)?;
         report::print_backup(&backup, &contents, io)?;
         report::print_namesakes(&backup, &topic, io)?;
         let size_bytes = verify(source, &contents, &|log| log.offsets.start, signs)?;
         report::print_losses(&contents.skipped(), io)?;
+        cut.iter().try_for_each(|cut| report::print_topic_cut(cut, io))?;
         (contents, size_bytes)
     } else {
         let (backup, contents) = Contents::of_cluster(source, &bucket, &cluster_id, args, signs)?;

@@ -1,6 +1,7 @@
 //! Prints what a backup holds, and what a restore has lost.
 
 use super::contents::Contents;
+use super::source::exact_time;
 use broker::internal::BackupCut;
 use cli::failure::Outcome;
 use cli::io::Io;
@@ -17,6 +18,13 @@ const ROWS_MAX: usize = 50;
 
 /// The bucket cannot show what the old cluster accepted after its last upload, so the loss is stated as a time.
 pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>) -> Outcome {
+    if let Some(at_ms) = contents.at_ms {
+        let (id, at, point) = (contents.cluster_id(), exact_time(at_ms), exact_time(backup.taken_ms));
+        writeln!(io.out, "This is the backup of cluster {id} as it was at {at}.")?;
+        writeln!(io.out, "Its topics, settings and plain group offsets are those of the restore point of {point}.")?;
+        return print_losses(&contents.losses, io);
+    }
+
     let (taken_ms, written_ms) = (backup.taken_ms, backup.head.writer.now_ms);
     let lag = duration(written_ms.saturating_sub(taken_ms).max(0).unsigned_abs().div_ceil(1000));
     writeln!(io.out, "The backup of cluster {} is complete up to {}.", contents.cluster_id(), time::text(taken_ms))?;
@@ -75,6 +83,15 @@ pub(super) fn print_cut(contents: &Contents, cut: &BackupCut, io: &mut Io<'_>) -
     }
     writeln!(io.out, "The cut is not fully consistent:")?;
     Ok(caveats.into_iter().try_for_each(|caveat| writeln!(io.out, "  {}", escaped(caveat)))?)
+}
+
+/// For one topic, which comes without group offsets.
+pub(super) fn print_topic_cut(cut: &BackupCut, io: &mut Io<'_>) -> Outcome {
+    if cut.caveats.is_empty() {
+        return Ok(writeln!(io.out, "The cut is consistent: transactions are whole.")?);
+    }
+    writeln!(io.out, "The cut is not fully consistent:")?;
+    Ok(cut.caveats.iter().try_for_each(|caveat| writeln!(io.out, "  {}", escaped(caveat)))?)
 }
 
 pub(super) fn print_restored(

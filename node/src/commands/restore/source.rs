@@ -11,6 +11,7 @@ use cli::progress::{Progress, Signs};
 use client::time;
 use std::path::PathBuf;
 use tiering::backup::{Backup, Head};
+use tiering::past::{ListedPoint, PastBackup};
 use tiering::request::Failure as BucketFailure;
 
 const FIRST_UPLOAD_HINT: &str =
@@ -24,7 +25,8 @@ pub(super) struct Source {
     settings: Settings,
     /// The values of [`LOCATION_KEYS`].
     location: [String; 2],
-    cipher: SnapshotCipher,
+    /// `None` without a password.
+    cipher: Option<SnapshotCipher>,
     signs: Signs,
 }
 
@@ -39,12 +41,16 @@ impl Source {
         })?;
 
         let passwords = [std::env::var(PASSWORD_VARIABLE).ok(), config.statics.get(BACKUP_PASSWORD).cloned()];
-        let password = passwords.into_iter().flatten().find(|it| !it.trim().is_empty()).ok_or_else(|| {
+        let password = passwords.into_iter().flatten().find(|it| !it.trim().is_empty());
+        let location = location(|key| config.statics.get(key).cloned());
+        Ok(Source { settings, location, cipher: password.as_deref().map(SnapshotCipher::new), signs })
+    }
+
+    pub(super) fn cipher(&self) -> Result<&SnapshotCipher, Failure> {
+        self.cipher.as_ref().ok_or_else(|| {
             Failure::usage("the backup's password is missing")
                 .hint(format!("pass a file with the old cluster's {BACKUP_PASSWORD}, or set {PASSWORD_VARIABLE}"))
-        })?;
-        let location = location(|key| config.statics.get(key).cloned());
-        Ok(Source { settings, location, cipher: SnapshotCipher::new(&password), signs })
+        })
     }
 
     /// Whether a node with these settings has this bucket, under the same name.
@@ -103,11 +109,40 @@ impl Source {
     /// A cluster's latest restore point.
     pub(super) fn read(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Backup, Failure> {
         let _progress = Progress::begin(self.signs, format!("reading the backup of cluster {cluster_id}"));
-        let backup = bucket.run(async |it| it.read_backup(cluster_id, &self.cipher).await);
+        let cipher = self.cipher()?;
+        let backup = bucket.run(async |it| it.read_backup(cluster_id, cipher).await);
         backup.map_err(|error| self.explain(&error))?.ok_or_else(|| {
             Failure::not_found(format!("the backup of cluster {cluster_id} has no restore point yet"))
                 .hint(FIRST_UPLOAD_HINT)
         })
+    }
+
+    /// The restore point for `--at`, with what else is known of that time, or else the latest one.
+    pub(super) fn read_at(
+        &self,
+        bucket: &BlockingService,
+        cluster_id: &str,
+        at_ms: Option<i64>,
+    ) -> Result<(Backup, Option<PastBackup>), Failure> {
+        let Some(at_ms) = at_ms else { return Ok((self.read(bucket, cluster_id)?, None)) };
+        let _progress = Progress::begin(self.signs, format!("reading the backup of cluster {cluster_id}"));
+        let cipher = self.cipher()?;
+        let past = bucket.run(async |it| it.read_backup_at(cluster_id, at_ms, cipher).await);
+        if let Some(past) = past.map_err(|error| self.explain(&error))? {
+            return Ok((past.backup.clone(), Some(past)));
+        }
+
+        let failure =
+            Failure::not_found(format!("the backup of cluster {cluster_id} does not go back to {}", time::text(at_ms)));
+        Err(failure.hint(match self.points(bucket, cluster_id)?.first() {
+            Some(first) => format!("its earliest time is {}", point_time(first)),
+            None => "a cluster keeps earlier restore points from ringlog.version 3 on".to_owned(),
+        }))
+    }
+
+    /// The restore points that `--at` can use, oldest first.
+    pub(super) fn points(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Vec<ListedPoint>, Failure> {
+        bucket.run(async |it| it.list_points(cluster_id).await).map_err(|error| self.explain(&error))
     }
 
     pub(super) fn explain(&self, error: &BucketFailure) -> Failure {
@@ -120,6 +155,16 @@ impl Source {
             _ => Failure::failed(message).hint("run this command again; it continues where it stopped"),
         }
     }
+}
+
+/// The time for `--at` that selects a restore point.
+pub(super) fn point_time(point: &ListedPoint) -> String {
+    exact_time(point.taken_ms)
+}
+
+/// As [`time::text`], with milliseconds.
+pub(super) fn exact_time(ms: i64) -> String {
+    format!("{}.{:03}Z", time::text(ms).trim_end_matches('Z'), ms.rem_euclid(1000))
 }
 
 fn location(mut setting: impl FnMut(&str) -> Option<String>) -> [String; 2] {

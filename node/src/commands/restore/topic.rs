@@ -4,23 +4,28 @@
 //! Until the copy is complete the topic is a mirror: producers cannot write to it, and the value of its `mirror.source`
 //! config lets a later run resume.
 
-use super::contents::{Contents, StoredLog};
+use super::contents::{Contents, OneTopic};
 use super::passes::{self, Pass};
 use super::source::Source;
+use super::stored_log::StoredLog;
 use super::target::{RESUME, Target, gap_marker, stopped};
 use super::workers::{self, Phase};
-use super::{RestoreArgs, drill, replicas, report};
+use super::{RestoreArgs, drill, replicas, report, running};
+use broker::internal::BackupCut;
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::signs;
 use cli::progress::{Progress, bytes, counted};
 use client::admin::configs::resource::{Change, Kind, Resource};
+use client::admin::tiers::Scope;
 use client::admin::topics::change::{self, NewTopic};
 use client::{At, Error, Isolation, TopicPartition, Topics};
-use protocol::batch::{BatchView, patch, set_producer_id};
+use protocol::batch::{BatchView, Marker, iter_batches, patch, set_producer_id};
 use protocol::btree::CollectBTree;
+use protocol::region::revoked_from;
 use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tiering::backup::{Head, Topic};
@@ -54,17 +59,19 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
 
     // The cluster's own backup is the obvious one for a topic that it has deleted.
     let progress = Progress::begin(signs, "looking for this cluster's backup");
-    let own = cluster.id.clone().filter(|id| source.head(&bucket, id).is_ok_and(|head| head.point.is_some()));
+    let directory = running::reports(&mut target, Scope::Totals).ok().and_then(|reports| running::directory(&reports));
+    let own = directory.or(cluster.id).filter(|id| source.head(&bucket, id).is_ok_and(|head| head.point.is_some()));
     drop(progress);
     let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
     let old_id = source.choose(&bucket, args.from.as_deref().or(own.as_deref()), &is_candidate)?;
-    let (backup, mut topic, contents) = Contents::of_topic(source, &bucket, &old_id, args, signs)?;
+    let OneTopic { backup, mut topic, contents, cut } = Contents::of_topic(source, &bucket, &old_id, args, signs)?;
     report::print_backup(&backup, &contents, io)?;
     report::print_namesakes(&backup, &topic, io)?;
     topic.replication_factor = replicas::await_brokers(&mut target, &[&topic], &[], args, io)?;
 
     let new_name = args.new_name.as_deref().unwrap_or(&topic.name);
-    let mark = format!("{old_id}/{}/backup", Uuid(topic.id));
+    let at = contents.at_ms.map(|at_ms| format!("-at-{at_ms}")).unwrap_or_default();
+    let mark = format!("{old_id}/{}/backup{at}", Uuid(topic.id));
     let resource = Resource::new(Kind::Topics, new_name);
     let stage = create(&mut target, &topic, new_name, &mark, io)?;
     let step_bytes = target.retry(|target| backlog_step_bytes(target, &resource)).map_err(stopped)?;
@@ -81,7 +88,8 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         size_bytes =
             passes::run((source, &contents), (signs, what), &starts, connect, |(target, bucket), pass, phase| {
                 let mut backlog = backlogs[&pass.log.key].lock().unwrap_or_else(PoisonError::into_inner);
-                copy(target, source, bucket, (pass, &partition_of(pass.log)), backlog.as_mut(), phase)
+                let revoked = cut.as_ref().map(|cut| revoked_producers(cut, pass.log)).unwrap_or_default();
+                copy(target, source, bucket, (pass, &partition_of(pass.log), &revoked), backlog.as_mut(), phase)
             })?;
         let finish = [Change::Set(MIRROR_SOURCE.to_owned(), format!("{mark}{COPIED}"))];
         target.retry(|target| resource.change(&mut target.client, &finish, false)).map_err(stopped)?;
@@ -94,6 +102,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     target.retry(|target| resource.change(&mut target.client, &release, false)).map_err(stopped)?;
 
     report::print_losses(&contents.skipped(), io)?;
+    cut.iter().try_for_each(|cut| report::print_topic_cut(cut, io))?;
     let partitions = counted(contents.user_logs().count() as u64, "partition");
     writeln!(io.out, "Restored topic {new_name}: {partitions}, {} copied.", bytes(size_bytes))?;
     writeln!(
@@ -170,13 +179,13 @@ fn copy(
     target: &mut Target,
     source: &Source,
     bucket: &BlockingService,
-    (pass, partition): (&Pass<'_>, &TopicPartition),
+    (pass, partition, revoked): (&Pass<'_>, &TopicPartition, &Revoked),
     mut backlog: Option<&mut Backlog>,
     phase: &Phase,
 ) -> Result<i64, Failure> {
     let offsets = &pass.log.offsets;
     let end = target.append_all(partition, |target, position| {
-        let mut batches = pass.read(source, bucket, position.end)?;
+        let batches = pass.read(source, bucket, position.end)?;
         if batches.is_empty() && pass.is_last() && position.end < offsets.end {
             return Ok(gap_marker(offsets.end, position.leader_epoch));
         }
@@ -184,6 +193,7 @@ fn copy(
             backlog.throttle(target, partition, position.end, batches.len())?;
         }
         phase.add_bytes(batches.len());
+        let mut batches = abort_revoked(batches, revoked);
         adopt(&mut batches, position.leader_epoch);
         Ok(batches)
     })?;
@@ -191,6 +201,41 @@ fn copy(
         target.set_log_start(partition, offsets.start)?;
     }
     Ok(end)
+}
+
+/// The first revoked offset of each producer in one partition. A cut revokes all of its later transactions too.
+type Revoked = BTreeMap<i64, i64>;
+
+fn revoked_producers(cut: &BackupCut, log: &StoredLog) -> Revoked {
+    let mut revoked = Revoked::new();
+    for batch in cut.revocations.get(&log.key).into_iter().flatten().flat_map(|it| iter_batches(it).flatten()) {
+        if let Some(first) = Marker::of(&batch).and_then(|marker| revoked_from(marker, batch.base_offset())) {
+            revoked.entry(batch.producer_id()).and_modify(|known| *known = first.min(*known)).or_insert(first);
+        }
+    }
+    revoked
+}
+
+/// Turns the commit markers of revoked transactions into abort markers. A revocation at the log's end would come too late
+/// for the segments that a tiered copy has uploaded by then.
+fn abort_revoked(batches: Vec<u8>, revoked: &Revoked) -> Vec<u8> {
+    if revoked.is_empty() {
+        return batches;
+    }
+    let mut out = Vec::with_capacity(batches.len());
+    for batch in iter_batches(&batches).flatten() {
+        let is_revoked = revoked.get(&batch.producer_id()).is_some_and(|first| *first <= batch.base_offset());
+        match Marker::of(&batch).filter(|marker| marker.is_commit && is_revoked) {
+            Some(commit) => {
+                let abort = Marker { is_commit: false, ..commit };
+                let mut marker = abort.to_batch(batch.producer_id(), batch.producer_epoch(), batch.largest_timestamp());
+                patch(&mut marker, batch.base_offset(), batch.leader_epoch());
+                out.extend(marker);
+            }
+            None => out.extend_from_slice(batch.bytes()),
+        }
+    }
+    out
 }
 
 /// Gives verified batches the leader's epoch, and producer ids that the cluster never assigns.

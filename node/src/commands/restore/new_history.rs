@@ -1,0 +1,132 @@
+//! `--new-history`: lets a cluster go on whose bucket belongs to another history, as after a rollback of its disks. It
+//! moves to a directory of its own, and leaves the old one as it is.
+//!
+//! ```text
+//! leave ─► fork each tiered partition's manifest ─► continue
+//! ```
+//!
+//! In between the cluster changes nothing in the bucket, and deletes no segment because it is uploaded.
+
+use super::source::Source;
+use super::target::{Target, stopped};
+use super::{RestoreArgs, running, workers};
+use broker::internal::BucketStep;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::signs;
+use cli::progress::{Progress, Signs};
+use client::admin::tiers::Scope;
+use client::{At, Isolation, TopicPartition};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tiering::keys;
+use tiering::request::{RemotePartition, RemoteTopic};
+
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How far this history has uploaded each tiered partition. The other one has the same records below that.
+type Ends = BTreeMap<RemotePartition, i64>;
+
+pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
+    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
+    let reports = running::reports(&mut target, Scope::Totals)?;
+    let old = running::require_directory(&reports)?;
+    let cluster_id = keys::cluster_id_of(&old);
+
+    if !bucket.run(async |it| it.is_used_by(cluster_id).await).map_err(|error| source.explain(&error))? {
+        return Err(Failure::usage(format!("cluster {cluster_id} does not use this bucket; nothing was changed"))
+            .hint("give this command the settings of one of its nodes"));
+    }
+    let has_problem =
+        reports.iter().any(|it| it.outage.is_some() || it.backup.as_ref().is_some_and(|it| it.problem.is_some()));
+    if !has_problem && !args.force {
+        return Err(Failure::failed(format!(
+            "the cluster has no problem with {old}/ in its bucket; nothing was changed"
+        ))
+        .hint("--force begins a new history anyway, and uploads the whole backup again"));
+    }
+
+    let new = keys::fork_directory(cluster_id, RandomState::new().hash_one(&old) as u32);
+    running::send(&mut target, &BucketStep::Leave(new.clone()))?;
+    let (mut forked, mut losses) = (None, Vec::new());
+    loop {
+        // An upload that was in flight may end meanwhile.
+        let ends = await_ends(&mut target, &old, signs)?;
+        if forked.as_ref() == Some(&ends) {
+            break;
+        }
+        losses = fork(source, &settings, &ends, &new, signs)?;
+        forked = Some(ends);
+    }
+    running::send(&mut target, &BucketStep::Continue(new.clone()))?;
+
+    super::report::print_losses(&losses, io)?;
+    writeln!(io.out, "The cluster continues as a new history, in {new}/ of its bucket. Its backup begins anew there.")?;
+    writeln!(io.out, "The old history is unchanged, and --from {old} restores it.")?;
+    if forked.is_some_and(|ends| ends.values().any(|end| *end > 0)) {
+        writeln!(
+            io.out,
+            "Tiered topics still read their older records from {old}/, so keep it until those have expired."
+        )?;
+        io.notice("if the old history's cluster still runs, its retention deletes those records for both");
+    }
+    Ok(())
+}
+
+/// Waits until every broker has stopped its uploads, and every tiered partition has a leader.
+fn await_ends(target: &mut Target, directory: &str, signs: Signs) -> Result<Ends, Failure> {
+    let (_progress, started) = (Progress::begin(signs, "waiting for the leaders of tiered partitions"), Instant::now());
+    loop {
+        let (reports, mut ends) = (running::reports(target, Scope::AllTopics).map_err(stopped)?, Ends::new());
+        for it in reports.iter().flat_map(|report| &report.partitions) {
+            let topic =
+                RemoteTopic { cluster_id: directory.into(), name: it.topic.as_str().into(), id: it.remote_id.0 };
+            let end = ends.entry(RemotePartition { topic, index: it.partition }).or_default();
+            *end = it.tiered_end.unwrap_or(0).max(it.local_start).max(*end);
+        }
+        if reports.iter().all(|it| it.outage.is_some() && it.tiered_partition_count == ends.len()) {
+            return Ok(ends);
+        }
+        if started.elapsed() > LEADERS_TIMEOUT {
+            return Err(Failure::failed("a tiered partition has no leader, so its place in the bucket is unknown")
+                .hint(
+                    "see `ringlog cluster status`. The cluster uploads nothing until you have run this command again",
+                ));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Returns the records that the other history has deleted from the bucket, although this one's logs have them only there.
+fn fork(
+    source: &Source,
+    settings: &client::Settings,
+    ends: &Ends,
+    directory: &str,
+    signs: Signs,
+) -> Result<Vec<String>, Failure> {
+    let (losses, connect) = (Mutex::new(Vec::new()), || Ok((Target::connect(settings)?, source.connect()?)));
+    workers::run(signs, "forking tiered partitions", &Vec::from_iter(ends), connect, |(target, bucket), job, _| {
+        let (remote, &end) = *job;
+        let kept = bucket.run(async |it| it.fork_manifest(remote, directory, end).await);
+        let kept = kept.map_err(|error| source.explain(&error))?;
+
+        let partition = TopicPartition::new(&remote.topic.name, remote.index);
+        let mut offset = |at| target.retry(|it| it.offset(&partition, at, Isolation::ReadUncommitted)).map_err(stopped);
+        let (log_start, local_start) = (offset(At::Earliest)?, offset(At::EarliestLocal)?);
+        let lost_end = if kept.is_empty() { local_start } else { kept.start.min(local_start) };
+        if log_start < lost_end {
+            let loss = format!(
+                "{partition} lacks the offsets {log_start} to {}, which the old history has deleted",
+                lost_end - 1
+            );
+            losses.lock().unwrap_or_else(PoisonError::into_inner).push(loss);
+        }
+        Ok(())
+    })?;
+    Ok(losses.into_inner().unwrap_or_else(PoisonError::into_inner))
+}

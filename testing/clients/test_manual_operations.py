@@ -399,3 +399,37 @@ def test_a_restored_cluster_is_backed_up_and_restored_again(network, page):
     host.serve("ringlog scratch.properties")
     host.run(drill)
     workload.copy(options="-b localhost:19092").check()
+
+
+@follows(BACKUP, "Go back in time", "Clones and rollbacks")
+def test_a_topic_goes_back_in_time_and_a_rolled_back_node_begins_a_new_history(network, page):
+    host = network("host1")
+    settings = properties(Page(BACKUP, ["Backup and restore"]).unused[0].replace("file:///", f"file://{host.home}/"))
+    host.configure(settings | {"remote.log.backup.interval.ms": 400, "log.segment.delete.delay.ms": 200, "log.dirs": "/var/lib/ringlog"})
+    go_back, purge, new_history = page.take("--at"), page.take("--purge"), page.take("--new-history")
+    host.serve("ringlog server.properties")
+
+    for _ in range(2):
+        host.run("ringlog topics create orders && seq 3 | ringlog produce orders")
+        wait_for(lambda: host.poll("ringlog restore server.properties --dry-run --topic orders --at -0s").returncode == 0, every=0.5)
+        before = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() + 2))
+        wait_for(lambda before=before: re.search(r"complete up to (\S{19})", host.run("ringlog restore server.properties --list"))[1] >= before, every=0.2)
+        host.run("ringlog topics delete orders")
+        host.run(go_back.replace("-5m", before))
+        assert host.run("ringlog consume orders-before --max 3").split()[:3] == ["1", "2", "3"]
+        host.run("ringlog topics delete orders-before")
+        host.run(purge)
+
+        host.terminate()
+        host.run("cp -a /var/lib/ringlog /var/lib/copy")
+        host.serve("ringlog server.properties")
+        host.run(purge)
+        host.terminate()
+        host.run("rm -r /var/lib/ringlog && mv /var/lib/copy /var/lib/ringlog")
+        host.serve("ringlog server.properties")
+        wait_for(lambda: "--new-history" in host.poll("ringlog cluster status").stdout, every=0.5)
+        directory = re.search(r"new history, in (\S+)/", host.run(new_history))[1]
+        host.await_healthy()
+        for old in (host.home / "var/backups/ringlog-bucket/backups").iterdir():
+            if old.name != directory:
+                shutil.rmtree(old)

@@ -2,12 +2,9 @@
 import collections
 import concurrent.futures
 import contextlib
-import itertools
 import json
 import re
 import shutil
-import sys
-import time
 
 import pytest
 import raw
@@ -16,70 +13,24 @@ import tiered
 import transactors
 from admin_calls import committed_offset, delete_records, delete_topic, describe_configs
 from buckets import BucketProxy
-from clusters import LONG_TIMEOUTS, QUIET, Cluster, Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from ours import Running, command, ours, wait_for
-from processes import Background
-from traffic import read_topic, send
+from restores import BACKUP, CLUSTER_IDS, SMALL, Restore, await_backup, backup_settings, client, nodes, program, records
+from traffic import send
 from watched import Watched, commit, produce
 
 pytestmark = pytest.mark.ours
 
-BACKUP = {"remote.log.backup.enable": "true", "remote.log.backup.password": "correct horse", "remote.log.backup.interval.ms": 400}
-SMALL = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2, "share.coordinator.state.topic.num.partitions": 1}
-CLUSTER_IDS = (f"Ringlog_restore_test{letter}A" for letter in itertools.cycle("abcdefghijklmnopqrstuvwxyz"))
-
 
 @pytest.fixture
 def settings(directory_bucket):
-    return BACKUP | SMALL | tiered.SHORT_INTERVALS | directory_bucket.settings
+    return backup_settings(directory_bucket)
 
 
 @pytest.fixture
 def restore(tmp_path, settings):
-    """Runs the command with the bucket's settings, and returns all that it has printed."""
-    def run(*options, code=0):
-        done = ours("restore", run.file, *options, timeout=180, code=code)
-        return done.out.decode() + done.err
-    run.file = tmp_path / "bucket.properties"
-    servers.write_properties(run.file, settings)
-    return run
-
-
-@contextlib.contextmanager
-def nodes(folder, settings, size=1):
-    """A new cluster with an id of its own. Leaving the `with` kills it, and wipes its disks."""
-    factors = {f"{topic}.replication.factor": size for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}
-    factors |= {"transaction.state.log.min.isr": 1, "share.coordinator.state.topic.min.isr": 1}
-    with Cluster([Node(folder, node_id) for node_id in range(1, size + 1)], LONG_TIMEOUTS | factors | settings) as cluster:
-        cluster.id, cluster.address = next(CLUSTER_IDS), cluster[1].address
-        cluster[1].format(cluster_id=cluster.id)
-        yield cluster.start()
-    for node in cluster.nodes:
-        shutil.rmtree(node.data)
-
-
-def await_backup(restore, *options):
-    """Waits for a restore point that was begun after this call."""
-    now = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
-
-    def is_newer():
-        point = re.search(r"complete up to (\S{19})", restore("--dry-run", *options, code=None))
-        return point and point[1] > now
-    wait_for(is_newer, seconds=120, every=0.5)
-
-
-def client(node):
-    return {"bootstrap.servers": node.address, **QUIET}
-
-
-def records(node, topic, partitions=1):
-    return [(it.partition(), it.offset(), it.key(), it.value()) for it in read_topic(client(node), topic, partitions)]
-
-
-def program(folder, cluster, name):
-    line = [sys.executable, servers.HERE / "exactly_once_job.py", cluster.client["bootstrap.servers"], name]
-    return Background(folder / f"{name}.log").spawn(line)
+    return Restore(tmp_path, settings)
 
 
 def test_a_single_node_comes_back_with_its_records_offsets_and_settings(tmp_path, settings, restore):

@@ -14,13 +14,13 @@ use records::crc::crc32c;
 use std::ops::Range;
 
 /// A shard that leads the one partition. Its stream's number is its leader epoch.
-struct Leader {
-    progress: Progress,
-    sequence: u64,
+pub(super) struct Leader {
+    pub(super) progress: Progress,
+    pub(super) sequence: u64,
 }
 
 impl Leader {
-    fn new(leader_epoch: i32) -> Leader {
+    pub(super) fn new(leader_epoch: i32) -> Leader {
         let writer = Writer { leader_epoch, stream: StreamId { number: leader_epoch as u64, random: 9 } };
         let (partition, runs) = (partition(), Vec::new());
         let progress = Progress { partition, writer, log_start: 0, tiered_end: 0, runs, last_epoch: -1, log_end: 0 };
@@ -28,7 +28,7 @@ impl Leader {
     }
 
     /// A leader that shares this one's log up to `end`.
-    fn successor(&self, leader_epoch: i32, end: i64) -> Leader {
+    pub(super) fn successor(&self, leader_epoch: i32, end: i64) -> Leader {
         let mut next = Leader::new(leader_epoch);
         let runs = self.progress.runs.iter().filter(|run| run.offsets.start < end);
         let runs = runs.map(|run| Run { offsets: run.offsets.start..run.offsets.end.min(end), ..*run }).collect();
@@ -54,12 +54,12 @@ impl Leader {
         rig.request(Request::Journal(JournalRequest::Write("cluster".into(), self.object(end))))
     }
 
-    fn write(&mut self, rig: &Rig, ends: impl IntoIterator<Item = i64>) {
+    pub(super) fn write(&mut self, rig: &Rig, ends: impl IntoIterator<Item = i64>) {
         ends.into_iter().for_each(|end| drop(self.try_write(rig, end).unwrap()));
     }
 
     /// Uploads an extent, and reports it in a footer.
-    fn cut(&mut self, rig: &Rig, offsets: Range<i64>) {
+    pub(super) fn cut(&mut self, rig: &Rig, offsets: Range<i64>) {
         let tiered_end = rig.append(self.progress.writer.leader_epoch, offsets).unwrap().offsets.end;
         self.progress.cover(0, tiered_end);
         self.write(rig, [0]);
@@ -71,7 +71,7 @@ impl Rig {
         self.world.run(self.service.read_journal_index("cluster")).unwrap()
     }
 
-    fn plan(&self) -> Plan {
+    pub(super) fn plan(&self) -> Plan {
         self.index().plan(&partition(), &self.describe())
     }
 

@@ -2,8 +2,10 @@
 
 mod contracts;
 mod formats;
+mod history;
 mod journal;
 mod journal_windows;
+mod past;
 mod reads;
 mod restore;
 mod restore_points;

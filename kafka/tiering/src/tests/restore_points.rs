@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Appends its password, which is enough to tell a wrong one.
 #[derive(Debug)]
-struct Password(u8);
+pub(super) struct Password(pub(super) u8);
 
 impl Cipher for Password {
     fn encrypt(&self, _salt: &[u8], _nonce: [u8; 12], plaintext: Vec<u8>) -> Option<Vec<u8>> {
@@ -22,7 +22,8 @@ impl Cipher for Password {
     }
 }
 
-const WRITER: Writer = Writer { backup_id: 1, generation: 0, controller_epoch: 5, now_ms: 0, interval_ms: 1000 };
+pub(super) const WRITER: Writer =
+    Writer { backup_id: 1, generation: 0, controller_epoch: 5, now_ms: 0, interval_ms: 1000 };
 
 fn checkpoint(number: u8) -> Checkpoint {
     let group = GroupCheckpoint { name: number.to_string(), is_share_group: false, offsets: Vec::new() };

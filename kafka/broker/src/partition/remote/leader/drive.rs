@@ -248,8 +248,8 @@ impl<S: Storage> Tiering<'_, S> {
                 settings.purging_since_ms.is_some()
             };
 
-        // Retention trims a copy about once per period, and that write can forget the garbage too.
-        let is_patient = config.is_backup_only() && settings.purging_since_ms.is_none();
+        // Retention trims a manifest at least once per period, and that write can forget the garbage too.
+        let is_patient = settings.purging_since_ms.is_none();
         let patience_ms = (period_ms + period_ms / 4).min(settings.window_ms.try_into().unwrap_or(i64::MAX));
         let expired_ms = self.window_start_ms().map(|ms| (ms - if is_patient { patience_ms } else { 0 }).max(0));
         Some(BackupView { may_rewrite, expired_ms, ..view })

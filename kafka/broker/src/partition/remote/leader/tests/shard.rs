@@ -173,6 +173,10 @@ impl Shard {
             let result =
                 if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
             self.partitions.handle_remote_reply(self.now, ticket, result.map(tiering::task::Reply::Response));
+        } else if let Some((ticket, task)) = self.partitions.bucket.poll_task() {
+            self.operations.push("task");
+            let result = complete(self.service.handle_task(task));
+            self.partitions.handle_remote_reply(self.now, ticket, result);
         } else {
             return false;
         }
@@ -180,13 +184,7 @@ impl Shard {
     }
 
     fn call(&self, request: Request) -> Result<Response, Failure> {
-        let (mut reply, mut context) = (self.service.handle(request), Context::from_waker(Waker::noop()));
-        for _ in 0..100 {
-            if let Poll::Ready(result) = reply.as_mut().poll(&mut context) {
-                return result;
-            }
-        }
-        panic!("the service waits for a timer")
+        complete(self.service.handle(request))
     }
 
     fn read_remote(&self, offset: i64) -> Block {
@@ -218,6 +216,16 @@ fn config(key: &str, value: &str) -> Record {
 
 fn segment_bytes() -> u64 {
     2 * records(0, &["value"]).len() as u64
+}
+
+fn complete<T>(call: impl Future<Output = T>) -> T {
+    let (mut call, mut context) = (std::pin::pin!(call), Context::from_waker(Waker::noop()));
+    for _ in 0..1000 {
+        if let Poll::Ready(result) = call.as_mut().poll(&mut context) {
+            return result;
+        }
+    }
+    panic!("the service waits for a timer")
 }
 
 #[test]

@@ -30,12 +30,7 @@ impl Shard {
 
     fn restore_plan(&self) -> Plan {
         let id = self.partitions.table[&KEY].remote.as_ref().unwrap().id().clone();
-        let mut read = Box::pin(self.service.read_journal_index(&id.topic.cluster_id));
-        let mut context = Context::from_waker(Waker::noop());
-        let index = (0..1000).find_map(|_| match read.as_mut().poll(&mut context) {
-            Poll::Ready(index) => index.ok(),
-            Poll::Pending => None,
-        });
+        let index = complete(self.service.read_journal_index(&id.topic.cluster_id));
 
         let described = self.call(Request::Partition(id.clone(), Operation::Describe));
         let Ok(Response::Summary(manifest)) = described else { panic!("{described:?}") };
@@ -125,25 +120,30 @@ fn ten_thousand_active_partitions_on_24_shards_take_at_most_250_000_requests_per
     shard.apply(&[config(ENABLE, "true"), config("retention.ms", &(7 * HOUR_MS).to_string())]);
     let run = |shard: &mut Shard, interval_count: u64| {
         for _ in 0..interval_count {
+            shard.partitions.bucket.window_start_ms = Some(shard.now.wall_ms - 24 * HOUR_MS as i64);
             shard.produce();
             shard.advance(INTERVAL_MS);
         }
     };
 
-    run(&mut shard, INTERVALS_PER_DAY / 3);
+    run(&mut shard, INTERVALS_PER_DAY * 5 / 3);
     shard.take_operations();
     counters.put.requests.store(0, Relaxed);
     counters.list.requests.store(0, Relaxed);
     run(&mut shard, INTERVALS_PER_DAY);
     assert!(shard.log_start() > 0 && shard.restore_plan().offsets.end > INTERVALS_PER_DAY as i64);
 
-    // The shards share the collections, and a listing takes a request for every 1,000 keys.
-    let stream_puts = shard.take_operations().matches("journal").count() as u64;
-    let partition_puts = counters.put.requests.load(Relaxed) - stream_puts;
-    let lists = counters.list.requests.load(Relaxed) * (shard_count * INTERVALS_PER_DAY / 3).div_ceil(1000);
-    assert!(shard.stream_object_count() as u64 <= INTERVALS_PER_DAY / 3);
+    assert!(shard.stream_object_count() as u64 <= INTERVALS_PER_DAY * 4 / 3 && shard.extents().len() <= 8);
 
-    // Each restore point is a checkpoint and a head.
-    let total = shard_count * stream_puts + partition_count * partition_puts + lists + 2 * INTERVALS_PER_DAY;
-    assert!(total <= 250_000, "{total}: {stream_puts} per shard, {partition_puts} per partition, {lists} listings");
+    // The shards share the collections. Each writes a marker per stream, and a listing takes a request for every 1,000 keys.
+    let operations = shard.take_operations();
+    let stream_puts = (operations.matches("journal").count() + operations.matches("task").count()) as u64;
+    let partition_puts = counters.put.requests.load(Relaxed).saturating_sub(stream_puts).next_multiple_of(4);
+    let lists = counters.list.requests.load(Relaxed) * (shard_count * INTERVALS_PER_DAY * 4 / 3).div_ceil(1000);
+
+    // Each restore point is a checkpoint, a point and a head. Their sweeps list 9,000 keys, and a history is renewed every 10 s.
+    let cluster_puts = 3 * INTERVALS_PER_DAY + 100 * 9 + 8_640;
+    let total = shard_count * stream_puts + partition_count * partition_puts + lists + cluster_puts;
+    println!("{total}: {stream_puts} per shard, {partition_puts} per partition, {lists} listings");
+    assert!(total <= 250_000, "{total}");
 }

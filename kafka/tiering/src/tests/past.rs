@@ -1,0 +1,198 @@
+//! A log as it was at a restore point, whatever has become of it since.
+
+use super::journal::Leader;
+use super::restore_points::{Password, WRITER};
+use super::rig::{Rig, extent, partition, summary};
+use crate::backup::{Checkpoint, NewPoint, Operation as HeadOperation, PartitionCheckpoint, Snapshot, Topic};
+use crate::journal::Downloaded;
+use crate::past::{LogPosition, PastLog, Window};
+use crate::request::{NewExtent, Operation, Request};
+use crate::restore::BackupRead;
+use crate::task::Task;
+use records::batch::iter_batches;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Later than every footer and record of these tests.
+const LATE_MS: i64 = 100_000;
+
+fn topic() -> Topic {
+    let (name, id, configs) = ("orders".to_owned(), partition().topic.id, Vec::new());
+    Topic { name, id, remote_id: id, partition_count: 1, replication_factor: 1, is_compacted: false, configs }
+}
+
+impl Rig {
+    fn write_head(&self, operation: HeadOperation, window: Window) {
+        let task = Task::RestorePoint { directory: "cluster".into(), writer: WRITER, operation, window };
+        self.world.run(self.service.handle_task(task)).unwrap();
+    }
+
+    /// Takes a restore point of a log with these offsets.
+    fn take_point(&self, taken_ms: i64, leader_epoch: i32, offsets: Range<i64>, start_ms: Option<i64>) {
+        let (topic_id, index, high_watermark) = (topic().id, 0, offsets.end);
+        let partition =
+            PartitionCheckpoint { topic_id, index, high_watermark, scan_from: 0, settled_below: 0, is_waived: false };
+        let point = NewPoint {
+            taken_ms,
+            checkpoint: Some(Arc::new(Checkpoint { partitions: vec![partition], groups: Vec::new() })),
+            snapshot: self
+                .keys(".snapshot")
+                .is_empty()
+                .then(|| Arc::new(Snapshot { topics: vec![topic()], ..Snapshot::default() })),
+            cipher: Arc::new(Password(7)),
+        };
+        let positions = vec![LogPosition { topic_id, index, leader_epoch, log_start: offsets.start }];
+        self.write_head(HeadOperation::Begin, Window::default());
+        self.write_head(HeadOperation::Write(Some(point)), Window { positions, start_ms });
+    }
+
+    fn past_log(&self, at_ms: i64) -> PastLog {
+        self.world.run(async {
+            let past = self.service.read_backup_at("cluster", at_ms, &Password(7)).await.unwrap().unwrap();
+            let index = self.service.read_past_journal("cluster", &past, &[topic()]).await.unwrap();
+            self.service.find_past_log(&index, partition()).await.unwrap()
+        })
+    }
+
+    /// The offset and the leader epoch of each batch.
+    fn restore_at(&self, at_ms: i64) -> Vec<(i64, i32)> {
+        let (past, mut found) = (self.past_log(at_ms), Vec::<(i64, i32)>::new());
+        assert_eq!(past.log.plan.missing, []);
+        loop {
+            let offsets = found.last().map_or(0, |(offset, _)| offset + 1)..i64::MAX;
+            match self.world.run(self.service.read_past_range(&past, offsets, &Downloaded::default())).unwrap() {
+                BackupRead::Batches(read) => {
+                    found.extend(iter_batches(&read).flatten().map(|it| (it.base_offset(), it.leader_epoch())));
+                }
+                BackupRead::End => return found,
+                lost => panic!("{lost:?}"),
+            }
+        }
+    }
+
+    fn retire(&self, now_ms: i64, window_start_ms: i64) {
+        let task = Task::RetireJournal { directory: "cluster".into(), overdue_before_ms: 0, now_ms, window_start_ms };
+        self.world.run(self.service.handle_task(task)).unwrap();
+    }
+}
+
+fn batches(offsets: Range<i64>, epoch: i32) -> Vec<(i64, i32)> {
+    offsets.map(|offset| (offset, epoch)).collect()
+}
+
+#[test]
+fn deleted_records_stay_in_garbage_and_in_retired_objects_until_the_window_has_passed() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.cut(&rig, 0..4);
+    leader.write(&rig, [6, 8]);
+    rig.take_point(1, 1, 2..6, None);
+
+    rig.trim(1, Some(4), 0).unwrap();
+    leader.progress.cover(8, 0);
+    leader.write(&rig, [9]);
+    rig.retire(500, 0);
+    assert_eq!((rig.plan().offsets, rig.keys(".journal").len()), (8..9, 4));
+    assert_eq!(rig.restore_at(LATE_MS), batches(2..9, 1));
+
+    for (window_start_ms, journal_count, marker_count) in [(499, 4, 1), (500, 1, 0)] {
+        rig.retire(900, window_start_ms);
+        assert_eq!((rig.keys(".journal").len(), rig.keys(".retired").len()), (journal_count, marker_count));
+    }
+}
+
+#[test]
+fn the_log_ends_at_the_time_but_never_below_the_checkpoint() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [3]);
+    leader.sequence = 200;
+    leader.write(&rig, [9, 12]);
+    rig.take_point(10, 1, 0..4, None);
+    for (at_ms, end) in [(10, 4), (59, 6), (60, 7), (200, 9), (201, 12)] {
+        assert_eq!(rig.restore_at(at_ms), batches(0..end, 1), "{at_ms}");
+    }
+}
+
+#[test]
+fn each_side_of_an_unclean_election_has_its_own_records() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.cut(&rig, 0..6);
+    first.write(&rig, [8]);
+    rig.take_point(10, 1, 0..8, None);
+
+    let mut second = Leader::new(2);
+    rig.resume(2, 0..3, &[(1, 0)]).unwrap();
+    second.cut(&rig, 3..5);
+    second.write(&rig, [10]);
+    rig.take_point(LATE_MS, 2, 0..7, None);
+    rig.retire(500, 0);
+
+    assert_eq!(rig.restore_at(LATE_MS - 1), batches(0..8, 1));
+    assert_eq!(rig.restore_at(LATE_MS), [batches(0..3, 1), batches(3..10, 2)].concat());
+}
+
+#[test]
+fn a_clean_election_continues_the_log() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.write(&rig, [3]);
+    rig.take_point(10, 1, 0..3, None);
+    first.write(&rig, [5]);
+    first.successor(2, 5).write(&rig, [7]);
+    assert_eq!(rig.restore_at(LATE_MS), [batches(0..5, 1), batches(5..7, 2)].concat());
+}
+
+#[test]
+fn a_later_compaction_takes_nothing_away() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.cut(&rig, 0..4);
+    leader.cut(&rig, 4..8);
+    rig.take_point(10, 1, 0..8, None);
+
+    let compacted = NewExtent { offsets: 0..6, ..extent(5..6, 1, 1) };
+    rig.run(Operation::Rewrite { leader_epoch: 1, now_ms: 50, extent: compacted }).unwrap();
+    leader.sequence = 60;
+    leader.write(&rig, [9]);
+    rig.take_point(LATE_MS, 1, 0..9, None);
+
+    assert_eq!(rig.restore_at(20), batches(0..8, 1));
+    assert_eq!(rig.restore_at(LATE_MS), batches(5..9, 1));
+}
+
+#[test]
+fn garbage_moves_to_pages_and_an_heir_gets_it_back_with_its_epochs() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(3));
+    for index in 0..300 {
+        let epoch = if index < 170 { 1 } else { 3 };
+        rig.append(epoch, 2 * index..2 * index + 2).unwrap();
+        rig.trim(epoch, Some(2 * index), 0).unwrap();
+    }
+    assert_eq!(rig.keys(".page").len(), 2);
+    leader.progress.cover(0, 600);
+    leader.write(&rig, [0]);
+    rig.take_point(10, 3, 1..600, None);
+
+    let mut heir = partition();
+    heir.topic.cluster_id = "heir".into();
+    rig.world.run(rig.service.inherit_past_manifest(&rig.past_log(10), "heir", 599)).unwrap();
+    let inherited = summary(rig.request(Request::Partition(heir, Operation::Describe)).unwrap());
+    assert_eq!((inherited.offsets, inherited.epochs), (1..598, super::rig::history(&[(1, 1), (3, 340)])));
+
+    rig.trim(3, Some(598), LATE_MS).unwrap();
+    let own = |suffix| rig.keys(suffix).iter().filter(|key| key.starts_with("cluster/")).count();
+    assert_eq!((own(".extent"), own(".page")), (1, 0));
+}
+
+#[test]
+fn expired_points_go_with_their_checkpoints_but_a_snapshot_stays_while_it_is_named() {
+    let rig = Rig::new();
+    for taken_ms in [10, 20, 30] {
+        rig.take_point(taken_ms, 0, 0..0, None);
+    }
+    for (taken_ms, start_ms, expected) in [(40, 20, vec![20, 30, 40]), (50, 60, vec![50])] {
+        rig.take_point(taken_ms, 0, 0..0, Some(start_ms));
+        let points = rig.world.run(rig.service.list_points("cluster")).unwrap();
+        assert_eq!(Vec::from_iter(points.iter().map(|point| point.taken_ms)), expected);
+        assert_eq!((rig.keys(".checkpoint").len(), rig.keys(".snapshot").len()), (expected.len(), 1));
+        assert_eq!(rig.restore_at(expected[0]), []);
+    }
+    assert!(rig.world.run(rig.service.read_backup_at("cluster", 49, &Password(7))).unwrap().is_none());
+}

@@ -90,7 +90,7 @@ def test_an_idle_partition_makes_no_request(faulty_bucket):
     def requests_in_ten_intervals():
         before = len(faulty_bucket.requests)
         time.sleep(2)
-        return faulty_bucket.requests[before:]
+        return [it for it in faulty_bucket.requests[before:] if not it.target.endswith("/history")]
 
     with tiered.single_node(faulty_bucket) as node:
         for topic in ("first", "t"):
@@ -107,7 +107,7 @@ def test_an_idle_partition_makes_no_request(faulty_bucket):
         assert requests_in_ten_intervals() == []
 
         # The node recognizes its bucket by the first manifest, and an empty leader looks for records that it lacks.
-        requests = [f"{it.method} {it.target}" for it in faulty_bucket.requests if "probe-" not in it.target]
+        requests = [f"{it.method} {it.target}" for it in faulty_bucket.requests if not re.search("probe-|/history$", it.target)]
         assert sorted(re.sub(r"/\S*/(\w+)-\w{32}", r"\1", it) for it in requests) == ["GET empty/0/manifest", "GET first/0/manifest"]
 
 

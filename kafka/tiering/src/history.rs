@@ -34,6 +34,9 @@ pub struct Renewal {
     pub interval_ms: u64,
     /// Whether a token that was drawn after this process started has been written. The process is then no copy.
     pub is_confirmed: bool,
+    /// Whether an earlier token that this cluster does not know may be replaced. It is then that of a wiped cluster with the
+    /// same id, or of an older copy of the bucket.
+    pub may_adopt: bool,
 }
 
 /// The result of a [`Renewal`].
@@ -75,8 +78,9 @@ impl Renewal {
         let (may_take, is_alone) = match found {
             None => (true, self.is_confirmed || self.written.is_none()),
             Some(found) => {
-                // Whoever has taken this history over has drawn later tokens. An earlier one shows an older copy of the bucket.
-                let is_behind = self.written.is_none_or(|written| found.token.offset < written.offset);
+                // Whoever has taken this history over has drawn later tokens.
+                let is_behind =
+                    self.may_adopt && self.written.is_none_or(|written| found.token.offset < written.offset);
                 let is_own = self.knows(found.token) || marks::planted!("tiering: take over another history");
                 (is_own || is_behind, (is_own && self.is_confirmed) || (place != 0 && found.place == place))
             }

@@ -34,8 +34,8 @@ pub(crate) struct HistoryKeeper {
     report: Option<Sent>,
     is_reporting: bool,
     lacks_history: bool,
-    /// Since when this broker has been active, but not confirmed.
-    waiting_since_ms: Option<u64>,
+    /// The next token, and since when this broker has known it.
+    pending: Option<(Token, u64)>,
 }
 
 #[derive(Debug)]
@@ -59,10 +59,11 @@ impl HistoryKeeper {
     ) -> Option<Renewal> {
         let next = image.next_token().filter(|_| self.writing.is_none() && is_eligible(image))?;
         let interval_ms = interval_ms(settings);
-        self.waiting_since_ms = (!is_confirmed).then(|| self.waiting_since_ms.unwrap_or(timer.now_ms));
+        let pending = self.pending.filter(|(token, _)| *token == next).unwrap_or((next, timer.now_ms));
+        self.pending = Some(pending);
 
-        // The keeper may be the only broker that cannot reach the bucket.
-        let is_stand_in = self.waiting_since_ms.is_some_and(|since_ms| timer.is_due(since_ms + 3 * interval_ms));
+        // The keeper may be the only broker that cannot reach the bucket. The others stand in before a watch can end.
+        let is_stand_in = timer.is_due(pending.1 + interval_ms + interval_ms / 2);
         if keeper(image) != Some(image.settings().node_id) && !is_stand_in {
             return None;
         }
@@ -78,7 +79,8 @@ impl HistoryKeeper {
 
         (self.writing, self.due_ms) = (Some(next), timer.now_ms + interval_ms);
         let directory = image.bucket_directory().unwrap_or_default().into();
-        Some(Renewal { directory, written: image.written_token(), next, interval_ms, is_confirmed })
+        let (written, may_adopt) = (image.written_token(), image.may_adopt_history());
+        Some(Renewal { directory, written, next, interval_ms, is_confirmed, may_adopt })
     }
 
     pub(crate) fn handle_result(&mut self, result: Result<Reply, Failure>, now_ms: u64) {

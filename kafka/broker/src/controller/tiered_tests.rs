@@ -191,7 +191,7 @@ fn only_a_topic_that_was_ever_tiered_leaves_a_pending_deletion() {
 
 #[test]
 fn a_new_cluster_with_a_bucket_needs_no_finalization() {
-    for (url, level) in [("", 0), ("file:///bucket", 2)] {
+    for (url, level) in [("", 0), ("file:///bucket", 3)] {
         let settings = BrokerSettings::new(1, Vec::new(), values(&[(URL, url)]));
         let image = MetadataImage::new(Arc::new(settings));
         let mut plan = Plan::new(image.clone());

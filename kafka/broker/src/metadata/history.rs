@@ -12,6 +12,10 @@ pub(crate) const WRITTEN: &str = "history.written";
 pub(crate) const NEXT: &str = "history.next";
 /// Present while the bucket has another history's token.
 pub(crate) const FOREIGN: &str = "history.foreign";
+/// Present if the cluster had objects in the bucket before it had a history. Any token there is then its original's.
+pub(crate) const UPGRADED: &str = "history.upgraded";
+/// Present if the metadata was rebuilt from some that had a history. It then begins at that level.
+pub(crate) const REBUILT: &str = "history.rebuilt";
 /// The directory of a new history that is being prepared.
 pub(crate) const SUCCESSOR: &str = "history.successor";
 /// The history's directory, unless that is the cluster id.
@@ -33,7 +37,7 @@ impl MetadataImage {
     }
 
     pub(crate) fn next_token(&self) -> Option<Token> {
-        self.backup_number(NEXT)
+        self.backup_number(NEXT).filter(|_| self.has_histories())
     }
 
     /// Whether a history must begin. A cluster that has nothing for its bucket leaves it alone.
@@ -43,6 +47,13 @@ impl MetadataImage {
             && (self.has_backup_objects()
                 || self.remote_deletions().next().is_some()
                 || self.topics().any(|topic| topic.overrides.contains_key(EVER_TIERED)))
+    }
+
+    /// See [`Renewal::may_adopt`](tiering::history::Renewal::may_adopt). A cluster that has met another history must not
+    /// take over as soon as that pauses.
+    pub(crate) fn may_adopt_history(&self) -> bool {
+        let is_upgraded = self.backup_value(UPGRADED).is_some() && self.backup_value(REBUILT).is_none();
+        self.backup_value(FOREIGN).is_none() && (self.written_token().is_some() || !is_upgraded)
     }
 
     /// Whether a token that was drawn after the broker registered has been written.

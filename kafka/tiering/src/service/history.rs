@@ -25,14 +25,16 @@ impl Service {
         self.0.place.set(place);
     }
 
-    /// Copies a partition's manifest below `end` into the directory of a new history, and returns the copy's offsets. The
-    /// two histories must have the same records there. Like an [heir](Service::inherit_manifest), the new one reads those
+    /// Copies a partition's manifest into the directory of a new history, and returns the copy's offsets. `uploaded` runs
+    /// from that history's local log start offset to its tiered end, below which both have the same records.
+    ///
+    /// Like an [heir](Service::inherit_manifest), the new one reads those
     /// extents and never deletes them.
     pub async fn fork_manifest(
         &self,
         partition: &RemotePartition,
         directory: &str,
-        end: i64,
+        uploaded: Range<i64>,
     ) -> Result<Range<i64>, Failure> {
         let mut manifest = self.0.fetch_manifest(partition).await?.manifest.clone();
         if manifest.sequence == 0 {
@@ -40,8 +42,11 @@ impl Service {
         }
         if manifest.is_deleted {
             manifest = Manifest { sequence: SEQUENCE_AFTER_DELETION, ..Manifest::absent(partition) };
-        } else if end < manifest.offsets.end {
-            self.0.set_aside(partition, &mut manifest, end).await?;
+        } else if manifest.offsets.start > uploaded.start {
+            // Replicas would take over that log start offset, and delete records that only the other history has given up.
+            manifest.set_all_aside();
+        } else if uploaded.end < manifest.offsets.end {
+            self.0.set_aside(partition, &mut manifest, uploaded.end).await?;
         }
 
         // Even an empty copy is written, because replicas reject a manifest that is older than one they have seen.
@@ -75,6 +80,7 @@ impl Inner {
         let condition = version.map_or(Condition::Absent, Condition::Unchanged);
         match self.calls.put_once(&key, record.encode().into(), condition).await {
             Ok(_) => Ok(Verdict::Renewed),
+            Err(BucketError::ConditionFailed) => Err(Failure::Conflict),
             Err(BucketError::Refused(cause)) => Err(Failure::Refused(cause)),
             // One failed attempt is no outage. The next renewal finds out what became of it.
             Err(_) if !self.has_renewal_failed.replace(true) => Err(Failure::Conflict),

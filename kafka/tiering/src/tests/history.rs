@@ -11,6 +11,7 @@ use crate::task::{Reply, Task};
 use futures_util::future::join;
 
 const INTERVAL_MS: u64 = 1_000;
+const COPY_FROM_BEFORE_THE_UPGRADE: u64 = 3;
 
 /// The token at `offset` of the history `name`.
 fn token(name: u64, offset: i64) -> Token {
@@ -18,7 +19,15 @@ fn token(name: u64, offset: i64) -> Token {
 }
 
 fn renewal(written: Option<Token>, next: Token, is_confirmed: bool) -> Task {
-    Task::RenewHistory(Renewal { directory: "cluster".into(), written, next, interval_ms: INTERVAL_MS, is_confirmed })
+    let may_adopt = next.random != COPY_FROM_BEFORE_THE_UPGRADE;
+    Task::RenewHistory(Renewal {
+        may_adopt,
+        directory: "cluster".into(),
+        written,
+        next,
+        interval_ms: INTERVAL_MS,
+        is_confirmed,
+    })
 }
 
 fn verdict(reply: Result<Reply, Failure>) -> Result<Verdict, Failure> {
@@ -56,6 +65,7 @@ fn only_a_cluster_that_knows_the_token_or_a_later_one_renews_it() {
         (Some(token(1, 5)), token(1, 10), false, 8, (Foreign, false)),
         (Some(token(1, 5)), token(1, 10), false, 7, (Foreign, false)),
         (Some(token(1, 10)), token(2, 20), true, 8, (Foreign, false)),
+        (None, token(COPY_FROM_BEFORE_THE_UPGRADE, 5), false, 7, (Foreign, false)),
     ] {
         let rig = renewed().other_broker();
         let before = rig.world.store().object(&keys::history("cluster"));
@@ -97,7 +107,7 @@ fn a_fork_has_the_shared_extents_and_no_older_sequence() {
     let fork = |random, end| {
         let mut forked = partition();
         forked.topic.cluster_id = keys::fork_directory("cluster", random).into();
-        let offsets = rig.world.run(rig.service.fork_manifest(&partition(), &forked.topic.cluster_id, end)).unwrap();
+        let offsets = rig.world.run(rig.service.fork_manifest(&partition(), &forked.topic.cluster_id, 5..end)).unwrap();
         let summary = summary(rig.request(Request::Partition(forked, Operation::Describe)).unwrap());
         assert_eq!((&summary.offsets, summary.set_aside_bytes), (&offsets, 0));
         (offsets, summary.sequence)
@@ -107,6 +117,8 @@ fn a_fork_has_the_shared_extents_and_no_older_sequence() {
     for (end, expected) in [(400, 0..300), (290, 0..290), (11, 0..11), (0, 0..0)] {
         assert_eq!(fork(end as u32, end), (expected, sequence));
     }
+    let sequence = rig.trim(0, Some(6), 0).unwrap().sequence;
+    assert_eq!(fork(2, 290), (0..0, sequence), "the new history still has offset 5");
     rig.request(Request::DeleteTopic { topic: partition().topic, partition_count: 1 }).unwrap();
     assert!(matches!(fork(1, 10), (offsets, later) if offsets.is_empty() && later > sequence));
 }

@@ -19,6 +19,7 @@ use client::admin::tiers::Scope;
 use client::{At, Isolation, TopicPartition};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tiering::keys;
@@ -27,8 +28,8 @@ use tiering::request::{RemotePartition, RemoteTopic};
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How far this history has uploaded each tiered partition. The other one has the same records below that.
-type Ends = BTreeMap<RemotePartition, i64>;
+/// From each tiered partition's local log start offset to its tiered end. The other history has the same records below that.
+type Ends = BTreeMap<RemotePartition, Range<i64>>;
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
     let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
@@ -67,7 +68,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     super::report::print_losses(&losses, io)?;
     writeln!(io.out, "The cluster continues as a new history, in {new}/ of its bucket. Its backup begins anew there.")?;
     writeln!(io.out, "The old history is unchanged, and --from {old} restores it.")?;
-    if forked.is_some_and(|ends| ends.values().any(|end| *end > 0)) {
+    if forked.is_some_and(|ends| ends.values().any(|end| end.end > 0)) {
         writeln!(
             io.out,
             "Tiered topics still read their older records from {old}/, so keep it until those have expired."
@@ -85,8 +86,8 @@ fn await_ends(target: &mut Target, directory: &str, signs: Signs) -> Result<Ends
         for it in reports.iter().flat_map(|report| &report.partitions) {
             let topic =
                 RemoteTopic { cluster_id: directory.into(), name: it.topic.as_str().into(), id: it.remote_id.0 };
-            let end = ends.entry(RemotePartition { topic, index: it.partition }).or_default();
-            *end = it.tiered_end.unwrap_or(0).max(it.local_start).max(*end);
+            let uploaded = it.local_start..it.tiered_end.unwrap_or(0).max(it.local_start);
+            ends.insert(RemotePartition { topic, index: it.partition }, uploaded);
         }
         if reports.iter().all(|it| it.outage.is_some() && it.tiered_partition_count == ends.len()) {
             return Ok(ends);
@@ -111,8 +112,8 @@ fn fork(
 ) -> Result<Vec<String>, Failure> {
     let (losses, connect) = (Mutex::new(Vec::new()), || Ok((Target::connect(settings)?, source.connect()?)));
     workers::run(signs, "forking tiered partitions", &Vec::from_iter(ends), connect, |(target, bucket), job, _| {
-        let (remote, &end) = *job;
-        let kept = bucket.run(async |it| it.fork_manifest(remote, directory, end).await);
+        let (remote, uploaded) = *job;
+        let kept = bucket.run(async |it| it.fork_manifest(remote, directory, uploaded.clone()).await);
         let kept = kept.map_err(|error| source.explain(&error))?;
 
         let partition = TopicPartition::new(&remote.topic.name, remote.index);

@@ -4,8 +4,8 @@ use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
 use crate::metadata::features::{
-    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, HISTORY_SINCE, KRAFT_VERSION, RECORD_CHANGES,
-    RINGLOG_VERSION, TIERED_STORAGE_SINCE,
+    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES, RINGLOG_VERSION,
+    TIERED_STORAGE_SINCE,
 };
 use crate::metadata::record::{self, METADATA_VERSION};
 use protocol::ErrorCode;
@@ -158,9 +158,7 @@ impl Plan {
         self.push(record::feature(name, level));
         if name == RINGLOG_VERSION {
             self.follow_ringlog_version();
-        }
-        if name == RINGLOG_VERSION && level < HISTORY_SINCE {
-            self.forget_history();
+            self.follow_history_level();
         }
         if name == RINGLOG_VERSION && level < TIERED_STORAGE_SINCE {
             self.forget_tiered_topics();

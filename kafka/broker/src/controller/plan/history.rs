@@ -5,8 +5,8 @@ use crate::config::resource::ResourceType;
 use crate::controller::bucket_steps::BucketStep;
 use crate::metadata::backup::{self, PURGING_SINCE_MS};
 use crate::metadata::features::{HISTORY_SINCE, RINGLOG_VERSION};
-use crate::metadata::history::{DIRECTORY, FOREIGN, NEXT, SUCCESSOR, WRITTEN};
-use crate::metadata::{record, remote_deletion};
+use crate::metadata::history::{DIRECTORY, FOREIGN, NEXT, REBUILT, SUCCESSOR, UPGRADED, WRITTEN};
+use crate::metadata::{MetadataImage, record, remote_deletion};
 use protocol::ErrorCode;
 use tiering::history::Token;
 use tiering::keys;
@@ -53,10 +53,22 @@ impl Plan {
         })
     }
 
-    /// Below its level nothing renews the token. A later history takes over whatever is left of it.
-    pub(super) fn forget_history(&mut self) {
-        for key in [WRITTEN, NEXT, FOREIGN, SUCCESSOR, PURGING_SINCE_MS] {
-            self.set_backup(key, None);
+    /// Follows a change of `ringlog.version`. The tokens stay, so that the history continues if the level rises again.
+    pub(super) fn follow_history_level(&mut self) {
+        if self.image.lacks_history() {
+            self.set_backup(UPGRADED, Some("true"));
+        } else if !self.image.has_histories() {
+            [FOREIGN, SUCCESSOR, PURGING_SINCE_MS].into_iter().for_each(|key| self.set_backup(key, None));
+        }
+    }
+
+    /// Keeps rebuilt metadata in its own directory of the bucket. Its offsets begin anew, so it gets no tokens.
+    pub(super) fn inherit_history(&mut self, known: &MetadataImage) {
+        if known.has_histories() && known.next_token().is_some() {
+            for key in [backup::HAS_OBJECTS, DIRECTORY, FOREIGN, SUCCESSOR] {
+                self.set_backup(key, known.backup_value(key));
+            }
+            self.set_backup(REBUILT, Some("true"));
         }
     }
 

@@ -41,6 +41,7 @@ pub fn rebuilt_image(
     plan.name_cluster(&mut || 0);
     let found = TakeOver { topics, kafka: Some(Arc::new(known.clone())), was_told: true };
     plan.take_over_all(&found, Some(producer_id.max(known.next_producer_id()).saturating_add(UNSEEN_PRODUCER_IDS)));
+    plan.inherit_history(known);
 
     for topic in Vec::from_iter(plan.image.topics().filter(|topic| !topic.internal).cloned()) {
         for (key, value) in KEEP_ALL {

@@ -4,6 +4,7 @@ use super::{MetadataImage, TopicImage};
 use crate::config::remote::{self, EVER_TIERED, RemoteSettings, RemoteTopicConfig};
 use crate::metadata::backup::PURGING_SINCE_MS;
 use crate::metadata::features::{HISTORY_SINCE, RINGLOG_BUCKET, TIERED_STORAGE_SINCE};
+use crate::metadata::history::REBUILT;
 use protocol::Uuid;
 
 impl TopicImage {
@@ -34,7 +35,8 @@ impl MetadataImage {
     /// The `ringlog.version` at which a new metadata log with these topics begins, if it is above 0. A new cluster with
     /// a bucket has nothing to roll back to, and rebuilt metadata may have tiered topics already.
     pub(crate) fn first_ringlog_version(&self) -> Option<i16> {
-        if self.topic_count() == 0 && remote::has_bucket(&self.settings.statics) {
+        let is_new = self.topic_count() == 0 && remote::has_bucket(&self.settings.statics);
+        if is_new || self.backup_value(REBUILT).is_some() {
             return Some(HISTORY_SINCE);
         }
         let is_needed = self.topics().any(|topic| remote::is_tiered(&topic.overrides)) || self.begins_with_schemas();

@@ -1,6 +1,7 @@
 """The restore points of a backup: what they contain, who may write them, and what an operator sees when they stop."""
 import io
 import json
+import re
 import struct
 import subprocess
 
@@ -120,9 +121,9 @@ def test_a_standalone_broker_stores_offsets_and_a_baseline_and_then_only_its_hea
         wait_for(lambda: (42, 42, 42) in checkpoint(bucket)[0].values())
 
         await_writes(bucket, 4)
-        before, keys = head(bucket), bucket.keys("^backups/")
+        before, keys = head(bucket), bucket.keys("checkpoint$|snapshot$")
         await_writes(bucket, 15)
-        assert head(bucket)["taken_ms"] > before["taken_ms"] and bucket.keys("^backups/") == keys and len(keys) == 3
+        assert head(bucket)["taken_ms"] > before["taken_ms"] and bucket.keys("checkpoint$|snapshot$") == keys
         assert b"classified" not in (bucket.path / before["snapshot"]).read_bytes()
         assert "the backup's restore point is " in ours("cluster", "status", "-b", broker.address).out.decode()
 
@@ -142,7 +143,7 @@ def test_enabling_needs_a_password_and_disabling_leaves_the_backup(directory_buc
         await_healthy(broker.address)
         configure(broker.address, "remote.log.backup.enable=false")
         wait_for(lambda: backup(broker.address) is None)
-        assert len(directory_bucket.keys("^backups/")) == 3
+        assert {"checkpoint", "head", "point", "snapshot"} == {re.search("[a-z]+$", key)[0] for key in directory_bucket.keys("^backups/")}
         configure(broker.address, "remote.log.backup.enable=true")
         await_healthy(broker.address)
 

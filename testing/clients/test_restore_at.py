@@ -111,7 +111,7 @@ def test_a_retention_of_seven_milliseconds_under_transactional_load_is_undone(tm
             wait_for(lambda: old.end("out", 0, "read_committed") > 100, seconds=120)
             await_backup(restore)
             copied, fed, at = old.read("out")[0], old.read("in")[0], moment()
-            ours("configs", "set", "broker", "default", "log.retention.ms=7", "-b", old.address)
+            ours("configs", "set", "broker", "default", "log.retention.ms=7", "log.roll.ms=300", "-b", old.address)
             for topic, partition in [("in", 0), ("out", 0), ("out", 1), ("out", 2)]:
                 await_log_start(old.leader(topic, partition).address, topic, len(copied), partition)
             await_backup(restore)

@@ -62,12 +62,13 @@ impl BackupLog {
         self.plan.pieces.iter().map(|piece| piece.span.size_bytes).fold(extent_bytes, u64::saturating_add)
     }
 
-    /// The pieces for one read at the start of `offsets`. None begins beyond them.
+    /// The pieces for one read at the start of `offsets`. None begins beyond them, or after a gap.
     pub(crate) fn next_pieces(&self, offsets: Range<i64>) -> &[Piece] {
         let rest = self.pieces_from(offsets.start);
         let count_max = rest.partition_point(|piece| piece.offsets.start < offsets.end);
         let (mut count, mut size_bytes) = (0, 0);
-        while count < count_max && size_bytes < READ_BYTES && count < READ_PIECES_MAX {
+        let follows = |count: usize| count == 0 || rest[count - 1].offsets.end == rest[count].offsets.start;
+        while count < count_max && size_bytes < READ_BYTES && count < READ_PIECES_MAX && follows(count) {
             size_bytes = rest[count].span.size_bytes.saturating_add(size_bytes);
             count += 1;
         }

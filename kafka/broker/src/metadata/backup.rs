@@ -32,6 +32,8 @@ pub(crate) const SINCE_MS: &str = "since.ms";
 pub(crate) const TAKEN_MS: &str = "taken.ms";
 /// The start of the window. No restore point needs what has left the logs up to this time, so its objects may be deleted.
 pub(crate) const PURGED_MS: &str = "purged.ms";
+/// The time by which the window moves. It follows the restore points' times, but at most twice as fast as time passes.
+pub(crate) const WINDOW_CLOCK_MS: &str = "window.clock.ms";
 /// Present during a purge, which suspends the window.
 pub(crate) const PURGING_SINCE_MS: &str = "purging.since.ms";
 /// What stops or delays the backup, or what its restore point lacks.

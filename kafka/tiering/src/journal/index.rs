@@ -1,6 +1,6 @@
 //! Finds the sections that continue a partition's extents, for a restore.
 
-use super::{Footer, Newest, Progress, Writer};
+use super::{Footer, Newest, Progress, Run, Writer};
 use crate::format::Span;
 use crate::request::RemotePartition;
 use crate::summary::Summary;
@@ -79,15 +79,16 @@ impl Index {
         let mut plan = Plan { offsets: extents.clone(), extents, pieces: Vec::new(), missing: Vec::new() };
 
         if let Some(progress) = progress.filter(is_current) {
-            self.add_runs(&mut plan, progress);
+            self.add_runs(&mut plan, partition, &progress.runs);
+            plan.skip_to(progress.end());
         }
         plan
     }
 
-    /// Continues `plan` with the sections of the runs in `progress`.
-    pub(crate) fn add_runs(&self, plan: &mut Plan, progress: &Progress) {
-        for run in &progress.runs {
-            let sections = self.sections.get(&progress.partition).and_then(|by_writer| by_writer.get(&run.writer));
+    /// Continues `plan` with the sections of `runs`.
+    pub(crate) fn add_runs(&self, plan: &mut Plan, partition: &RemotePartition, runs: &[Run]) {
+        for run in runs {
+            let sections = self.sections.get(partition).and_then(|by_writer| by_writer.get(&run.writer));
             let mut sections = Vec::from_iter(sections.into_iter().flatten());
             sections.sort_by_key(|section| section.offsets.start);
             for section in sections {
@@ -99,8 +100,8 @@ impl Index {
                     plan.offsets.end = end;
                 }
             }
+            plan.skip_to(run.offsets.end);
         }
-        plan.skip_to(progress.end());
     }
 }
 

@@ -11,6 +11,8 @@ use std::ops::Range;
 /// A moment in the sequence of a partition's leaders. The time is by that leader's clock, as are its uploads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
+    /// No earlier leader has uploaded the offsets in question.
+    pub(crate) first_epoch: i32,
     pub(crate) leader_epoch: i32,
     pub(crate) time_ms: i64,
 }
@@ -18,7 +20,7 @@ pub(crate) struct Moment {
 /// All extents of a manifest, including garbage and those that are set aside.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
-    /// Each with the epoch of its uploader, by their first offsets.
+    /// Each with the epoch of its uploader.
     extents: Vec<(i32, Extent)>,
 }
 
@@ -29,27 +31,16 @@ impl Pool {
             extent.offsets.start = keys::base_offset(&extent.key).unwrap_or(i64::MAX).min(extent.offsets.start);
             (keys::writer_epoch(&extent.key).unwrap_or(-1), extent)
         };
-        let mut extents = Vec::from_iter(extents.into_iter().map(whole));
-        extents.sort_by_key(|(_, extent)| extent.offsets.start);
-        Pool { extents }
-    }
-
-    /// The lowest offset from which leaders up to `leader_epoch` have uploaded all offsets below `end`.
-    pub(crate) fn unbroken_start(&self, end: i64, leader_epoch: i32) -> i64 {
-        let mut run = end..i64::MIN;
-        for (_, extent) in self.extents.iter().filter(|(epoch, it)| *epoch <= leader_epoch && it.offsets.start < end) {
-            if extent.offsets.start > run.end {
-                run.start = extent.offsets.start;
-            }
-            run.end = run.end.max(extent.offsets.end);
-        }
-        if run.end >= end { run.start } else { end }
+        Pool { extents: extents.into_iter().map(whole).collect() }
     }
 
     /// The extents that had `offsets` at that moment, in order and without overlaps.
     pub(crate) fn choose(&self, offsets: &Range<i64>, moment: Moment) -> Vec<Extent> {
         let overlaps = |it: &Extent| it.offsets.start < offsets.end && offsets.start < it.offsets.end;
-        let candidates = self.extents.iter().filter(|(epoch, it)| *epoch <= moment.leader_epoch && overlaps(it));
+        let candidates = self
+            .extents
+            .iter()
+            .filter(|(epoch, it)| (moment.first_epoch..=moment.leader_epoch).contains(epoch) && overlaps(it));
         let mut candidates = Vec::from_iter(candidates.filter(|_| !offsets.is_empty()));
 
         // Later uploads of the same leader have the same records, but may be more compacted. They are the last resort.
@@ -65,9 +56,12 @@ impl Pool {
 
         let mut chosen = BTreeMap::new();
         for (_, extent) in candidates {
-            overlay(&mut chosen, part(extent, extent.offsets.start..extent.offsets.end.min(offsets.end)));
+            overlay(
+                &mut chosen,
+                part(extent, extent.offsets.start.max(offsets.start)..extent.offsets.end.min(offsets.end)),
+            );
         }
-        chosen.into_values().filter(overlaps).collect()
+        chosen.into_values().collect()
     }
 }
 

@@ -15,9 +15,10 @@ mod timeline;
 pub(crate) use extents::Pool;
 pub use timeline::PastIndex;
 
-use crate::backup::{Backup, Head, Topic};
+use crate::backup::{Backup, Checkpoint, Head, Topic};
 use crate::manifest::Manifest;
 use crate::restore::BackupLog;
+use std::ops::Range;
 
 /// What the controller adds to a write of the head.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +71,8 @@ pub struct PastBackup {
     pub at_ms: i64,
     /// Ordered by topic id and index.
     pub positions: Vec<LogPosition>,
+    /// The checkpoint and the positions of the next restore point, if there is one.
+    pub(crate) next: Option<(Checkpoint, Vec<LogPosition>)>,
 }
 
 /// One partition's log as it was.
@@ -78,8 +81,11 @@ pub struct PastBackup {
 pub struct PastLog {
     /// Its manifest has the sequence of the current one.
     pub log: BackupLog,
-    /// It lists the extents of that time, without pages. It has a gap where one is lost, and only the current leader epochs.
+    /// It lists the extents of that time, without pages, and has only the current leader epochs. Beyond the plan's extents,
+    /// they alternate with its pieces.
     pub manifest: Manifest,
+    /// The offsets that were deleted before they reached the bucket. That is no damage.
+    pub deleted: Vec<Range<i64>>,
 }
 
 /// What a restore point says of one log.
@@ -88,19 +94,37 @@ pub(crate) struct Bounds {
     pub(crate) leader_epoch: i32,
     pub(crate) log_start: Option<i64>,
     pub(crate) high_watermark: i64,
+    pub(crate) is_waived: bool,
+    /// The high watermark at the next point, if that has the same leader. Later records are later than the time.
+    pub(crate) end_max: Option<i64>,
 }
 
 impl PastBackup {
-    /// A partition that is newer than the checkpoint was empty.
     pub(crate) fn bounds(&self, topic: &Topic, index: i32) -> Bounds {
-        let (partitions, wanted) = (&self.backup.checkpoint.partitions, (topic.id, index));
-        let checkpoint = partitions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index));
-        let position = self.positions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index));
-        let position = position.ok().map(|at| self.positions[at]);
+        let own = Bounds::of(&self.backup.checkpoint, &self.positions, (topic.id, index));
+        let next =
+            self.next.as_ref().map(|(checkpoint, positions)| Bounds::of(checkpoint, positions, (topic.id, index)));
+
+        // A topic that was deleted in between has no high watermark there.
+        let is_comparable =
+            |next: &Bounds| next.leader_epoch == own.leader_epoch && !next.is_waived && next.high_watermark > 0;
+        Bounds { end_max: next.filter(is_comparable).map(|next| next.high_watermark), ..own }
+    }
+}
+
+impl Bounds {
+    /// A partition that is newer than the checkpoint was empty.
+    fn of(checkpoint: &Checkpoint, positions: &[LogPosition], wanted: ([u8; 16], i32)) -> Bounds {
+        let partition = checkpoint.partitions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index));
+        let partition = partition.ok().map(|at| checkpoint.partitions[at]);
+        let position =
+            positions.binary_search_by_key(&wanted, |it| (it.topic_id, it.index)).ok().map(|at| positions[at]);
         Bounds {
             leader_epoch: position.map_or(0, |it| it.leader_epoch),
             log_start: position.map_or(Some(0), |it| (it.log_start >= 0).then_some(it.log_start)),
-            high_watermark: checkpoint.map_or(0, |at| partitions[at].high_watermark),
+            high_watermark: partition.map_or(0, |it| it.high_watermark),
+            is_waived: partition.is_some_and(|it| it.is_waived),
+            end_max: None,
         }
     }
 }

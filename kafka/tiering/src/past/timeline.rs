@@ -14,6 +14,7 @@ use crate::journal::{Footer, Index, Plan, Progress, Run, Writer};
 use crate::manifest::Extent;
 use crate::request::RemotePartition;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// What the journal says of some logs, around one time.
 #[derive(Debug)]
@@ -27,6 +28,8 @@ pub struct PastIndex {
 pub(crate) struct Resolved {
     pub(crate) plan: Plan,
     pub(crate) extents: Vec<Extent>,
+    /// See [`PastLog::deleted`](super::PastLog::deleted).
+    pub(crate) deleted: Vec<Range<i64>>,
     /// The records below it are older than the time. Only their timestamps tell for the others.
     pub(crate) certain_end: i64,
 }
@@ -45,11 +48,23 @@ struct Entry {
 }
 
 /// The log, as far as the footers were followed.
+#[derive(Default)]
 struct View {
-    /// Its log start offset is that of the restore. The runs may begin below it.
-    progress: Progress,
-    /// When it had the extents below the runs.
-    moment: Moment,
+    offsets: Range<i64>,
+    /// They cover the offsets, in order.
+    parts: Vec<Part>,
+    /// That of the last footer.
+    writer: Option<Writer>,
+    /// See [`Resolved::certain_end`].
+    certain_end: i64,
+}
+
+enum Part {
+    Run(Run),
+    /// A footer has said that extents have these offsets.
+    Extents(Range<i64>, Moment),
+    /// A footer has said that they are deleted. They may have reached extents first.
+    Deleted(Range<i64>, Moment),
 }
 
 impl PastIndex {
@@ -86,19 +101,40 @@ impl PastIndex {
     /// `None` for a partition that the index was not read for.
     pub(crate) fn resolve(&self, partition: &RemotePartition, pool: &Pool) -> Option<Resolved> {
         let timeline = self.timelines.get(partition)?;
-        let (View { progress, moment }, certain_end) = timeline.follow(partition, pool, self.at_ms);
+        let (view, bounds) = (timeline.follow(self.at_ms), timeline.bounds);
+        let start = view.offsets.start;
+        let mut plan = Plan { offsets: start..start, extents: start..start, pieces: Vec::new(), missing: Vec::new() };
+        let (mut extents, mut deleted) = (Vec::new(), Vec::new());
 
-        let offsets = progress.log_start..progress.covered_end();
-        let mut plan = Plan { offsets: offsets.clone(), extents: offsets, pieces: Vec::new(), missing: Vec::new() };
-        let (extents, mut end) = (pool.choose(&plan.extents, moment), plan.extents.start);
-        for offsets in
-            extents.iter().map(|extent| extent.offsets.clone()).chain(std::iter::once(plan.extents.end..i64::MAX))
-        {
-            plan.missing.extend((end < offsets.start).then_some(end..offsets.start));
-            end = offsets.end;
+        for part in &view.parts {
+            let (offsets, moment, gaps) = match part {
+                Part::Run(run) => {
+                    self.sections.add_runs(&mut plan, partition, std::slice::from_ref(run));
+                    continue;
+                }
+                Part::Extents(offsets, moment) => (offsets, moment, &mut plan.missing),
+                Part::Deleted(offsets, moment) => (offsets, moment, &mut deleted),
+            };
+            let (chosen, mut end) = (pool.choose(offsets, *moment), offsets.start);
+            for found in chosen.iter().map(|it| it.offsets.clone()).chain(std::iter::once(offsets.end..offsets.end)) {
+                gaps.extend((end < found.start).then_some(end..found.start));
+                end = found.end;
+            }
+            extents.extend(chosen);
+            if plan.extents.end == offsets.start {
+                plan.extents.end = offsets.end;
+            }
+            plan.offsets.end = offsets.end;
         }
-        self.sections.add_runs(&mut plan, &progress);
-        Some(Resolved { plan, extents, certain_end })
+
+        // The log begins with the first record that the bucket has.
+        if let Some(first) = deleted.first().filter(|first| first.start == start) {
+            (plan.offsets.start, plan.extents.start) = (first.end, first.end);
+        }
+        if let Some(end_max) = bounds.end_max {
+            plan.truncate(end_max.max(bounds.high_watermark));
+        }
+        Some(Resolved { plan, extents, deleted, certain_end: view.certain_end.max(bounds.high_watermark) })
     }
 }
 
@@ -109,43 +145,51 @@ impl Timeline {
             entries.clear();
         } else if let Some(last) = entries.last() {
             let (old, new) = (&last.progress, &entry.progress);
-            let is_far_enough = !bounds.includes(old) && old.end() >= bounds.high_watermark && last.written_ms > at_ms;
-            if is_far_enough || (old.covered_end(), old.end()) == (new.covered_end(), new.end()) {
+            if last.is_far_enough(bounds, at_ms) || (old.covered_end(), old.end()) == (new.covered_end(), new.end()) {
                 return;
             }
         }
         entries.push(entry);
     }
 
-    /// Returns the log, and [`Resolved::certain_end`].
-    fn follow(&self, partition: &RemotePartition, pool: &Pool, at_ms: i64) -> (View, i64) {
+    fn follow(&self, at_ms: i64) -> View {
         let (bounds, entries) = (self.bounds, Vec::from_iter(self.entries.values().flatten()));
         let base = entries.iter().rposition(|entry| bounds.includes(&entry.progress)).unwrap_or(0);
 
-        let (mut view, mut certain_end) = (None::<View>, 0);
+        let mut view = View::empty(bounds.log_start.unwrap_or(0));
         for entry in &entries[base..] {
             let progress = &entry.progress;
-            let is_complete = view.as_ref().is_some_and(|view| view.reaches(bounds));
-            if !view.as_mut().is_some_and(|view| view.extend(entry, pool)) {
-                // An election has replaced the log. That counts only if it came before the restore point.
-                if is_complete && progress.writer.leader_epoch > bounds.leader_epoch {
+            if !view.is_continued_by(progress) {
+                // An election has replaced the log. That counts only if the restore point has seen it.
+                let is_later = progress.writer.leader_epoch > bounds.leader_epoch;
+                if is_later && view.writer.is_some() && view.offsets.end >= bounds.high_watermark {
                     break;
                 }
-                (view, certain_end) = (Some(View::of(entry, bounds, pool)), 0);
+                let start = bounds.log_start.unwrap_or(progress.log_start);
+                view = View::empty(if is_later { start.min(progress.end()) } else { start });
             }
+            view.extend(entry);
             if entry.written_ms <= at_ms {
-                certain_end = progress.end();
-            } else if view.as_ref().is_some_and(|view| view.reaches(bounds) && !bounds.includes(progress)) {
+                view.certain_end = view.offsets.end;
+            }
+            if entry.is_far_enough(bounds, at_ms) && progress.writer.leader_epoch >= bounds.leader_epoch {
                 break;
             }
         }
 
         // The checkpoint may have been reached by an extent that no footer shows.
-        let mut view = view.unwrap_or_else(|| View::empty(partition, bounds));
-        if view.progress.end() < bounds.high_watermark {
-            view.use_extents_below(bounds.high_watermark, Moment { time_ms: at_ms, ..view.moment }, pool);
+        if !bounds.is_waived {
+            let moment = Moment { first_epoch: -1, leader_epoch: bounds.leader_epoch, time_ms: at_ms };
+            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, moment));
         }
-        (view, certain_end.max(bounds.high_watermark))
+        view
+    }
+}
+
+impl Entry {
+    /// Whether later entries of its writer have only records after the time.
+    fn is_far_enough(&self, bounds: Bounds, at_ms: i64) -> bool {
+        !bounds.includes(&self.progress) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
     }
 }
 
@@ -159,71 +203,44 @@ impl Bounds {
 }
 
 impl View {
-    fn empty(partition: &RemotePartition, bounds: Bounds) -> View {
-        let writer = Writer { leader_epoch: bounds.leader_epoch, stream: Default::default() };
-        let (partition, log_start, runs) = (partition.clone(), bounds.log_start.unwrap_or(0), Vec::new());
-        let progress = Progress { partition, writer, log_start, tiered_end: 0, runs, last_epoch: -1, log_end: 0 };
-        View { progress, moment: Moment { leader_epoch: bounds.leader_epoch, time_ms: i64::MAX } }
+    fn empty(start: i64) -> View {
+        View { offsets: start..start, ..View::default() }
     }
 
-    /// The log of one footer. It begins where the restore point says, as far as the bucket has that.
-    fn of(entry: &Entry, bounds: Bounds, pool: &Pool) -> View {
-        let mut progress = entry.progress.clone();
-        let leader_epoch = progress.writer.leader_epoch.max(bounds.leader_epoch);
-        let wanted = bounds.log_start.unwrap_or(progress.log_start);
-        progress.tiered_end = progress.covered_end();
-        if wanted < progress.log_start {
-            progress.log_start = pool.unbroken_start(progress.log_start, leader_epoch).max(wanted);
-        } else {
-            progress.cover(wanted, 0);
+    fn is_continued_by(&self, next: &Progress) -> bool {
+        let (Some(writer), end) = (self.writer, self.offsets.end) else { return false };
+        match self.parts.last() {
+            _ if next.writer == writer => true,
+            None => next.end() >= end,
+            // A leader inherits a run only as far as its log has the same records.
+            Some(Part::Run(own)) => {
+                next.runs.iter().any(|it| it.writer == own.writer && it.offsets.contains(&(end - 1)))
+            }
+            // It compares the manifest with its log before it lists the partition.
+            Some(Part::Extents(..) | Part::Deleted(..)) => next.covered_end() == end,
         }
-        View { progress, moment: Moment { leader_epoch, time_ms: entry.written_ms } }
     }
 
-    fn reaches(&self, bounds: Bounds) -> bool {
-        self.progress.writer.leader_epoch >= bounds.leader_epoch && self.progress.end() >= bounds.high_watermark
+    /// Adds what a footer has beyond the end.
+    fn extend(&mut self, entry: &Entry) {
+        let progress = &entry.progress;
+        // What an earlier leader had uploaded beyond the last footer was set aside.
+        let first_epoch = self.writer.replace(progress.writer).map_or(-1, |writer| writer.leader_epoch);
+        let leader_epoch = progress.writer.leader_epoch;
+        let moment = Moment { first_epoch, leader_epoch, time_ms: entry.written_ms };
+
+        self.push(progress.log_start, |offsets| Part::Deleted(offsets, moment));
+        self.push(progress.tiered_end, |offsets| Part::Extents(offsets, Moment { first_epoch: -1, ..moment }));
+        for run in &progress.runs {
+            self.push(run.offsets.end, |offsets| Part::Run(Run { writer: run.writer, offsets }));
+        }
     }
 
-    /// Adds the records of a later footer. Returns false, and changes nothing, unless they continue this log.
-    fn extend(&mut self, entry: &Entry, pool: &Pool) -> bool {
-        let (next, end) = (&entry.progress, self.progress.end());
-        let is_empty = end == self.progress.log_start;
-        let is_same_log = match (run_below(&self.progress, end), run_below(next, end)) {
-            _ if next.writer == self.progress.writer => true,
-            (Some(own), Some(inherited)) => own.writer == inherited.writer,
-            // A leader compares the manifest with its log before it lists the partition.
-            (None, _) => is_empty || next.tiered_end == end,
-            (Some(_), None) => false,
-        };
-        if !is_same_log || (next.end() < end && !is_empty) {
-            return false;
+    /// Adds a part up to `end`, unless the log has reached that.
+    fn push(&mut self, end: i64, part: impl FnOnce(Range<i64>) -> Part) {
+        if end > self.offsets.end {
+            self.parts.push(part(self.offsets.end..end));
+            self.offsets.end = end;
         }
-
-        let leader_epoch = next.writer.leader_epoch.max(self.moment.leader_epoch);
-        let moment = Moment { leader_epoch, time_ms: entry.written_ms };
-        if next.covered_end() > end && !self.use_extents_below(next.covered_end(), moment, pool) {
-            return false;
-        }
-        for run in &next.runs {
-            self.progress.writer = run.writer;
-            self.progress.extend(run.offsets.end, next.last_epoch);
-        }
-        self.progress.writer = next.writer;
-        true
     }
-
-    /// Takes all records below `end` from extents, if the bucket has them.
-    fn use_extents_below(&mut self, end: i64, moment: Moment, pool: &Pool) -> bool {
-        let is_covered = pool.unbroken_start(end, moment.leader_epoch) <= self.progress.log_start;
-        if is_covered {
-            self.progress.cover(0, end);
-            self.moment = moment;
-        }
-        is_covered
-    }
-}
-
-/// The run with the last offset below `end`.
-fn run_below(progress: &Progress, end: i64) -> Option<&Run> {
-    progress.runs.iter().find(|run| run.offsets.contains(&(end - 1)))
 }

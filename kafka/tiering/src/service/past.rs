@@ -5,7 +5,7 @@ use super::restore::unless_lost;
 use super::restore_journal::{CONCURRENT_GETS, TAIL_BYTES_MIN, next_tail_bytes};
 use super::restore_point::{directory, unreadable};
 use super::{Inner, Service};
-use crate::backup::{Cipher, Head, Topic};
+use crate::backup::{Checkpoint, Cipher, Head, Topic};
 use crate::bucket::BucketError;
 use crate::journal::Downloaded;
 use crate::manifest::{Entry, Extent, Manifest, push_epoch};
@@ -14,7 +14,7 @@ use crate::request::{Failure, RemotePartition, RemoteTopic};
 use crate::restore::{BackupLog, BackupRead};
 use crate::summary::EpochStart;
 use futures_util::future::try_join_all;
-use records::batch::iter_batches;
+use records::batch::{Marker, NO_TIMESTAMP, iter_batches, patch};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -36,11 +36,18 @@ impl Service {
         cipher: &dyn Cipher,
     ) -> Result<Option<PastBackup>, Failure> {
         let points = self.list_points(cluster_id).await?;
-        let Some(point) = points.iter().rfind(|point| point.taken_ms <= at_ms) else { return Ok(None) };
+        let earlier = points.iter().filter(|point| point.taken_ms <= at_ms);
+        let Some(point) = earlier.max_by_key(|point| point.taken_ms) else { return Ok(None) };
         let StoredPoint { mut head, positions } = self.0.fetch_stored_point(&point.key).await?;
         head.claim = self.read_backup_head(cluster_id).await?.and_then(|current| current.claim);
         let backup = self.0.fetch_point(cluster_id, head, cipher).await?;
-        Ok(backup.map(|backup| PastBackup { backup, at_ms, positions }))
+
+        // It only narrows the logs' ends, so damage does not stop the restore.
+        let next = match points.iter().find(|next| next.sequence > point.sequence && next.taken_ms > at_ms) {
+            Some(next) => unless_lost(self.0.fetch_checkpoint(&next.key).await.map_err(Into::into))?.flatten(),
+            None => None,
+        };
+        Ok(backup.map(|backup| PastBackup { backup, at_ms, positions, next }))
     }
 
     /// Reads the footers that describe `topics` at that time. Read the manifests afterwards, with [`Service::find_past_log`].
@@ -98,33 +105,47 @@ impl Service {
         let resolved = index.resolve(&partition, &Pool::new(extents)).ok_or(Failure::NotCovered(0..0))?;
         let manifest = Manifest {
             sequence: current.sequence,
-            offsets: resolved.plan.extents.clone(),
+            offsets: resolved.plan.offsets.clone(),
             epochs: current.epochs.clone(),
             entries: resolved.extents.into_iter().map(Entry::Extent).collect(),
             ..Manifest::absent(&partition)
         };
-        let mut past =
-            PastLog { log: BackupLog { partition, manifest: manifest.summary(), plan: resolved.plan }, manifest };
+        let log = BackupLog { partition, manifest: manifest.summary(), plan: resolved.plan };
+        let mut past = PastLog { log, manifest, deleted: resolved.deleted };
         if let Some(end) = self.first_later_offset(&past, resolved.certain_end, index.at_ms()).await? {
             past.log.plan.truncate(end);
         }
+        past.deleted.retain(|offsets| offsets.start < past.log.plan.offsets.end || past.log.plan.offsets.is_empty());
         Ok(past)
     }
 
-    /// As [`Service::read_backup_range`].
+    /// As [`Service::read_backup_range`]. The batches after deleted offsets follow a gap marker, which aborts the
+    /// transactions whose own markers may have been among those.
     pub async fn read_past_range(
         &self,
         past: &PastLog,
         offsets: Range<i64>,
         journal: &Downloaded,
     ) -> Result<BackupRead, Failure> {
-        self.read_range(&past.log, Some(&past.manifest), offsets, journal).await
+        let from = offsets.start.max(past.log.plan.offsets.start);
+        let mut read = self.read_range(&past.log, Some(&past.manifest), offsets, journal).await?;
+        if let BackupRead::Batches(batches) = &mut read
+            && let Some(first) = iter_batches(batches).flatten().next()
+            && let Some(gap) = past.deleted.iter().rfind(|gap| from < gap.end && gap.end <= first.base_offset())
+        {
+            let marker = Marker { is_commit: false, coordinator_epoch: 0 };
+            let mut marker = marker.to_batch(Marker::GAP_PRODUCER_ID, 0, NO_TIMESTAMP);
+            patch(&mut marker, gap.end - 1, first.leader_epoch());
+            batches.splice(0..0, marker);
+        }
+        Ok(read)
     }
 
-    /// As [`Service::inherit_manifest`], for the extents of that time. The copy ends before the first that is lost.
+    /// As [`Service::inherit_manifest`], for the extents of that time. The copy ends before the first gap.
     pub async fn inherit_past_manifest(&self, past: &PastLog, heir_id: &str, end_max: i64) -> Result<(), Failure> {
         let (partition, plan) = (&past.log.partition, &past.log.plan);
-        let end_max = plan.missing.iter().map(|gap| gap.start).fold(end_max.min(plan.extents.end), i64::min);
+        let gaps = plan.missing.iter().chain(&past.deleted).filter(|gap| gap.end > plan.extents.start);
+        let end_max = gaps.map(|gap| gap.start).fold(end_max.min(plan.extents.end), i64::min);
         let mut extents = Vec::new();
         for entry in past.manifest.entries.iter().take_while(|entry| entry.offsets().end <= end_max) {
             extents.extend(self.0.extents(entry).await?);
@@ -138,7 +159,7 @@ impl Service {
         self.0.put_inherited(partition, heir_id, manifest).await
     }
 
-    /// The base offset of the first batch from `from` on that has a timestamp after `at_ms`. What is lost may be one.
+    /// The base offset of the first batch from `from` on that has a timestamp after `at_ms`, unless a loss comes first.
     async fn first_later_offset(&self, past: &PastLog, mut from: i64, at_ms: i64) -> Result<Option<i64>, Failure> {
         let (journal, end) = (Downloaded::default(), past.log.plan.offsets.end);
         loop {
@@ -173,7 +194,9 @@ impl Inner {
     pub(super) async fn expire_points(&self, cluster_id: &str, head: &Head, start_ms: i64) -> Result<(), Failure> {
         let listed = self.calls.list(&directory(cluster_id)).await?;
         let points = points_among(listed.iter().map(|object| object.key.as_str()));
-        let is_kept = |point: &ListedPoint| point.taken_ms >= start_ms || point.sequence >= head.sequence;
+        // A point from a clock that was ahead must not keep all later ones.
+        let kept_ms = start_ms..=head.point.as_ref().map_or(i64::MAX, |point| point.taken_ms);
+        let is_kept = |point: &ListedPoint| kept_ms.contains(&point.taken_ms) || point.sequence >= head.sequence;
         let Some(oldest) = points.iter().find(|point| is_kept(point)) else { return Ok(()) };
 
         // A point names its own objects, or those of the point before it.
@@ -190,6 +213,12 @@ impl Inner {
         let mut expired = Vec::from_iter(listed.into_iter().map(|object| object.key).filter(is_expired));
         expired.sort_by_key(|key| !key.ends_with(".point"));
         Ok(self.calls.delete(&expired).await?)
+    }
+
+    async fn fetch_checkpoint(&self, point_key: &str) -> Result<Option<(Checkpoint, Vec<LogPosition>)>, Failure> {
+        let StoredPoint { head, positions } = self.fetch_stored_point(point_key).await?;
+        let Some(point) = head.point else { return Ok(None) };
+        Ok(Some((self.fetch_object(&point.checkpoint, Checkpoint::decode).await?, positions)))
     }
 
     async fn fetch_stored_point(&self, key: &str) -> Result<StoredPoint, Failure> {

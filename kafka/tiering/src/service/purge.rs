@@ -28,6 +28,8 @@ pub struct Purgeable {
     pub kept_end: Option<i64>,
     /// Whether an unclean election has set extents aside. They stay too.
     pub has_set_aside: bool,
+    /// Whether some are in the directory of an earlier cluster or history, which this one never changes.
+    pub has_inherited: bool,
 }
 
 impl Service {
@@ -66,6 +68,7 @@ impl Service {
         }
 
         let directory = keys::partition_directory(partition);
+        found.has_inherited = found.keys.iter().any(|key| !key.starts_with(&directory));
         found.keys.retain(|key| key.starts_with(&directory));
         Ok(found)
     }

@@ -150,7 +150,20 @@ impl Service {
         journal: &Downloaded,
     ) -> Result<Download, Failure> {
         let offset = offsets.start;
-        if offset >= log.plan.extents.end {
+        if let Some(manifest) = past {
+            // The log lists a gap as missing or deleted.
+            let piece_start = log.pieces_from(offset).first().map(|piece| piece.offsets.start);
+            let extent_start = manifest.entries_from(offset).first().map(|entry| entry.offsets().start);
+            let next = piece_start.into_iter().chain(extent_start).min().unwrap_or(log.plan.offsets.end);
+            if offset < next {
+                return Ok((Ok(Vec::new()), next));
+            }
+        }
+
+        let is_in_extent = past.map_or(offset < log.plan.extents.end, |manifest| {
+            manifest.entries_from(offset).first().is_some_and(|entry| entry.offsets().start <= offset)
+        });
+        if !is_in_extent {
             let pieces = log.next_pieces(offsets);
             if pieces.is_empty() {
                 return Ok((Ok(Vec::new()), log.plan.offsets.end));
@@ -163,14 +176,10 @@ impl Service {
 
         let block = match past {
             None => self.0.read(&log.partition, offset, log.manifest.sequence).await,
-            Some(manifest) => {
-                // The plan lists a gap as missing.
-                let next = manifest.entries_from(offset).first().map_or(manifest.offsets.end, |it| it.offsets().start);
-                if offset < next {
-                    return Ok((Ok(Vec::new()), next));
-                }
+            Some(manifest) if is_in_extent => {
                 self.0.read_from(&log.partition, manifest, offset, None).await.map_err(Failure::from)
             }
+            Some(_) => Err(Failure::NotCovered(0..0)),
         };
         match block {
             Ok(block) => Ok((Ok(block.batches), block.offsets.end)),

@@ -201,7 +201,7 @@ impl Inner {
         }
     }
 
-    async fn fetch_object<T>(
+    pub(super) async fn fetch_object<T>(
         &self,
         stored: &StoredObject,
         decode: fn(&[u8]) -> Result<T, FormatError>,

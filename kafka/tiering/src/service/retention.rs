@@ -55,7 +55,11 @@ impl Inner {
             }
             Ok(())
         };
-        Ok(self.update(ticket, self.manifests.get(partition), trim).await?.manifest.summary())
+
+        // No condition guards a deletion, and a restore may have claimed the manifest for the sake of its garbage.
+        let deletes = |manifest: &Manifest| manifest.garbage.iter().any(|garbage| garbage.is_due(now_ms));
+        let cached = self.manifests.get(partition).filter(|cached| !deletes(&cached.manifest));
+        Ok(self.update(ticket, cached, trim).await?.manifest.summary())
     }
 
     async fn retained_start(self: &Rc<Self>, manifest: &Manifest, limits: RetentionLimits) -> Result<i64, ReadError> {

@@ -131,6 +131,53 @@ fn each_side_of_an_unclean_election_has_its_own_records() {
 }
 
 #[test]
+fn records_that_were_deleted_before_their_upload_leave_a_gap_and_take_no_others_with_them() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [3]);
+    rig.take_point(10, 1, 0..3, None);
+
+    let append = Operation::Append { leader_epoch: 1, log_start: 5, now_ms: 0, extent: extent(5..7, 1, 1) };
+    rig.run(append).unwrap();
+    leader.progress.cover(5, 7);
+    leader.write(&rig, [9]);
+
+    assert_eq!(rig.past_log(LATE_MS).deleted, Vec::from_iter(Some(3..5)));
+    let gap_marker = vec![(4, 1)];
+    assert_eq!(rig.restore_at(LATE_MS), [batches(0..3, 1), gap_marker, batches(5..9, 1)].concat());
+}
+
+#[test]
+fn the_log_of_an_offline_partition_is_that_of_its_last_leader() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.write(&rig, [5]);
+    rig.take_point(10, 2, 0..5, None);
+    first.successor(3, 2).write(&rig, [7]);
+    assert_eq!(rig.restore_at(LATE_MS), batches(0..5, 1));
+}
+
+#[test]
+fn the_next_restore_point_keeps_out_later_records_with_old_timestamps() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [3]);
+    rig.take_point(500, 1, 0..3, None);
+    rig.take_point(600, 1, 0..3, None);
+    leader.sequence = 900;
+    leader.write(&rig, [6]);
+    assert_eq!(rig.restore_at(550), batches(0..3, 1));
+}
+
+#[test]
+fn garbage_that_a_restore_has_claimed_is_not_deleted_on_the_word_of_a_cached_manifest() {
+    let old = Rig::new();
+    old.fill(3);
+    old.trim(0, Some(4), 0).unwrap();
+    let restore = old.other_broker();
+    restore.world.run(restore.service.claim_manifest(&partition())).unwrap();
+    assert!(old.trim(0, Some(4), LATE_MS).is_err());
+    assert_eq!(old.keys(".extent").len(), 3);
+}
+
+#[test]
 fn a_clean_election_continues_the_log() {
     let (rig, mut first) = (Rig::new(), Leader::new(1));
     first.write(&rig, [3]);

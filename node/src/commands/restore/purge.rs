@@ -122,6 +122,9 @@ impl Doomed {
                         "the last deleted records of {partition} share a tiered object with those up to offset {end}"
                     )
                 }));
+                doomed.notices.extend(found.has_inherited.then(|| {
+                    format!("{partition} has deleted records in the directory of an earlier cluster or history")
+                }));
                 doomed.notices.extend(found.has_set_aside.then(|| {
                     format!("what an unclean election has removed from {partition} stays until its topic is deleted")
                 }));

@@ -22,6 +22,14 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
         let (id, at, point) = (contents.cluster_id(), exact_time(at_ms), exact_time(backup.taken_ms));
         writeln!(io.out, "This is the backup of cluster {id} as it was at {at}.")?;
         writeln!(io.out, "Its topics, settings and plain group offsets are those of the restore point of {point}.")?;
+        let deleted = contents.user_logs().flat_map(|log| {
+            log.origin
+                .deleted()
+                .iter()
+                .map(|gap| vec![log.partition.to_string(), gap.start.to_string(), (gap.end - 1).to_string()])
+        });
+        let title = "These records were deleted before they reached the backup:";
+        print_table(title, &["PARTITION", "FIRST", "LAST"], deleted.collect(), io)?;
         return print_losses(&contents.losses, io);
     }
 

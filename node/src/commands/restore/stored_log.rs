@@ -46,6 +46,14 @@ impl Origin {
         }
     }
 
+    /// See [`PastLog::deleted`].
+    pub(super) fn deleted(&self) -> &[Range<i64>] {
+        match self {
+            Origin::Latest(_) => &[],
+            Origin::Past(past) => &past.deleted,
+        }
+    }
+
     /// See [`Service::inherit_manifest`].
     pub(super) async fn inherit(&self, service: &Service, heir_id: &str, end_max: i64) -> Result<(), BucketFailure> {
         match self {

@@ -6,6 +6,7 @@ mod calls;
 mod contents;
 mod groups;
 mod sampler;
+mod window;
 
 pub(crate) use calls::SampleCall;
 
@@ -18,7 +19,7 @@ use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::MetadataImage;
 use crate::metadata::backup::{
-    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS,
+    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS, WINDOW_CLOCK_MS,
 };
 use crate::partition::remote::Outgoing;
 use sampler::{Sample, Sampler};
@@ -27,6 +28,7 @@ use tiering::backup::{self as bucket, Checkpoint, Denial, NewPoint, Operation, S
 use tiering::past::{LogPosition, Window};
 use tiering::request::{Failure, Request, Response};
 use tiering::task::Task;
+use window::WindowState;
 
 type Context<'a> = crate::region::context::Context<'a, SampleCall>;
 
@@ -34,8 +36,6 @@ type Context<'a> = crate::region::context::Context<'a, SampleCall>;
 const RETRY_MS_MAX: u64 = 5_000;
 /// The pause before the metadata is checked again, if it does not allow a write yet.
 const RECHECK_MS: u64 = 200;
-/// Old restore points are deleted so many times per window, because that lists them all.
-const SWEEPS_PER_WINDOW: u64 = 100;
 
 const PURGING: &str = "a purge is under way, so there are no earlier restore points. If `ringlog restore --purge` was \
                        interrupted, run it again";
@@ -79,15 +79,14 @@ struct Running {
     next: Option<Point>,
     /// The round that the bucket has reached.
     round: u64,
-    /// The start of the window when the restore points before it were last deleted.
-    swept_ms: i64,
+    /// When the last sample was begun, or this term, in monotonic milliseconds.
+    sampled_ms: u64,
 }
 
 #[derive(Debug)]
 struct Point {
     taken_ms: i64,
-    /// See [`PURGED_MS`].
-    purged_ms: i64,
+    window: WindowState,
     checkpoint: Arc<Checkpoint>,
     snapshot: Arc<Snapshot>,
     positions: Vec<LogPosition>,
@@ -167,7 +166,14 @@ impl RestorePoints {
             Ok(bucket::Outcome::Begun(previous)) => {
                 self.run += 1;
                 let (sampler, previous) = (Sampler::new(self.run), Arc::new(previous.unwrap_or_default()));
-                term.running = Some(Running { sampler, previous, written: None, next: None, round: 0, swept_ms: 0 });
+                term.running = Some(Running {
+                    sampler,
+                    previous,
+                    written: None,
+                    next: None,
+                    round: 0,
+                    sampled_ms: cx.now.mono_ms,
+                });
                 handle_begun(cx);
             }
             Ok(bucket::Outcome::Written) => term.running.iter_mut().for_each(|it| it.handle_written(cx, settings)),
@@ -193,7 +199,9 @@ impl RestorePoints {
         let Some(term) = self.term.as_mut().filter(|_| cx.image.running_backup().is_some()) else { return };
         let Some(running) = &mut term.running else { return };
         if let Some(sample) = running.sampler.poll(cx, settings.interval_ms, timer) {
-            running.next = Some(Point::of(cx, settings, sample, &running.previous));
+            let started_ms = sample.checkpoint.started_ms;
+            let elapsed_ms = started_ms.saturating_sub(std::mem::replace(&mut running.sampled_ms, started_ms));
+            running.next = Some(Point::of(cx, settings, sample, &running.previous, elapsed_ms));
             term.due_ms = 0;
         }
     }
@@ -225,7 +233,7 @@ impl RestorePoints {
         };
         let directory = Arc::clone(&term.directory);
         self.outbox = Some(if image.has_histories() {
-            let window = term.running.as_mut().map(|running| running.window(image, settings)).unwrap_or_default();
+            let window = term.running.as_ref().map(|running| running.window(image)).unwrap_or_default();
             Outgoing::Task(Task::RestorePoint { directory, writer, operation, window })
         } else {
             Outgoing::Request(Request::RestorePoint { cluster_id: directory, writer, operation })
@@ -246,14 +254,12 @@ impl Running {
         })
     }
 
-    fn window(&mut self, image: &MetadataImage, settings: BackupSettings) -> Window {
+    /// The points before a new start are deleted before the brokers learn of it, so that none is listed without its records.
+    fn window(&self, image: &MetadataImage) -> Window {
         let Some(next) = &self.next else { return Window::default() };
-        let is_sweep_due = image.backup_value(PURGING_SINCE_MS).is_some()
-            || next.purged_ms.abs_diff(self.swept_ms) >= settings.deleted_retention_ms / SWEEPS_PER_WINDOW;
-        if is_sweep_due {
-            self.swept_ms = next.purged_ms;
-        }
-        Window { positions: next.positions.clone(), start_ms: is_sweep_due.then_some(next.purged_ms) }
+        let has_moved = WindowState::stored(image).is_none_or(|last| last.start_ms < next.window.start_ms);
+        let is_due = has_moved || image.backup_value(PURGING_SINCE_MS).is_some();
+        Window { positions: next.positions.clone(), start_ms: is_due.then_some(next.window.start_ms) }
     }
 
     fn handle_written(&mut self, cx: &mut Context<'_>, settings: BackupSettings) {
@@ -266,7 +272,8 @@ impl Running {
 
         change(cx, |plan| {
             plan.set_backup(TAKEN_MS, Some(&point.taken_ms.to_string()));
-            plan.set_backup(PURGED_MS, Some(&point.purged_ms.to_string()));
+            plan.set_backup(PURGED_MS, Some(&point.window.start_ms.to_string()));
+            plan.set_backup(WINDOW_CLOCK_MS, Some(&point.window.clock_ms.to_string()));
             plan.set_backup_problem(point.shortfall.as_deref());
         });
         self.round = point.round.unwrap_or(self.round);
@@ -276,19 +283,15 @@ impl Running {
 }
 
 impl Point {
-    fn of(cx: &Context<'_>, settings: BackupSettings, sample: Sample, previous: &Checkpoint) -> Point {
+    fn of(cx: &Context<'_>, settings: BackupSettings, sample: Sample, previous: &Checkpoint, elapsed_ms: u64) -> Point {
         let taken_ms = cx.now.wall_ms.saturating_sub_unsigned(cx.now.mono_ms - sample.checkpoint.started_ms);
         let is_purging = cx.image.backup_value(PURGING_SINCE_MS).is_some();
-        let window_ms = if is_purging { 0 } else { settings.deleted_retention_ms };
-
-        // What a purge or a shorter window has given up does not come back. A clock that was ahead has given up too much.
-        let given_up_ms = cx.image.backup_number(PURGED_MS).unwrap_or(i64::MIN).min(taken_ms);
-        let purged_ms = taken_ms.saturating_sub_unsigned(window_ms).max(given_up_ms);
+        let window = WindowState::next(cx.image, taken_ms, elapsed_ms, settings.deleted_retention_ms);
         Point {
             taken_ms,
-            purged_ms,
+            window,
             checkpoint: Arc::new(contents::checkpoint(cx.image, &sample, previous)),
-            snapshot: Arc::new(contents::snapshot(cx.image, purged_ms)),
+            snapshot: Arc::new(contents::snapshot(cx.image, window.start_ms)),
             positions: sample.positions,
             round: sample.round,
             shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),

@@ -138,7 +138,10 @@ impl Session {
         if upload == Upload::AwaitLogStart {
             timer.after(RECHECK_MS);
         } else if upload == Upload::Nothing && may_upload && self.append_count == 0 {
-            upload = backup::next_rewrite(view, &self.summary, self.rewrite_from).map_or(upload, Upload::Rewrite);
+            let mut plan = backup::next_rewrite(view, &self.summary, self.rewrite_from);
+            // The rest of an extent that it ended in would keep the replaced records in its object.
+            plan.iter_mut().for_each(|it| it.segment.end = it.segment.end.min(self.rewrite_end.unwrap_or(i64::MAX)));
+            upload = plan.filter(|plan| plan.read_start < plan.segment.end).map_or(upload, Upload::Rewrite);
         }
 
         let step = if self.is_cleaning { None } else { self.next_cleanup(view, timer) };

@@ -29,7 +29,7 @@ pub enum RetentionHold {
     Replication,
     /// The records are not yet copied to remote storage. While this hold is set, retention is local retention: it rolls
     /// an expired active segment so that it can be uploaded, and a timestamp in the future does not keep a sealed
-    /// segment from expiring.
+    /// segment from expiring. On a nearly full volume, the sealed segments below it are deleted early.
     Upload,
 }
 

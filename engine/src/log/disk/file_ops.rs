@@ -93,10 +93,21 @@ pub(crate) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
 
 /// The usable bytes of the file system that holds `path`.
 pub(crate) async fn free_bytes(io: &Io, path: &Path) -> io::Result<u64> {
+    Ok(volume_space(io, path).await?.free_bytes)
+}
+
+/// The usable and the total size of a file system.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct VolumeSpace {
+    pub(crate) free_bytes: u64,
+    pub(crate) total_bytes: u64,
+}
+
+pub(crate) async fn volume_space(io: &Io, path: &Path) -> io::Result<VolumeSpace> {
     let done = io.call(Op::FreeSpace { path: path.to_owned(), free: 0, total: 0 }).await;
     done.result?;
-    let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
-    Ok(free)
+    let Op::FreeSpace { free, total, .. } = done.op else { unreachable!("a completion returns its op") };
+    Ok(VolumeSpace { free_bytes: free, total_bytes: total })
 }
 
 pub(crate) async fn rename(io: &Io, from: &Path, to: &Path) -> io::Result<()> {

@@ -2,6 +2,7 @@
 //! paths.
 
 use super::checkpoint::DirCheckpoint;
+use super::eviction::DirEviction;
 use super::journal::ShardJournal;
 use super::markers::Marker;
 use super::preallocate::DirSpace;
@@ -34,6 +35,7 @@ pub(super) struct DirState {
     pub(super) journal: ShardJournal,
     pub(super) write_backs: ShardWriteBacks,
     pub(super) space: DirSpace,
+    pub(super) eviction: DirEviction,
     /// Running tasks that belong to the directory, not to one of its logs.
     pub(super) tasks: u32,
 }
@@ -85,6 +87,7 @@ impl DirState {
             journal: ShardJournal::default(),
             write_backs: ShardWriteBacks::default(),
             space: DirSpace::default(),
+            eviction: DirEviction::default(),
             tasks: 0,
         }
     }
@@ -101,6 +104,7 @@ impl DirState {
             || self.journal.needs_poll
             || self.journal.can_admit()
             || self.write_backs.needs_poll;
-        if has_work { Some(now) } else { self.checkpoint.deadline().into_iter().chain(self.journal.retry_at).min() }
+        let timers = [self.checkpoint.deadline(), self.journal.retry_at, self.eviction.deadline()];
+        if has_work { Some(now) } else { timers.into_iter().flatten().min() }
     }
 }

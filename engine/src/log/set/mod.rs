@@ -9,7 +9,7 @@
 //! | A fetch | `read` |
 //! | A follower | `append_follower`, `truncate`, `truncate_fully` |
 //! | A segment's life | `create`, `preallocate`, `write_back`, `seal`, `retention` |
-//! | An I/O error or a full disk | `failure` |
+//! | An I/O error or a full disk | `failure`, `eviction` |
 //! | Compaction, scrubbing, repair, moves | `jobs`, and from there `maintenance/` |
 
 mod append;
@@ -20,6 +20,7 @@ mod delete;
 mod dirs;
 #[cfg(feature = "embedded")]
 mod embedded;
+mod eviction;
 mod failure;
 mod group_commit;
 mod idle;

@@ -20,6 +20,7 @@ impl LogSet {
         for dir in 0..self.dirs.len() {
             self.apply_shared_dir_changes(dir);
             self.poll_write_backs(dir);
+            self.poll_eviction(dir);
         }
         self.run_queue.expire_timers(now, &mut self.logs);
         if self.retention_check_at <= now {

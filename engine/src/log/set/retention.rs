@@ -8,7 +8,7 @@ use crate::log::config::{LogId, RetentionHold};
 use crate::log::disk::checkpoint_writer::SharedCheckpoint;
 use crate::log::disk::file_ops;
 use crate::log::event::StorageEvent;
-use crate::log::limits::SHORTAGE_RETRY_MS;
+use crate::log::limits::{FREE_SPACE_MS, SHORTAGE_RETRY_MS};
 use crate::log::maintenance::retention::{Candidate, Choice, choose};
 use crate::log::maintenance::segment_removal::{Removed, SegmentRemoval};
 use crate::log::state::{Log, ObsoleteSegment, Segment};
@@ -17,6 +17,7 @@ use crate::mem;
 use crate::time::Wall;
 use log_types::Offset;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// A timestamp may be this far ahead without a warning. It is Kafka's default `message.timestamp.after.max.ms`.
 const CLOCK_SKEW_MS: i64 = 3_600_000;
@@ -37,6 +38,9 @@ impl LogSet {
         let Some(log) = self.logs.get_mut(id) else { return };
         let was_tiered = log.retention.holds.is_tiered();
         log.retention.holds.set(hold, Offset(offset));
+        if !was_tiered && log.retention.holds.is_tiered() {
+            self.dirs.iter_mut().for_each(|dir| dir.eviction.start(self.now));
+        }
 
         // A tiered log's snapshots must cover only flushed records, and the existing ones did not wait for a flush.
         if !was_tiered && log.retention.holds.is_tiered() && !log.are_durable_batches_flushed() {
@@ -52,11 +56,15 @@ impl LogSet {
         }
         // Other users of the buffer pool have no idle check of their own.
         mem::release_idle();
+        self.apply_retention_to(Vec::from_iter(self.logs.ids().map(|id| (id, i64::MIN))));
+    }
 
+    /// Applies retention to some logs. Each comes with an offset below which its segments are due whatever their age.
+    pub(super) fn apply_retention_to(&mut self, logs: impl IntoIterator<Item = (LogId, i64)>) {
         // Advance all start offsets first, so that one checkpoint for each log directory has them all.
-        let shortened = Vec::from_iter(self.logs.ids().filter(|&id| self.apply_retention(id)));
+        let shortened = Vec::from_iter(logs.into_iter().filter(|&(id, due_end)| self.apply_retention(id, due_end)));
         let mut checkpoints = RemovalCheckpoints::default();
-        for id in shortened {
+        for (id, _) in shortened {
             self.detach_segments_below_start(id);
             self.remove_obsolete_files(id, &mut checkpoints);
             self.schedule_checkpoint_now(id);
@@ -65,16 +73,16 @@ impl LogSet {
     }
 
     /// Advances the log start offset over expired segments. Returns whether the log has segments to delete.
-    fn apply_retention(&mut self, id: LogId) -> bool {
+    fn apply_retention(&mut self, id: LogId, due_end: i64) -> bool {
         let Some(log) = self.logs.get_mut(id).filter(|log| log.status.is_stable()) else { return false };
         let holds = log.retention.holds;
-        let mut choice = choose_below(log, holds.lowest(), self.wall);
+        let mut choice = choose_below(log, holds.lowest(), due_end, self.wall);
         let mut awaits_snapshot = false;
 
         // An expired active segment is rolled, because only sealed segments are uploaded. The owner is notified when a
         // pending upload blocks retention, because it does not check the upload before then.
         if holds.is_tiered() {
-            let due = choose_below(log, holds.replication(), self.wall);
+            let due = choose_below(log, holds.replication(), due_end, self.wall);
             if due.remove > choice.remove {
                 self.events.push_back(StorageEvent::UploadHoldReached { id });
             }
@@ -86,7 +94,7 @@ impl LogSet {
             // The deleted records stay in remote storage, so their producer state must survive a crash. Keep the
             // segments that recovery would replay until the pending snapshot is written.
             if let Some(start) = log.snapshots.replay_start() {
-                let covered = choose_below(log, Offset(holds.lowest().0.min(start)), self.wall);
+                let covered = choose_below(log, Offset(holds.lowest().0.min(start)), due_end, self.wall);
                 awaits_snapshot = covered.remove < choice.remove;
                 choice = covered;
             }
@@ -155,10 +163,20 @@ impl LogSet {
         // The log's task ends with the renames, so that a truncation or deletion need not wait for the delay.
         log.tasks += 1;
         let (io, tasks, delay_ms) = (self.io.clone(), self.tasks.clone(), log.config.file_delete_delay_ms);
+        let is_space_low = Rc::clone(&self.dirs[log.dir.log_dir].eviction.is_space_low);
+        let is_tiered = log.retention.holds.is_tiered();
         self.io.spawn(async move {
             let (removed, deleted_files) = removal.run(&io).await;
             tasks.report(id, LogOutcome::SegmentsRemoved(removed));
-            io.sleep_until(io.now().plus_millis(delay_ms)).await;
+
+            // The bucket has a tiered log's records, so its files do not wait while their space is needed.
+            let unlink_at = io.now().plus_millis(delay_ms);
+            while is_tiered && !is_space_low.get() && io.now() < unlink_at {
+                io.sleep_until(unlink_at.min(io.now().plus_millis(FREE_SPACE_MS))).await;
+            }
+            if !is_tiered {
+                io.sleep_until(unlink_at).await;
+            }
             for file in deleted_files {
                 // The log may have been deleted meanwhile. The next startup removes any file that stays.
                 let _ = file_ops::unlink(&io, &file).await;
@@ -171,7 +189,8 @@ impl LogSet {
     fn recycling_quota(&self, taken: &Log) -> usize {
         let is_busy = taken.activity.rate.bytes_per_s >= self.limits.spare_rate_min;
         let uses_direct_io = self.io.caps().direct && !taken.uses_page_cache();
-        if !is_busy || !uses_direct_io || taken.dir.is_symlink || !self.shortages.is_empty() {
+        let needs_space = !self.shortages.is_empty() || self.dirs[taken.dir.log_dir].eviction.is_space_low.get();
+        if !is_busy || !uses_direct_io || taken.dir.is_symlink || needs_space {
             return 0;
         }
 
@@ -195,20 +214,27 @@ impl LogSet {
     }
 }
 
-/// What retention deletes of the durable segments that end at or below `hold`.
-fn choose_below(log: &Log, hold: Offset, wall: Wall) -> Choice {
+/// What retention deletes of the durable segments that end at or below `hold`. That includes the sealed ones that end at or
+/// below `due_end`.
+fn choose_below(log: &Log, hold: Offset, due_end: i64, wall: Wall) -> Choice {
     let deletable_end = log.offsets.durable().min(hold.0);
-    let candidate = |segment: &Segment| {
-        // Deleting an uploaded segment loses nothing, so one whose age is unknown counts as old.
-        let has_known_age = (0..=wall.0.saturating_add(CLOCK_SKEW_MS)).contains(&segment.max_timestamp);
-        let counts_as_old = log.retention.holds.is_tiered() && segment.is_sealed && !has_known_age;
-        Candidate {
-            bytes: segment.bytes,
-            max_timestamp: if counts_as_old { 0 } else { segment.max_timestamp },
-            is_deletable: segment.end <= deletable_end,
-        }
+    let candidate = |segment: &Segment| Candidate {
+        bytes: segment.bytes,
+        max_timestamp: retention_timestamp(log, segment, wall),
+        is_deletable: segment.end <= deletable_end,
     };
-    choose(&Vec::from_iter(log.segments.iter().map(candidate)), wall, &log.config)
+    let choice = choose(&Vec::from_iter(log.segments.iter().map(candidate)), wall, &log.config);
+
+    let inactive = log.segments.iter().take(log.segments.len().saturating_sub(1));
+    let due_count = inactive.take_while(|it| it.is_sealed && it.end <= due_end.min(deletable_end)).count();
+    Choice { remove: choice.remove.max(due_count), ..choice }
+}
+
+/// The timestamp from which a segment ages. Deleting an uploaded one loses nothing, so it counts as old if its age is unknown.
+pub(super) fn retention_timestamp(log: &Log, segment: &Segment, wall: Wall) -> i64 {
+    let has_known_age = (0..=wall.0.saturating_add(CLOCK_SKEW_MS)).contains(&segment.max_timestamp);
+    let counts_as_old = log.retention.holds.is_tiered() && segment.is_sealed && !has_known_age;
+    if counts_as_old { 0 } else { segment.max_timestamp }
 }
 
 /// Whether the log's oldest segment is sealed and below the log start offset. The active segment always stays.

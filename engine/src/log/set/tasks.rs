@@ -10,6 +10,7 @@ use super::truncate::{RemainingSegment, TruncationJob, TruncationPlan};
 use super::truncate_fully::FullTruncationStep;
 use crate::log::config::LogId;
 use crate::log::disk::file_ops;
+use crate::log::disk::file_ops::VolumeSpace;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::maintenance::segment_removal::Removed;
 use crate::log::maintenance::{JobOutcome, OutcomeSink};
@@ -107,6 +108,8 @@ pub(super) enum LogOutcome {
 pub(super) enum DirOutcome {
     Journal(FileOutcome),
     Space(SpaceOutcome),
+    /// A measurement for eviction.
+    Volume(io::Result<VolumeSpace>),
 }
 
 impl Tasks {
@@ -198,6 +201,7 @@ impl LogSet {
                     match outcome {
                         DirOutcome::Journal(outcome) => self.handle_journal_file_outcome(index, outcome),
                         DirOutcome::Space(outcome) => dir.space.handle(outcome),
+                        DirOutcome::Volume(result) => self.handle_volume_space(index, result),
                     }
                 }
             }

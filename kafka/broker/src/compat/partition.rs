@@ -362,11 +362,11 @@ pub(crate) mod in_partition {
 
 /// Implements `From` in both directions for two structs whose fields correspond.
 macro_rules! convert_structs {
-    ($old:ident $(<$c:ident>)?, $new:ident, { $($old_field:ident: $new_field:ident),* }) => {
+    ($old:ident $(<$c:ident>)?, $new:ident, { $($old_field:ident: $new_field:ident),* } $(, $added:ident)*) => {
         impl$(<$c>)? From<$old$(<$c>)?> for $new$(<$c>)? {
             #[inline]
             fn from(old: $old$(<$c>)?) -> Self {
-                $new { $($new_field: old.$old_field.into()),* }
+                $new { $($new_field: old.$old_field.into(),)* $($added: Default::default(),)* }
             }
         }
 
@@ -385,7 +385,7 @@ convert_structs!(FetchAsk, FetchParams, {
     offset: offset, bytes_max: bytes_max, budget: shard_bytes_max, current_epoch: current_leader_epoch,
     last_epoch: last_fetched_epoch, bytes_min: bytes_min, first_of_each: min_one_batch, read_committed: read_committed,
     fetcher: client
-});
+}, download_wait);
 convert_structs!(Fetched<C>, FetchResult, {
     code: code, high_watermark: high_watermark, last_stable_offset: last_stable_offset, log_start: log_start,
     diverging: diverging_epoch, aborted: aborted, is_inherited: may_need_recompression,

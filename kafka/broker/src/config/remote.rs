@@ -107,6 +107,8 @@ pub(crate) struct RemoteSettings {
     pub(crate) task_interval_ms: u64,
     /// `remote.list.offsets.request.timeout.ms`.
     pub(crate) list_offsets_timeout_ms: u64,
+    /// `remote.fetch.max.wait.ms`.
+    pub(crate) fetch_wait_ms: u64,
     /// For all shards together; `u64::MAX` is unlimited.
     pub(crate) copy_bytes_per_s: u64,
     /// As `copy_bytes_per_s`.
@@ -131,6 +133,7 @@ impl RemoteSettings {
             has_bucket: has_bucket(layers.statics),
             task_interval_ms: number("remote.log.manager.task.interval.ms"),
             list_offsets_timeout_ms: number("remote.list.offsets.request.timeout.ms"),
+            fetch_wait_ms: number("remote.fetch.max.wait.ms"),
             copy_bytes_per_s: rate("remote.log.manager.copy.max.bytes.per.second"),
             fetch_bytes_per_s: rate("remote.log.manager.fetch.max.bytes.per.second"),
             follower_starts_at_tiered_end: tail_only.is_some_and(|(value, _)| is_true(&value)),

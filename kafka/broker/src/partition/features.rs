@@ -47,6 +47,10 @@ impl<C> Features<C> {
         write_ms.max(now.mono_ms).min(self.reads.next_deadline())
     }
 
+    pub(super) fn reads(&self) -> &RemoteReads<C> {
+        &self.reads
+    }
+
     pub(super) fn repairs(&self) -> &ShardRepairs {
         &self.repairs
     }
@@ -189,6 +193,7 @@ impl<S: Storage> Partitions<S> {
             match follow_up {
                 FollowUp::Report(key, change) => self.report(key, change),
                 FollowUp::Complete(key, waiter) => self.complete_waiter(key, waiter),
+                FollowUp::Fetch { reply_to, key, params } => self.fetch_again(reply_to, key, &params),
                 FollowUp::SearchTimestamp { reply_to, key, params, from } => {
                     self.search_timestamp(reply_to, key, &params, from)
                 }

@@ -6,7 +6,7 @@ use super::produce::AppendQueues;
 use super::replica::Partition;
 use super::replica::purgatory::Waiter;
 use super::replica::status::Health;
-use super::request::{ListOffsetsParams, PartitionResponse, ReplyTo};
+use super::request::{FetchParams, ListOffsetsParams, PartitionResponse, ReplyTo};
 use super::stats::PartitionCounters;
 use super::table::PartitionTable;
 use super::{PartitionKey, PartitionOutput, not_open_error};
@@ -71,6 +71,8 @@ pub(super) enum FollowUp {
     Report(PartitionKey, Change<'static>),
     /// What the waiter needed has happened.
     Complete(PartitionKey, Waiter),
+    /// Read one partition of a fetch again.
+    Fetch { reply_to: ReplyTo, key: PartitionKey, params: FetchParams },
     /// Continue a search by timestamp. No record below `from` is its result.
     SearchTimestamp { reply_to: ReplyTo, key: PartitionKey, params: ListOffsetsParams, from: Offset },
     /// Start a compaction pass, which keeps the tombstones and markers from `peers_first_dirty` on.

@@ -202,6 +202,19 @@ pub(crate) struct FetchParams {
     /// The isolation level is `read_committed`.
     pub(crate) read_committed: bool,
     pub(crate) client: FetchClient,
+    pub(crate) download_wait: DownloadWait,
+}
+
+/// Whether a fetch's result waits for records that must first be downloaded from the bucket, whatever its other partitions have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum DownloadWait {
+    /// For readers that return at once, and so find the records in the cache.
+    #[default]
+    Never,
+    /// Only if an earlier download of these records was dropped unread.
+    IfRepeated,
+    /// Otherwise too, for up to `remote.fetch.max.wait.ms`.
+    Always,
 }
 
 impl FetchParams {

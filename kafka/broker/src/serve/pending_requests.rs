@@ -192,7 +192,7 @@ impl<C: Chunk> PendingRequests<C> {
     pub(super) fn expire(&mut self, id: u64) -> bool {
         let Some(pending) = self.by_id.get_mut(&id) else { return false };
         match &mut pending.kind {
-            // `max_wait_ms` limits the wait for new records only. Reads from a disk or another shard must finish.
+            // `max_wait_ms` limits the wait for new records only. Reads from a disk, the bucket or another shard must finish.
             RequestKind::Fetch(fetch) if pending.missing > 0 => {
                 fetch.is_expired = true;
                 if let Some(deadline_ms) = pending.deadline_ms.take() {

@@ -20,6 +20,8 @@ pub(crate) struct Budget {
     pub(crate) batch_size: i64,
     /// Acquire mode 1: `records` holds even inside a batch (KIP-1206).
     pub(crate) is_record_limit: bool,
+    /// No partition has missed in tiered storage yet. They are read one after another, so their waits would add up.
+    pub(crate) may_wait_for_download: bool,
 }
 
 impl Budget {

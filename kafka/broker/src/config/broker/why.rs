@@ -25,7 +25,6 @@ pub(super) const PEERS: &str = "nodes use built-in sizes and timeouts";
 pub(super) const PURGATORY: &str = "waiting requests are kept without purgatories";
 pub(super) const QUORUM: &str = "controllers use built-in sizes and timeouts";
 pub(super) const RECOVERY: &str = "checkpoints and recovery follow the engine's own schedule";
-pub(super) const REMOTE_FETCHES: &str = "a fetch waits for tiered storage as long as its own fetch.max.wait.ms allows";
 pub(super) const REMOTE_MEMORY: &str =
     "reads from tiered storage are cached in memory, and limited by the memory budget";
 pub(super) const REMOTE_PLUGIN: &str = "tiered storage needs no plug-in; remote.log.storage.url names the bucket";

@@ -3,10 +3,9 @@
 //! A partition that has more to read wakes its delayed fetches, and each is read again from its fetch offset. The pending request in
 //! `serve` compares the results with `min_bytes`, keeps the `max_wait_ms` timer, and cancels the delayed fetch when it responds.
 
-use super::FetchBudget;
 use crate::io::ShardId;
 use crate::partition::replicas::Replicas;
-use crate::partition::request::{FetchParams, ReplyTo};
+use crate::partition::request::{DownloadWait, FetchParams, ReplyTo};
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
 use rustc_hash::FxHashMap;
@@ -51,11 +50,12 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Reads a woken fetch again, unless it has been cancelled.
+    /// Reads a woken fetch again, unless it has been cancelled, or will read again after a download.
     pub(in crate::partition) fn retry_delayed_fetch(&mut self, reply_to: ReplyTo, key: PartitionKey) {
         let params = self.table.get(&key).and_then(|partition| partition.purgatory.delayed_fetches().get(&reply_to));
-        if let Some(params) = params.copied() {
-            self.fetch_partition(reply_to, key, &params, &mut FetchBudget::of(&params));
+        if let Some(params) = params.copied().filter(|_| !self.features.reads().is_waiting(key, reply_to)) {
+            // The request already has a result of this partition, so it would not wait for another.
+            self.fetch_again(reply_to, key, &FetchParams { download_wait: DownloadWait::Never, ..params });
         }
     }
 

@@ -3,7 +3,7 @@
 //! 1. A follower's fetch first counts as its acknowledgement (`replication/leader.rs`).
 //! 2. [`read`] validates the fetch, and reads the records that are in memory.
 //! 3. Other records are read from [`disk`], and their result is sent when that read completes. Records that are only in
-//!    remote storage come from the cache of `remote/read`.
+//!    remote storage come from the cache of `remote/read`, and their result may wait for a download.
 //! 4. A fetch that has found fewer than `min_bytes` is [`delayed`], and gets newer results as records arrive.
 //!
 //! Each partition's result goes to the pending request in `serve`, which decides when to respond to the client. A fetch session skips
@@ -20,7 +20,7 @@ pub(crate) mod share;
 use super::producers::transactions::Transactions;
 use super::remote::read::RemoteRead;
 use super::replicas::Change;
-use super::request::{FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
+use super::request::{DownloadWait, FetchClient, FetchParams, FetchResult, PartitionResponse, ReplyTo};
 use super::{PartitionKey, Partitions};
 use crate::io::Offset;
 use crate::store::{ReadFault, ReadRange, Storage};
@@ -35,7 +35,10 @@ struct FetchBudget {
     bytes_left: usize,
     /// The bytes that were found in memory, or requested from disk.
     bytes_found: usize,
-    /// A partition has an error or a diverging epoch, so the fetch is not delayed.
+    /// The most that the partitions which wait for a download will return. It takes nothing from the other partitions, because
+    /// the bucket may fail.
+    bytes_awaited: usize,
+    /// A partition has an error, a diverging epoch or remote records, so the fetch is not delayed.
     must_respond: bool,
     /// An earlier partition reads from disk, and holds that memory until the fetch is complete.
     has_disk_read: bool,
@@ -70,7 +73,7 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Reads one partition synchronously. Returns `None` if the records must be read from disk.
+    /// Reads one partition synchronously. Returns `None` if the records must be read from disk, or should be waited for.
     pub(crate) fn read_from_memory(
         &mut self,
         key: PartitionKey,
@@ -84,10 +87,16 @@ impl<S: Storage> Partitions<S> {
                 match self.with_tier_reads(|reads| reads.read(key, params, range, result)) {
                     RemoteRead::Done(result) => Some(result),
                     RemoteRead::Continue(params) => self.read_from_memory(key, &params),
+                    RemoteRead::Wait => None,
                 }
             }
             Err(code) => Some(FetchResult::failed(code)),
         }
+    }
+
+    /// Reads one partition of a fetch that has waited, by itself.
+    pub(super) fn fetch_again(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &FetchParams) {
+        self.fetch_partition(reply_to, key, params, &mut FetchBudget::of(params));
     }
 
     pub(super) fn fail_fetch(&mut self, reply_to: ReplyTo, code: ErrorCode) {
@@ -157,7 +166,7 @@ impl<S: Storage> Partitions<S> {
         self.respond(reply_to, PartitionResponse::Fetch(result));
     }
 
-    /// Sends what is cached of a range in the remote tier. A miss uses none of the budget.
+    /// Sends what is cached of a range in the remote tier, or waits for its download.
     #[cold]
     fn fetch_remote(
         &mut self,
@@ -168,6 +177,11 @@ impl<S: Storage> Partitions<S> {
         result: FetchResult<S::Chunk>,
         budget: &mut FetchBudget,
     ) {
+        // A fetch waits only for as many partitions as fit its response. Clients and sessions put the others first next time.
+        let is_full = budget.bytes_awaited >= params.shard_bytes_max.max(1);
+        let download_wait = if is_full { DownloadWait::Never } else { params.download_wait };
+        let params = &FetchParams { download_wait, ..*params };
+
         match self.with_tier_reads(|reads| reads.read(key, params, range, result)) {
             RemoteRead::Done(mut result) => {
                 // After a region failover, a producer's aborted transactions may overlap, which some consumers
@@ -175,7 +189,17 @@ impl<S: Storage> Partitions<S> {
                 if !result.aborted.is_empty() && self.table[&key].metadata.has_followed_region() {
                     result.aborted = Transactions::aborted_runs_of(result.aborted, &producer_batches(&result.chunks));
                 }
+                // The request may still wait for other partitions, and another read could find the block evicted.
+                if result.ends_wait() {
+                    budget.must_respond = true;
+                    self.table.remove_delayed_fetch(&key, reply_to);
+                }
                 self.send_fetch_result(reply_to, params, result, budget);
+            }
+            RemoteRead::Wait => {
+                budget.bytes_awaited += range.max_bytes.max(1);
+                let params = FetchParams { bytes_max: range.max_bytes, ..*params };
+                self.with_tier_reads(|reads| reads.await_download(reply_to, key, params));
             }
             RemoteRead::Continue(params) => self.fetch_partition(reply_to, key, &params, budget),
         }

@@ -2,7 +2,7 @@
 
 use crate::io::Offset;
 use crate::partition::legacy::recompress::recompress_for_consumers;
-use crate::partition::request::{FetchClient, FetchParams, FetchResult};
+use crate::partition::request::{DownloadWait, FetchClient, FetchParams, FetchResult};
 use crate::partition::table::Subscriber;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
@@ -40,6 +40,7 @@ impl FetchParams {
             min_one_batch: true,
             read_committed,
             client: FetchClient::LeaderOnlyConsumer,
+            download_wait: DownloadWait::Never,
         }
     }
 }

@@ -15,6 +15,9 @@
 //! changed. Batches of earlier releases that Kafka's consumers cannot read are recompressed
 //! (`partition::legacy::recompress`).
 //!
+//! A consumer's fetch waits for records from tiered storage for up to `remote.fetch.max.wait.ms`, even if other partitions have
+//! records. Unlike in Kafka, a download outlives that wait, and a consumer that came back too late for it waits longer next time.
+//!
 //! | error | when |
 //! |---|---|
 //! | FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR | for the whole request |

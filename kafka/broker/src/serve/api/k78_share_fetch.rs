@@ -126,6 +126,7 @@ fn parse(body: &ShareFetchRequest<'_>, allowed_bytes: usize) -> Result<RequestBo
         bytes_taken: 0,
         batch_size: body.batch_size.into(),
         is_record_limit: body.share_acquire_mode == 1,
+        may_wait_for_download: true,
     });
 
     Ok(RequestBody {

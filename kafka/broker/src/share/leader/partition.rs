@@ -6,7 +6,9 @@ use crate::Storage;
 use crate::group::memory::Charge;
 use crate::metadata::MetadataImage;
 use crate::partition::fetch::share::LeaderView;
-use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo, TimestampAndOffset};
+use crate::partition::request::{
+    DownloadWait, FetchHint, FetchParams, FetchResult, ListOffsetsParams, ReplyTo, TimestampAndOffset,
+};
 use crate::share::acquire::{Acquisition, Delivery};
 use crate::share::config::{ShareConfig, reset_timestamp};
 use crate::share::dead_letters::Letter;
@@ -38,7 +40,7 @@ pub(super) struct SharePartition {
     writing: Option<Vec<ReplyTo>>,
     /// Those that the next write covers, all together.
     unwritten: Vec<ReplyTo>,
-    /// A fetch reads from disk. Others would read the same records, so they wait.
+    /// A fetch reads from disk or from the bucket. Others would read the same records, so they wait.
     pub(super) is_reading: bool,
     is_dead_lettering: bool,
 
@@ -145,10 +147,13 @@ impl SharePartition {
         let mut error = ErrorCode::None;
         read.take_if(|(ask, _)| ask.read_committed != read_committed);
         while let Some(offset) = acquisition.next_offset() {
-            let Budget { records, bytes_max, bytes_taken, .. } = *acquisition.budget;
+            let Budget { records, bytes_max, bytes_taken, may_wait_for_download, .. } = *acquisition.budget;
             let estimate = self.record_bytes.saturating_mul(records.min(self.config.locks_max) as usize);
             let bytes = (estimate.min(READ_BYTES_MAX) + READ_SLACK_BYTES).min(bytes_max - bytes_taken);
-            let ask = FetchParams::of_leader(offset, bytes, read_committed);
+            // Each partition in turn is the first of a fetch, and so gets to wait.
+            let waits = may_wait_for_download && bytes_taken == 0;
+            let download_wait = if waits { DownloadWait::Always } else { DownloadWait::Never };
+            let ask = FetchParams { download_wait, ..FetchParams::of_leader(offset, bytes, read_committed) };
 
             let Some((ask, mut fetched)) =
                 read.take().or_else(|| Some((ask, cx.partitions.read_from_memory(key, &ask)?)))
@@ -164,6 +169,7 @@ impl SharePartition {
             cx.partitions.prepare_share_fetch_result(key, &ask, &mut fetched);
             let Some(Ok((first, _))) = fetched.chunks.first().map(|piece| BatchView::parse(piece)) else {
                 (error, self.backoff_until_ms) = (fetched.code, now_ms + BACKOFF_MS);
+                acquisition.budget.may_wait_for_download &= fetched.hint != FetchHint::AwaitsRemoteRead;
                 break;
             };
             self.record_bytes = first.size_bytes() / first.record_count().max(1) as usize;

@@ -2,7 +2,7 @@
 
 use super::{BrokerKey, boolean, int, long, password, short, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{MANIFESTS, REMOTE_FETCHES, REMOTE_MEMORY, REMOTE_PLUGIN, REMOTE_RATES, THREADS};
+use crate::config::broker::why::{MANIFESTS, REMOTE_MEMORY, REMOTE_PLUGIN, REMOTE_RATES, THREADS};
 use crate::config::value::Rule::{Any, Min, OneOf, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -13,7 +13,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("log.remote.copy.lag.ms", Some("0"), Min(-1), Cluster)
         .used("Age at which a segment is copied to tiered storage."),
     int("remote.fetch.max.wait.ms", Some("500"), Min(1), Cluster)
-        .unused(REMOTE_FETCHES, "Maximum time that a fetch waits for tiered storage."),
+        .used("How long a fetch waits for a download from tiered storage, even if other partitions have records."),
     long("remote.list.offsets.request.timeout.ms", Some("30000"), Min(1), Cluster)
         .used("Maximum time that ListOffsets waits for tiered storage."),
     long("remote.log.backup.deleted.retention.ms", Some("86400000"), Min(0), Cluster)

@@ -4,7 +4,8 @@
 //! from block to block.
 
 use super::block::{CachedBlock, Selection, Taken};
-use super::slot::{Content, Eviction, Slot, Usage, charge};
+use super::slot::{Content, Eviction, Slot, Usage, Wait, charge};
+use super::unserved::UnservedMisses;
 use crate::io::PartitionKey;
 use crate::store::{Chunk, ReadRange};
 use protocol::batch::AbortedTransaction;
@@ -21,11 +22,15 @@ pub(super) const RUN_BLOCKS: usize = 16;
 /// The most downloads in flight. One reader's window leaves room for the misses of others.
 const DOWNLOADS_MAX: usize = 2 * WINDOW_MAX;
 
-/// The most blocks that wait for a download. Further misses are not recorded, and their clients fetch again.
+/// The most blocks that wait for a download. Beyond that, only a repeated miss is queued.
 pub(super) const QUEUED_MAX: usize = 1_024;
 
 /// How long a miss waits for an earlier one of its partition, which may turn out to be in the same block.
 const COALESCE_MS: u64 = 100;
+
+/// How long fetches wait for a block that was dropped before their last miss could use it. That leaves time for an idle block
+/// to make room, and is well below the request timeout of clients.
+pub(super) const REPEATED_WAIT_MS: u64 = 15_000;
 
 /// The pause after a block's first failed download. It doubles up to five times.
 const BACKOFF_MS: u64 = 100;
@@ -46,6 +51,7 @@ pub(super) struct BlockCache<C> {
     /// The offsets of one partition's slots are disjoint.
     slots: BTreeMap<SlotKey, Slot<C>>,
     next_id: u64,
+    unserved: UnservedMisses,
     /// The downloads in flight, including those whose slots are gone.
     download_count: usize,
     download_bytes: usize,
@@ -99,7 +105,7 @@ pub(super) fn into_runs(downloads: Vec<Download>) -> Vec<Vec<Download>> {
 #[derive(Debug)]
 pub(super) struct Schedule {
     pub(super) downloads: Vec<Download>,
-    /// Partitions whose misses have expired. Their delayed fetches must read again, to renew them.
+    /// Partitions whose misses have expired, or are no longer waited for. Their fetches must read again.
     pub(super) forgotten: Vec<PartitionKey>,
 }
 
@@ -109,6 +115,7 @@ impl<C> BlockCache<C> {
             capacity_bytes: 0,
             slots: BTreeMap::new(),
             next_id: 0,
+            unserved: UnservedMisses::default(),
             download_count: 0,
             download_bytes: 0,
             queued_count: 0,
@@ -133,6 +140,16 @@ impl<C> BlockCache<C> {
         for slot_key in self.overlapping(key, i64::MIN..i64::MAX) {
             self.slots.remove(&slot_key);
         }
+        self.unserved.remove_partition(key);
+    }
+
+    /// Drops a slot that has expired or is evicted.
+    fn discard(&mut self, slot_key @ (key, start): SlotKey) -> Option<Slot<C>> {
+        let slot = self.slots.remove(&slot_key)?;
+        if slot.is_unserved() {
+            self.unserved.insert(key, start..slot.end, slot.id);
+        }
+        Some(slot)
     }
 
     /// The slot that covers `offset`.
@@ -188,6 +205,39 @@ impl<C: Chunk> BlockCache<C> {
         read
     }
 
+    /// Whether a fetch whose [`BlockCache::read`] from `offset` has just missed should wait for the download. A first miss waits
+    /// for `first_wait_ms`. If that was in vain and the block is gone, the next one keeps its turn and waits much longer.
+    pub(super) fn wait_for(&mut self, key: PartitionKey, mut offset: i64, first_wait_ms: u64, now_ms: u64) -> bool {
+        // The read may have crossed gaps.
+        while let Some((_, slot)) = self.find(key, offset).filter(|(_, slot)| slot.block().is_some()) {
+            offset = slot.end;
+        }
+        let earlier_id = self.unserved.take(key, offset);
+
+        // Without a slot, the queue is full.
+        if self.find(key, offset).is_none() {
+            if earlier_id.is_none() {
+                self.unserved.insert(key, offset..offset + 1, self.next_id);
+                self.next_id += 1;
+                return false;
+            }
+            self.insert_queued(key, offset..offset + 1, None, now_ms);
+        }
+
+        let Some(slot) = self.find_mut(key, offset).filter(|slot| slot.failure_count == 0) else { return false };
+        if let Some(id) = earlier_id {
+            (slot.usage, slot.wait) = (Usage::Awaited, Wait::Until(now_ms + REPEATED_WAIT_MS.max(first_wait_ms)));
+            if matches!(slot.content, Content::Queued { .. }) {
+                slot.id = id;
+            }
+        } else if slot.wait == Wait::NotBegun && first_wait_ms > 0 {
+            slot.wait = Wait::Until(now_ms.saturating_add(first_wait_ms));
+        }
+        let Some(end_ms) = slot.wait_end_ms() else { return false };
+        self.due_ms = self.due_ms.min(end_ms);
+        true
+    }
+
     /// Drops what has expired, and starts the queued downloads for which there is memory. `admit` applies the quota to a size.
     pub(super) fn schedule(
         &mut self,
@@ -196,9 +246,7 @@ impl<C: Chunk> BlockCache<C> {
         admit: impl FnMut(usize) -> bool,
     ) -> Schedule {
         self.capacity_bytes = capacity_bytes;
-        let expired = self.slots.extract_if(.., |_, slot| slot.has_expired(now_ms));
-        let forgotten = expired.filter(|(_, slot)| slot.block().is_none()).map(|((key, _), _)| key).collect();
-
+        let forgotten = self.expire(now_ms);
         let downloads = self.start_downloads(now_ms, admit);
 
         self.reader_count = self.slots.values().filter(|slot| slot.has_reader(now_ms)).count();
@@ -208,7 +256,28 @@ impl<C: Chunk> BlockCache<C> {
             0 => now_ms + EXPIRY_CHECK_MS,
             _ => now_ms + QUEUE_CHECK_MS,
         };
+        self.due_ms = self.slots.values().filter_map(Slot::wait_end_ms).fold(self.due_ms, u64::min);
         Schedule { downloads, forgotten }
+    }
+
+    /// Returns [`Schedule::forgotten`].
+    fn expire(&mut self, now_ms: u64) -> Vec<PartitionKey> {
+        let (mut forgotten, mut expired) = (Vec::new(), Vec::new());
+        for (&slot_key, slot) in &mut self.slots {
+            if slot.wait_end_ms().is_some_and(|end_ms| end_ms <= now_ms) {
+                // The slot stays, or its fetches would repeat their miss and wait again.
+                (slot.wait, slot.used_ms) = (Wait::Ended, now_ms);
+                forgotten.push(slot_key.0);
+            } else if slot.has_expired(now_ms) {
+                expired.push(slot_key);
+            }
+        }
+        for slot_key in expired {
+            if self.discard(slot_key).is_some_and(|slot| slot.block().is_none()) {
+                forgotten.push(slot_key.0);
+            }
+        }
+        forgotten
     }
 
     /// Stores a block. Without one, the download is repeated after a backoff, for as long as fetches request it.
@@ -225,7 +294,7 @@ impl<C: Chunk> BlockCache<C> {
         let Some(block) = block.filter(|block| block.offsets.contains(&download.offset)) else {
             let due_ms = now_ms + (BACKOFF_MS << slot.failure_count.min(5));
             slot.content = Content::Queued { due_ms, has_unreported_failure: true };
-            slot.failure_count = slot.failure_count.saturating_add(1);
+            (slot.failure_count, slot.wait) = (slot.failure_count.saturating_add(1), Wait::Ended);
             return;
         };
 
@@ -237,8 +306,8 @@ impl<C: Chunk> BlockCache<C> {
             usage = if replaced.usage == Usage::Awaited { Usage::Awaited } else { usage };
         }
         let (Range { start, end }, size_bytes) = (block.offsets.clone(), Some(block.size_bytes()));
-        let content = Content::Ready(block);
-        let slot = Slot { id, end, size_bytes, content, usage, window, used_ms: now_ms, failure_count: 0 };
+        let (content, wait) = (Content::Ready(block), Wait::Ended);
+        let slot = Slot { id, end, size_bytes, content, usage, window, used_ms: now_ms, failure_count: 0, wait };
         self.slots.insert((key, start), slot);
     }
 
@@ -304,7 +373,11 @@ impl<C: Chunk> BlockCache<C> {
         if offsets.is_empty() || self.queued_count >= QUEUED_MAX || !self.overlapping(key, offsets.clone()).is_empty() {
             return false;
         }
+        self.insert_queued(key, offsets, size_bytes, now_ms);
+        true
+    }
 
+    fn insert_queued(&mut self, key: PartitionKey, offsets: Range<i64>, size_bytes: Option<usize>, now_ms: u64) {
         let mut others = self.slots.range((key, i64::MIN)..(key, i64::MAX));
         let may_be_duplicate = size_bytes.is_none() && others.any(|(_, slot)| slot.size_bytes.is_none());
         let due_ms = if may_be_duplicate { now_ms + COALESCE_MS } else { now_ms };
@@ -317,11 +390,11 @@ impl<C: Chunk> BlockCache<C> {
             window: 0,
             used_ms: now_ms,
             failure_count: 0,
+            wait: Wait::NotBegun,
         };
         self.slots.insert((key, offsets.start), slot);
         self.next_id += 1;
         self.queued_count += 1;
-        true
     }
 
     /// Awaited blocks go first, in the order of their requests. None overtakes another, so every reader gets its turn.
@@ -384,7 +457,7 @@ impl MemoryPlan {
             let Some((_, _, key)) = self.evictable.pop_front_if(|(eviction, ..)| *eviction <= eviction_max) else {
                 return false;
             };
-            self.used_bytes -= cache.slots.remove(&key).map_or(0, |slot| charge(slot.expected_bytes()));
+            self.used_bytes -= cache.discard(key).map_or(0, |slot| charge(slot.expected_bytes()));
         }
         true
     }

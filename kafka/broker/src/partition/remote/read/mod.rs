@@ -1,6 +1,7 @@
 //! Reads of the offsets that are only in the bucket: the counterpart of the read side of Kafka's `RemoteLogManager`.
 //!
-//! A fetch reads only from the [`cache`]. After a miss it is delayed as if the partition had no records, and the block wakes it.
+//! A fetch reads only from the [`cache`]. After a miss it waits for the download as for a disk read, but only for a limited time.
+//! After that it is delayed as if the partition had no records, and the block wakes it.
 //! This module connects the cache to fetches, to the quota and to the tiering service.
 
 mod block;
@@ -9,26 +10,31 @@ mod list_offsets;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod unserved;
 
 use super::{BucketLink, RemoteCall};
 use crate::io::Offset;
 use crate::partition::PartitionKey;
 use crate::partition::fetch::error_log::{ERROR_INTERVAL_MS, ErrorLog};
 use crate::partition::fetch::read::add_aborted_transactions;
-use crate::partition::replicas::{Change, Replicas};
-use crate::partition::request::{FetchHint, FetchParams, FetchResult};
+use crate::partition::replicas::{Change, FollowUp, Replicas};
+use crate::partition::request::{DownloadWait, FetchHint, FetchParams, FetchResult, ReplyTo};
 use crate::quota::{Allowance, Kind};
 use crate::store::{ReadRange, Storage};
 use block::CachedBlock;
 use cache::{BlockCache, CacheRead, Download, Schedule, into_runs};
 use list_offsets::{Lookup, Lookups};
 use protocol::ErrorCode;
+use std::collections::BTreeMap;
 use tiering::request::{Failure, Operation, Request, Response};
 
 /// One shard's remote reads.
 #[derive(Debug)]
 pub(in crate::partition) struct RemoteReads<C> {
     cache: BlockCache<C>,
+    /// The fetches that get no result before a download ends. Each reads again once its partition's slots change, which at
+    /// the latest is when the wait ends. So none is ever cancelled.
+    waiting: BTreeMap<PartitionKey, BTreeMap<ReplyTo, FetchParams>>,
     lookups: Lookups,
     corrupt_objects: ErrorLog,
     /// Other failures are not logged before this time, in monotonic milliseconds.
@@ -51,12 +57,20 @@ pub(in crate::partition) enum RemoteRead<C> {
     Done(FetchResult<C>),
     /// The rest of the remote tier is a gap. This fetch continues in the local log.
     Continue(FetchParams),
+    /// The fetch should wait for a download, with [`TierReads::await_download`].
+    Wait,
 }
 
 impl<C> RemoteReads<C> {
     pub(in crate::partition) fn new() -> Self {
-        let (lookups, corrupt_objects) = Default::default();
-        RemoteReads { cache: BlockCache::new(), lookups, corrupt_objects, next_warning_ms: 0 }
+        let (waiting, lookups, corrupt_objects) = Default::default();
+        RemoteReads { cache: BlockCache::new(), waiting, lookups, corrupt_objects, next_warning_ms: 0 }
+    }
+
+    /// Whether this fetch waits for a download.
+    #[inline]
+    pub(in crate::partition) fn is_waiting(&self, key: PartitionKey, reply_to: ReplyTo) -> bool {
+        self.waiting.get(&key).is_some_and(|fetches| fetches.contains_key(&reply_to))
     }
 
     /// When [`TierReads::drive`] is due, in monotonic milliseconds.
@@ -85,6 +99,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
     pub(in crate::partition) fn handle(&mut self, key: PartitionKey, change: Change<'_>) {
         if matches!(change, Change::Truncated | Change::Closed { remote_id: Some(_) }) {
             self.state.cache.remove_partition(key);
+            self.retry_waiting_fetches(key);
         }
     }
 
@@ -119,6 +134,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
                 return RemoteRead::Continue(FetchParams { offset: local_start, last_fetched_epoch: -1, ..*params });
             }
             CacheRead::Gap => {}
+            CacheRead::Miss if self.should_wait(key, range.from, params.download_wait) => return RemoteRead::Wait,
             CacheRead::Miss => result.hint = FetchHint::AwaitsRemoteRead,
             CacheRead::Failed if marks::planted!("tiering: report a failed remote read as out of range") => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);
@@ -130,6 +146,11 @@ impl<'a, S: Storage> TierReads<'a, S> {
             }
         }
         RemoteRead::Done(result)
+    }
+
+    /// Repeats the fetch when the download for which [`TierReads::read`] has returned [`RemoteRead::Wait`] is no longer awaited.
+    pub(in crate::partition) fn await_download(&mut self, reply_to: ReplyTo, key: PartitionKey, params: FetchParams) {
+        self.state.waiting.entry(key).or_default().insert(reply_to, params);
     }
 
     /// Starts the downloads that the cache has queued, and lets its blocks expire.
@@ -161,13 +182,34 @@ impl<'a, S: Storage> TierReads<'a, S> {
             };
             self.send_read(key, operation, Purpose::Download(run, local_start));
         }
-        forgotten.into_iter().for_each(|key| self.replicas.wake_delayed_fetches(key));
+        forgotten.into_iter().for_each(|key| self.wake_fetches(key));
     }
 
     /// Completes a read even if its replica is gone, because the read holds memory or a client waits for it.
     /// [`TierReads::send_lookups`] must follow.
     pub(in crate::partition) fn handle_result(&mut self, call: ReadCall, result: Result<Response, Failure>) {
         self.complete_remote_read(call.0, result);
+    }
+
+    fn should_wait(&mut self, key: PartitionKey, offset: i64, wait: DownloadWait) -> bool {
+        let first_wait_ms = match wait {
+            DownloadWait::Never => return false,
+            DownloadWait::IfRepeated => 0,
+            DownloadWait::Always => self.bucket.settings.fetch_wait_ms,
+        };
+        self.state.cache.wait_for(key, offset, first_wait_ms, self.replicas.now_ms)
+    }
+
+    fn wake_fetches(&mut self, key: PartitionKey) {
+        self.retry_waiting_fetches(key);
+        self.replicas.wake_delayed_fetches(key);
+    }
+
+    /// They read before anything is evicted, so a block of any cache reaches them.
+    fn retry_waiting_fetches(&mut self, key: PartitionKey) {
+        for (reply_to, params) in self.state.waiting.remove(&key).unwrap_or_default() {
+            self.replicas.follow_up(FollowUp::Fetch { reply_to, key, params });
+        }
     }
 
     fn complete_remote_read(&mut self, purpose: Purpose, result: Result<Response, Failure>) {
@@ -189,7 +231,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
         for download in run {
             self.handle_download(download, blocks.next());
         }
-        self.replicas.wake_delayed_fetches(key);
+        self.wake_fetches(key);
     }
 
     fn handle_download(&mut self, download: &Download, block: Option<CachedBlock<S::Chunk>>) {

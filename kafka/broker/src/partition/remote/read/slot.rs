@@ -17,7 +17,7 @@ const CHARGE_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct Slot<C> {
-    /// Rises with each new slot, so it is also the position in the queue.
+    /// Its position in the queue. It rises with each new slot, but a repeated miss gets that of its first attempt.
     pub(super) id: u64,
     /// The end of its offsets. While its block is unknown, a slot covers only the offset that was requested.
     pub(super) end: i64,
@@ -30,6 +30,17 @@ pub(super) struct Slot<C> {
     pub(super) used_ms: u64,
     /// How many downloads of it have failed.
     pub(super) failure_count: u32,
+    pub(super) wait: Wait,
+}
+
+/// Whether fetches wait for a slot's download. They share one period, so a hanging download delays a consumer only once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    NotBegun,
+    /// In monotonic milliseconds.
+    Until(u64),
+    /// The time is over, or a download has failed.
+    Ended,
 }
 
 #[derive(Debug)]
@@ -82,9 +93,19 @@ impl<C> Slot<C> {
         !matches!(self.usage, Usage::Ahead | Usage::Consumed) && !self.is_idle(now_ms)
     }
 
+    /// When fetches stop waiting for it, if they do wait.
+    pub(super) fn wait_end_ms(&self) -> Option<u64> {
+        if let Wait::Until(end_ms) = self.wait { Some(end_ms) } else { None }
+    }
+
+    /// Whether dropping it now would leave a reader without the block that it has asked for, through no fault of the bucket.
+    pub(super) fn is_unserved(&self) -> bool {
+        self.usage == Usage::Awaited && self.failure_count == 0
+    }
+
     pub(super) fn has_expired(&self, now_ms: u64) -> bool {
         match self.content {
-            Content::Queued { .. } => self.is_idle(now_ms),
+            Content::Queued { .. } => self.is_idle(now_ms) && self.wait_end_ms().is_none(),
             Content::Downloading => false,
             Content::Ready(_) => now_ms >= self.used_ms + EXPIRY_MS,
         }

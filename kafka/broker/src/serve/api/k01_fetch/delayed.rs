@@ -10,7 +10,7 @@ use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::memory::Charge;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::legacy::convert::FETCH_MAX_BYTES_SINCE;
-use crate::partition::request::{FetchParams, FetchResult, PartitionResponse};
+use crate::partition::request::{DownloadWait, FetchParams, FetchResult, PartitionResponse};
 use protocol::ErrorCode;
 use smallvec::SmallVec;
 
@@ -67,6 +67,11 @@ impl DelayedFetch {
             min_one_batch: self.version < FETCH_MAX_BYTES_SINCE,
             read_committed: self.read_committed,
             client: self.sender.client_for(image, topic, index, position)?,
+            download_wait: match self.bytes_min {
+                _ if self.is_replica => DownloadWait::Never,
+                0 => DownloadWait::IfRepeated,
+                _ => DownloadWait::Always,
+            },
         })
     }
 

@@ -52,6 +52,8 @@ pub(super) enum Change<'a> {
     PeersStartAt(Offset),
     /// Its next records are only in the bucket, because its leader's local log begins at this offset.
     LeaderStartsAt(Offset),
+    /// The bucket lacks an offset that the replica takes to be there.
+    RemoteOffsetMissing,
     /// Its local log is verified, and a reassignment waits for the same of its remote tier.
     VerifiedLocally,
     /// It is an observer, and has applied this response of the other region to its log.

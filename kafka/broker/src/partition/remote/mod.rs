@@ -120,14 +120,18 @@ impl<'a, S: Storage> Tiering<'a, S> {
         match change {
             Change::Opened { image, topic, .. } => self.open_remote_log(image, key, topic),
             Change::Reconfigured { image, topic } => self.apply_remote_config(image, key, topic),
-            Change::RoleChanged(_) | Change::SegmentSealed => self.wake_leader(key),
+            Change::RoleChanged(_) => {
+                self.check_manifest_after_unclean_election(key);
+                self.wake_leader(key);
+            }
+            Change::SegmentSealed => self.wake_leader(key),
             // An upload may cover records that are gone.
             Change::Truncated | Change::Unwritable => self.reset_leader(key),
             Change::UploadHoldReached => self.handle_upload_hold_reached(key),
             Change::RemoteStateDurable => self.handle_remote_state_durable(key),
             Change::PeersStartAt(start) => self.check_manifest_for_lost_segments(key, start),
             Change::LeaderStartsAt(start) => self.restart_from_remote_tier(key, start),
-            Change::VerifiedLocally => self.check_manifest(key),
+            Change::VerifiedLocally | Change::RemoteOffsetMissing => self.check_manifest(key),
             Change::Closed { remote_id: Some(id) } => self.forget(key, id),
             _ => {}
         }

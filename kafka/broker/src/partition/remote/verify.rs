@@ -1,8 +1,8 @@
 //! Checks the manifest against a replica's own log, before the replica relies on it.
 //!
 //! A replica reads the manifest only when a local segment is due for deletion and [may have been uploaded](super::upload_wait), when
-//! it does not know its log start offset, when the last summary does not reach its local log, or when a reassignment is about to
-//! delete other replicas.
+//! it does not know its log start offset, when the last summary does not reach its local log, when a read finds that the
+//! bucket lacks an offset, when it leads after an unclean election, or when a reassignment is about to delete other replicas.
 //!
 //! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other
 //! replicas. If none has them, only these offsets are declared lost and skipped. The log start offset stays, because
@@ -12,7 +12,7 @@ use super::backoff::Backoff;
 use super::epochs::epoch_at;
 use super::upload_wait::UploadWait;
 use super::{Tiering, TieringCall};
-use crate::io::Offset;
+use crate::io::{LeaderEpoch, Offset};
 use crate::partition::PartitionKey;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
@@ -30,6 +30,8 @@ pub(super) struct ManifestCheck {
     /// For the next request.
     next: DescribeCall,
     pub(super) upload_wait: UploadWait,
+    /// The latest leader epoch in which the replica has seen a manifest since it opened.
+    seen_epoch: LeaderEpoch,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub(crate) struct DescribeCall {
     /// Before the request was sent, a repair found that no other replica has local records below this offset. They may have deleted
     /// them because they are uploaded, so only a later manifest can prove a loss.
     peers_start: Option<Offset>,
+    /// The leader epoch in which it was sent.
+    leader_epoch: LeaderEpoch,
 }
 
 /// The part of a replica's state that a summary is checked against.
@@ -81,6 +85,9 @@ impl<S: Storage> Tiering<'_, S> {
     /// Returns false if it is outdated or diverges from the log, or if the log is being truncated.
     pub(super) fn accept_summary(&mut self, key: PartitionKey, summary: Summary) -> bool {
         let is_accepted = matches!(self.apply_summary(key, summary), Some(Verdict::Accept { .. }));
+        if is_accepted && let Some(partition) = self.replicas.table.get_mut(&key) {
+            partition.record_manifest_seen(partition.metadata.leader_epoch());
+        }
         self.check_manifest_if_needed(key);
         is_accepted
     }
@@ -108,12 +115,20 @@ impl<S: Storage> Tiering<'_, S> {
         }
     }
 
+    /// The replica may have become the leader.
+    pub(super) fn check_manifest_after_unclean_election(&mut self, key: PartitionKey) {
+        if self.replicas.table.get(&key).is_some_and(Partition::may_have_missed_deletions) {
+            self.check_manifest(key);
+        }
+    }
+
     /// Reads the manifest as soon as the backoff allows, unless that is under way.
     pub(super) fn check_manifest(&mut self, key: PartitionKey) {
         let Some(partition) = self.replicas.table.get_mut(&key).filter(|it| it.status.health() != Health::LoadFailed)
         else {
             return;
         };
+        let leader_epoch = partition.metadata.leader_epoch();
         let Some(remote) = partition.tiered_mut().filter(|remote| remote.check.phase == Phase::Idle) else { return };
 
         if !self.bucket.settings.has_bucket {
@@ -130,7 +145,7 @@ impl<S: Storage> Tiering<'_, S> {
             self.state.manifest_checks.insert((remote.check.backoff.until_ms(), key));
         } else {
             remote.check.phase = Phase::InFlight;
-            let call = TieringCall::Describe(std::mem::take(&mut remote.check.next));
+            let call = TieringCall::Describe(DescribeCall { leader_epoch, ..std::mem::take(&mut remote.check.next) });
             let request = Request::Partition(remote.id().clone(), Operation::Describe);
             self.send(request, call);
         }
@@ -141,7 +156,8 @@ impl<S: Storage> Tiering<'_, S> {
         let Some(partition) = self.replicas.table.get(&key) else { return };
         let Some(remote) = partition.tiered() else { return };
         let has_unexplained_gap = partition.remote_end() < partition.offsets.local_start_before_loss();
-        if !remote.is_log_start_known() || has_unexplained_gap || remote.check.next.peers_start.is_some() {
+        let doubts_log_start = !remote.is_log_start_known() || partition.may_have_missed_deletions();
+        if doubts_log_start || has_unexplained_gap || remote.check.next.peers_start.is_some() {
             self.check_manifest(key);
         }
     }
@@ -175,6 +191,9 @@ impl<S: Storage> Tiering<'_, S> {
         }
 
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        if matches!(verdict, Some(Verdict::Accept { .. } | Verdict::Diverged)) {
+            partition.record_manifest_seen(call.leader_epoch);
+        }
         let is_settled = outcome.is_ok() && partition.is_remote_tier_confirmed();
         let Some(remote) = &mut partition.remote else { return };
         remote.check.phase = Phase::Idle;
@@ -183,7 +202,8 @@ impl<S: Storage> Tiering<'_, S> {
             remote.check.upload_wait.forget_read();
         }
         if is_settled {
-            remote.check = ManifestCheck { upload_wait: remote.check.upload_wait, ..ManifestCheck::default() };
+            let ManifestCheck { upload_wait, seen_epoch, .. } = remote.check;
+            remote.check = ManifestCheck { upload_wait, seen_epoch, ..ManifestCheck::default() };
         } else if remote.check.backoff.extend(self.replicas.now_ms)
             && let Err(reason) = outcome
         {
@@ -220,7 +240,7 @@ impl<S: Storage> Tiering<'_, S> {
             Verdict::Outdated => return Some(verdict),
             _ if !was_start_known && summary.offsets.is_empty() => offsets.local_start_before_loss(),
             Verdict::Accept { log_start, .. } => log_start,
-            Verdict::Diverged if was_start_known => return Some(verdict),
+            Verdict::Diverged if was_start_known && !partition.may_have_missed_deletions() => return Some(verdict),
             Verdict::Diverged => Offset(summary.offsets.start).min(own.local_start),
         };
 
@@ -304,6 +324,23 @@ impl<C> Partition<C> {
             let end = self.skip_tier_gap(remote.confirmed_end.max(self.offsets.log_start()));
             remote.is_log_start_known() && end >= self.offsets.local_start()
         })
+    }
+
+    /// Whether this leader was elected uncleanly, and has not seen the manifest since. Its predecessors may have deleted records
+    /// that it takes to be in the bucket. It must learn that before it sets the manifest aside, or they would look lost.
+    pub(super) fn may_have_missed_deletions(&self) -> bool {
+        self.tiered().is_some_and(|remote| {
+            let uploaded_epoch = remote.summary().and_then(|it| it.epochs.last()).map_or(-1, |last| last.epoch);
+            self.status.is_leader()
+                && self.offsets.log_start() < self.offsets.local_start()
+                && self.metadata.has_unclean_election_after(remote.check.seen_epoch.max(LeaderEpoch(uploaded_epoch)))
+        })
+    }
+
+    fn record_manifest_seen(&mut self, leader_epoch: LeaderEpoch) {
+        if let Some(remote) = self.tiered_mut() {
+            remote.check.seen_epoch = remote.check.seen_epoch.max(leader_epoch);
+        }
     }
 
     /// Every offset below this one is deleted, in the bucket, or declared lost.

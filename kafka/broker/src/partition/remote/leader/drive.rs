@@ -294,6 +294,7 @@ impl<C> Partition<C> {
             && self.status.health() <= Health::Damaged
             && !self.is_restarting_at_tiered_offset()
             && !self.may_restore_start()
+            && !self.may_have_missed_deletions()
             && (remote.is_log_start_known() || !is_enabled);
         Term { leader_epoch: self.metadata.leader_epoch(), is_enabled, is_usable }
     }
@@ -305,9 +306,13 @@ impl<C> Partition<C> {
         if !remote.config().is_enabled || (has_predecessor && self.offsets.log_end() == Offset(0)) {
             return None;
         }
+        // The manifest has records that this log lacks, and no upload would be due until they are set aside.
+        let known_end = remote.summary().map_or(0, |summary| summary.offsets.end);
+        if known_end > self.offsets.log_end().0 {
+            return None;
+        }
         // A predecessor may have uploaded extents that the summary lacks, and stopped before it trimmed them.
         let log_start = self.offsets.log_start().0;
-        let known_end = remote.summary().map_or(0, |summary| summary.offsets.end);
         Some(if has_predecessor { known_end.min(log_start) } else { log_start })
     }
 }

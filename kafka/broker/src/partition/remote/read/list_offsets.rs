@@ -165,7 +165,7 @@ impl<S: Storage> TierReads<'_, S> {
     pub(super) fn handle_lookup_result(&mut self, mut lookup: Lookup, result: Result<Response, Failure>) {
         self.state.lookups.in_flight_count -= 1;
         let Lookup { reply_to, key, params, .. } = lookup;
-        let batch = match result.inspect_err(|failure| self.log_read_failure(key, failure)) {
+        let batch = match result.inspect_err(|failure| self.handle_read_failure(key, failure)) {
             Ok(Response::Batch(batch)) => Ok(batch.map(S::Chunk::from_vec)),
             Ok(_) | Err(_) => Err(ErrorCode::KafkaStorageError),
         };

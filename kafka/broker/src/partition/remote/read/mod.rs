@@ -221,7 +221,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
 
     fn handle_run(&mut self, run: &[Download], local_start: Offset, result: Result<Response, Failure>) {
         let key = run[0].key;
-        let blocks = match result.inspect_err(|failure| self.log_read_failure(key, failure)) {
+        let blocks = match result.inspect_err(|failure| self.handle_read_failure(key, failure)) {
             Ok(Response::Block(block)) => vec![block],
             Ok(Response::Blocks(blocks)) => blocks,
             Ok(_) | Err(_) => Vec::new(),
@@ -269,6 +269,14 @@ impl<'a, S: Storage> TierReads<'a, S> {
             rate as f64,
             self.replicas.now_ms,
         ))
+    }
+
+    fn handle_read_failure(&mut self, key: PartitionKey, failure: &Failure) {
+        // Another leader may have deleted these records while this replica was away. Only the manifest can show that.
+        if matches!(failure, Failure::NotCovered(_)) {
+            self.replicas.follow_up(FollowUp::Report(key, Change::RemoteOffsetMissing));
+        }
+        self.log_read_failure(key, failure);
     }
 
     fn log_read_failure(&mut self, key: PartitionKey, failure: &Failure) {

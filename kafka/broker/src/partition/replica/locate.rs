@@ -20,7 +20,7 @@ pub(in crate::partition) enum Location {
     Local(Offset),
     /// Only in the bucket.
     Remote(Offset),
-    /// Neither tier has it. Readers continue in the local log, which may not reach that far back until a repair ends.
+    /// Neither tier has it. Readers continue in the local log.
     Gap(Offset),
     /// Its segment file is missing, and may be restored. Nothing may skip it meanwhile.
     AwaitingRepair,
@@ -92,6 +92,8 @@ fn locate(
         Location::Local(from)
     } else if from < offsets.local_start().min(remote_end(offsets, gap)) {
         Location::Remote(from)
+    } else if (offsets.local_start_before_loss()..offsets.local_start()).contains(&from) {
+        Location::AwaitingRepair
     } else {
         Location::Gap(from)
     }
@@ -128,7 +130,7 @@ mod tests {
             ("tiered", Some(20), None, None, true, [b, b, b, remote(20), remote(29), remote(30), remote(39)]),
             ("tiered, files missing", Some(10), Some(20), None, true, [b, remote(10), remote(19), a, a, a, a]),
             ("gap", Some(20), None, Some(30..40), true, [b, b, b, remote(20), remote(29), gap(40), gap(40)]),
-            ("both", Some(10), Some(30), Some(20..30), true, [b, remote(10), remote(19), gap(30), gap(30), a, a]),
+            ("both", Some(10), Some(30), Some(20..30), true, [b, remote(10), remote(19), a, a, a, a]),
             ("deleted into the gap", Some(30), None, Some(20..40), true, [b, b, b, b, b, gap(40), gap(40)]),
         ] {
             let bounds = LogBounds::all_local(LogOffsets { start: 40, durable: 45, end: 50 });

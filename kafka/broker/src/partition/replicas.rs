@@ -52,6 +52,8 @@ pub(super) enum Change<'a> {
     PeersStartAt(Offset),
     /// Its next records are only in the bucket, because its leader's local log begins at this offset.
     LeaderStartsAt(Offset),
+    /// It is an observer, and must truncate its log to this offset, which is only in the bucket.
+    DivergedInRemoteTier(Offset),
     /// The bucket lacks an offset that the replica takes to be there.
     RemoteOffsetMissing,
     /// Its local log is verified, and a reassignment waits for the same of its remote tier.

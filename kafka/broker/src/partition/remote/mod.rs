@@ -16,6 +16,7 @@
 //! | [`epochs`] | The leader epochs of the whole log |
 //! | [`read`] | Fetches and searches by timestamp below the local log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
+//! | [`rewind`] | Truncating a log to an offset in the bucket, at a region's failback |
 //! | [`leader`] | Uploads, total retention and trimming |
 
 mod backoff;
@@ -29,6 +30,7 @@ mod probe;
 pub(super) mod read;
 mod report;
 mod restart;
+mod rewind;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
@@ -52,6 +54,7 @@ use crate::store::Storage;
 use leader::{LeaderCall, TieringLeaders};
 use probe::Probe;
 use restart::FollowerStartCall;
+use rewind::RewindCall;
 use std::collections::BTreeSet;
 use tiering::request::{Failure, RemotePartition, Request, Response};
 use verify::DescribeCall;
@@ -62,6 +65,7 @@ pub(crate) enum TieringCall {
     Probe(Probe),
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
+    Rewind(RewindCall),
     Leader(LeaderCall),
 }
 
@@ -131,6 +135,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
             Change::RemoteStateDurable => self.handle_remote_state_durable(key),
             Change::PeersStartAt(start) => self.check_manifest_for_lost_segments(key, start),
             Change::LeaderStartsAt(start) => self.restart_from_remote_tier(key, start),
+            Change::DivergedInRemoteTier(offset) => self.rewind(key, offset),
             Change::VerifiedLocally | Change::RemoteOffsetMissing => self.check_manifest(key),
             Change::Closed { remote_id: Some(id) } => self.forget(key, id),
             _ => {}
@@ -148,8 +153,9 @@ impl<'a, S: Storage> Tiering<'a, S> {
             (TieringCall::Probe(probe), _) => self.handle_probe_result(probe, result),
             (TieringCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (TieringCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
+            (TieringCall::Rewind(call), Some(key)) => self.handle_rewind_step(key, call, result),
             (TieringCall::Leader(call), _) => self.handle_leader_result(call, result),
-            (TieringCall::Describe(_) | TieringCall::FollowerStart(_), None) => {}
+            (TieringCall::Describe(_) | TieringCall::FollowerStart(_) | TieringCall::Rewind(_), None) => {}
         }
     }
 

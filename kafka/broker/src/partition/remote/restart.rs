@@ -53,7 +53,7 @@ pub(crate) struct FollowerStartCall {
 
 /// Why a restart point cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum UnusablePoint {
+pub(super) enum UnusablePoint {
     #[error("the manifest does not reach offset {0}")]
     TooLow(Offset),
     #[error("the manifest is from a later leader epoch")]
@@ -151,12 +151,14 @@ impl<S: Storage> Tiering<'_, S> {
     pub(super) fn continue_restart(&mut self, key: PartitionKey) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         let (position, is_serving) = (partition.log_position(), partition.is_serving());
+        let may_truncate_tail = partition.region.may_truncate_tail();
         let Some(remote) = partition.remote.as_deref_mut() else { return };
         let (Restart::Saving(began_at), Some(point)) = (remote.restart, &remote.file.restart) else { return };
 
         let offset = point.producers.offset;
         if is_serving
             && began_at == position
+            && (offset > position.log_end || may_truncate_tail)
             && let Ok(producers) = snapshot::decode(&point.producers.snapshot)
             && self.replicas.store.truncate_fully_and_start_at(partition.log, offset.0).is_ok()
         {
@@ -247,7 +249,7 @@ impl<C> Partition<C> {
     }
 
     /// Step 3. The new log must not start below `lowest`.
-    fn begin_restart(
+    pub(super) fn begin_restart(
         &mut self,
         store: &mut impl Storage,
         resumed: Resumed,
@@ -264,7 +266,7 @@ impl<C> Partition<C> {
         Ok(())
     }
 
-    fn log_position(&self) -> LogPosition {
+    pub(super) fn log_position(&self) -> LogPosition {
         LogPosition { leader_epoch: self.metadata.leader_epoch(), log_end: self.offsets.log_end() }
     }
 }

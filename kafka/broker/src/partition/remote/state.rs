@@ -42,6 +42,8 @@ pub(crate) struct RemoteLog {
     pub(super) check: ManifestCheck,
     pub(super) restart: Restart,
     pub(super) restart_backoff: Backoff,
+    /// The bucket has no usable restart point below this divergence.
+    pub(super) failed_rewind: Option<Offset>,
 }
 
 /// A write of the state file, and what it allows once it is durable.
@@ -67,6 +69,7 @@ impl RemoteLog {
             check: ManifestCheck::default(),
             restart: Restart::Idle,
             restart_backoff: Backoff::default(),
+            failed_rewind: None,
         }
     }
 

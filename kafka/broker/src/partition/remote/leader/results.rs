@@ -206,8 +206,8 @@ impl<S: Storage> Tiering<'_, S> {
         }
         if is_enabled && summary.set_aside_bytes > known_set_aside_bytes {
             tracing::warn!(
-                "{name}-{index}: the bucket has {} bytes of records that an unclean leader election has removed from \
-                 the log. They are set aside until the topic is deleted, or its tiered storage is disabled",
+                "{name}-{index}: the bucket has {} bytes of records that an unclean leader election or a failback has \
+                 removed from the log. They are set aside until the topic is deleted, or its tiered storage is disabled",
                 summary.set_aside_bytes
             );
         }

@@ -44,6 +44,8 @@ enum FollowerError {
     NeedsMoveToStray,
     #[error("its leader lacks its committed records from offset {0} on")]
     LeaderLacksCommitted(Offset),
+    #[error("it diverges at offset {0}, which is only in the bucket")]
+    DivergedInRemoteTier(Offset),
     #[error("its controller has not reached the other region yet")]
     UnknownRegionGeneration,
     /// A batch is corrupt, or its offset or leader epoch is below the log's last.
@@ -208,6 +210,10 @@ impl<S: Storage> Partitions<S> {
                 partition.repair.record_loss(StrayReason { cause: Cause::Lost, offset: from });
                 self.counters.stray_records += high_watermark.abs_diff(from);
                 self.degrade(key, Health::NeedsMoveToStray);
+            }
+            Err(FollowerError::DivergedInRemoteTier(offset)) => {
+                follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms);
+                self.report(key, Change::DivergedInRemoteTier(offset));
             }
             // This is not a failure: storage frees memory as its writes complete, and a move pauses appends only
             // briefly.

@@ -47,8 +47,11 @@ pub(super) fn truncate_diverged<S: Storage>(
     }
 
     // The truncation offset is below the local log start offset. So the log is truncated fully, and the next fetch
-    // determines where it restarts.
+    // determines where it restarts. An observer would copy the whole log again, so it restarts from its own bucket.
     if partition.offsets.is_remote(offset) {
+        if partition.may_rewind_to(offset) {
+            return Err(FollowerError::DivergedInRemoteTier(offset));
+        }
         marks::reached!("tiering: a follower diverged below its local start");
         truncate_fully(store, partition, partition.offsets.log_start(), Offset(0))?;
         let is_kept = truncation == Truncation::KeepTruncated;

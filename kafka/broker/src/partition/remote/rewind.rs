@@ -1,0 +1,117 @@
+//! Truncates an observer's log to an offset that is only in the bucket, as at a failback whose divergent tail is older than
+//! local retention.
+//!
+//! An observer copies its source's whole log, so emptying it would copy and upload all history again. Instead its log
+//! [restarts](super::restart) at the end of an extent below the divergence, where the bucket has the producer state. Its next
+//! session cuts the manifest there. The log is emptied only if there is no such extent.
+
+use super::epochs::epoch_at;
+use super::restart::{LogPosition, Restart};
+use super::{Tiering, TieringCall};
+use crate::io::Offset;
+use crate::partition::replica::Partition;
+use crate::partition::{PartitionKey, snapshot};
+use crate::store::Storage;
+use tiering::request::{Failure, Operation, Request, Response, Resumed};
+
+/// One step of the search for a restart point. The service finds only the next end of an extent, so each step looks twice as far
+/// back as the last.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RewindCall {
+    position: LogPosition,
+    /// The first offset that the source lacks.
+    divergence: Offset,
+    /// The step asks for the first end at or above this offset.
+    at_least: Offset,
+}
+
+impl RewindCall {
+    /// `None` once the search has reached the extent that contains `log_start`.
+    fn step_back(self, log_start: Offset) -> Option<RewindCall> {
+        let distance = (self.divergence.0 - self.at_least.0).max(1);
+        let at_least = Offset(self.at_least.0.saturating_sub(distance).max(log_start.0 + 1));
+        (at_least < self.at_least).then_some(RewindCall { at_least, ..self })
+    }
+}
+
+impl<S: Storage> Tiering<'_, S> {
+    /// The observer repeats its fetch meanwhile, so after any failure its next divergence starts over.
+    pub(super) fn rewind(&mut self, key: PartitionKey, divergence: Offset) {
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        let position = partition.log_position();
+        let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Idle) else { return };
+        if !self.bucket.settings.has_bucket {
+            remote.failed_rewind = Some(divergence);
+        } else if remote.restart_backoff.until_ms() <= self.replicas.now_ms {
+            self.send_rewind_step(key, RewindCall { position, divergence, at_least: divergence });
+        }
+    }
+
+    pub(super) fn handle_rewind_step(
+        &mut self,
+        key: PartitionKey,
+        call: RewindCall,
+        result: Result<Response, Failure>,
+    ) {
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        let is_current =
+            partition.is_serving() && partition.log_position() == call.position && partition.region.may_truncate_tail();
+        let (name, log_start) = (partition.name.clone(), partition.offsets.log_start());
+        let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Searching) else { return };
+        remote.restart = Restart::Idle;
+        if !is_current {
+            return;
+        }
+
+        let outcome = match result {
+            Ok(Response::Resumed(resumed)) if Offset(resumed.offset) <= call.divergence => {
+                partition.begin_rewind(self.replicas.store, resumed)
+            }
+            Ok(_) | Err(Failure::NotCovered(_)) => match call.step_back(log_start) {
+                Some(next) => return self.send_rewind_step(key, next),
+                None => Err("no extent ends below the tail".to_owned()),
+            },
+            Err(Failure::Corrupt(cause)) => Err(cause),
+            Err(failure) => {
+                if remote.restart_backoff.extend(self.replicas.now_ms) {
+                    tracing::warn!("{name}-{} cannot truncate its divergent tail yet: {failure}", key.index);
+                }
+                return;
+            }
+        };
+        if let (Err(reason), Some(remote)) = (outcome, partition.tiered_mut()) {
+            tracing::warn!("{name}-{} is re-replicated in full: {reason}", key.index);
+            remote.failed_rewind = Some(call.divergence);
+        }
+    }
+
+    fn send_rewind_step(&mut self, key: PartitionKey, call: RewindCall) {
+        let Some(remote) = self.replicas.table.get_mut(&key).and_then(Partition::tiered_mut) else { return };
+        remote.restart = Restart::Searching;
+        let operation = Operation::FindFollowerStart { at_least: Some(call.at_least.0) };
+        let request = Request::Partition(remote.id().clone(), operation);
+        self.send(request, TieringCall::Rewind(call));
+    }
+}
+
+impl<C> Partition<C> {
+    /// Whether a truncation to `offset`, which is below the local log, should keep the older records in the bucket.
+    pub(in crate::partition) fn may_rewind_to(&self, offset: Offset) -> bool {
+        self.region.may_truncate_tail()
+            && offset > self.offsets.log_start()
+            && self.tiered().is_some_and(|remote| remote.failed_rewind != Some(offset))
+    }
+
+    fn begin_rewind(&mut self, store: &mut impl Storage, resumed: Resumed) -> Result<(), String> {
+        let last = Offset(resumed.offset - 1);
+        if self.epoch_at(store, last).is_none_or(|own| Some(own) != epoch_at(&resumed.summary.epochs, last)) {
+            return Err("the leader epochs of its manifest differ from those of the log".to_owned());
+        }
+        // The extents record how such a transaction ended here, and the other region may have ended it differently.
+        if snapshot::decode(&resumed.producers).is_ok_and(|it| it.transactions.open().next().is_some()) {
+            return Err("a transaction in the bucket may end in the tail".to_owned());
+        }
+        let lowest = Offset(self.offsets.log_start().0 + 1);
+        self.begin_restart(store, resumed, lowest).map_err(|error| error.to_string())
+    }
+}

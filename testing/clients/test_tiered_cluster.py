@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, TopicPartition
 from ours import wait_for
 from test_odd_batches import NONE, batch, records
 from tiered import EARLIEST, LATEST, TIERED
-from traffic import STAMP
+from traffic import STAMP, read_to_ends
 
 pytestmark = pytest.mark.ours
 
@@ -177,3 +177,30 @@ def test_a_broker_with_another_bucket_reports_it_and_keeps_its_segments(tmp_path
 
         wait_for(lambda: "the brokers [1] have not used this node's bucket" in new.said() and tiered.metric(new, "failing_seconds"))
         assert tiered.segments(new.data, "t")[0] == 0 and not list((tmp_path / "other").rglob("*.extent"))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_unclean", [False, True])
+def test_a_leader_that_missed_a_deletion_serves_what_is_left_and_goes_on_uploading(tmp_path, directory_bucket, is_unclean):
+    with tiered.cluster(tmp_path, directory_bucket) as cluster:
+        config = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"} if is_unclean else {"min.insync.replicas": "2"}
+        cluster.create("t", 1, -1, replica_assignment=[[1, 2]], config=TIERED | config)
+        tiered.write(cluster.client, "t", range(25))
+        await_all_offloaded(cluster.nodes[:2], 20)
+        cluster.stop(2)
+        if is_unclean:
+            tiered.write(cluster.client, "t", range(25, 65))
+            await_all_offloaded([cluster[1]], 60)
+        delete_records(cluster.client, "t", 0, 50 if is_unclean else 10)
+        wait_for(lambda: 0 not in tiered.extents(directory_bucket, "t"))
+        cluster[1].kill()
+        cluster.start_nodes(2)
+        wait_for(lambda: tiered.offset(cluster[2].address, "t", LATEST) == 25, seconds=120)
+
+        if is_unclean:
+            tiered.write(cluster.client, "t", range(25, 45))
+            await_all_offloaded([cluster[2]], 40)
+        start, end = (20, 45) if is_unclean else (10, 25)
+        records = read_to_ends({**cluster.client, "auto.offset.reset": "earliest"}, "t", {0: end})
+        assert [it.offset() for it in records] == list(range(start, end))
+        assert tiered.offset(cluster[2].address, "t", EARLIEST) == start

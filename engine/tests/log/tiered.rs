@@ -167,3 +167,51 @@ fn the_remote_state_is_written_after_a_full_disk_has_dropped_the_first_append() 
         assert_eq!(rig.set().remote_state(id), Some(&b"state"[..]));
     }
 }
+
+/// Two logs of about ten segments, which never expire. The first has the older records.
+fn logs_on_a_full_volume() -> (SimWorld, Rig, [LogId; 2]) {
+    let config = LogConfig { file_delete_delay_ms: 3_600_000, ..small() };
+    let (world, mut rig, old) = new_log(1, config.clone(), LogLimits { retention_check_ms: 3_600_000, ..unscrubbed() });
+    let new = rig.create("new-0", config);
+    for (id, timestamp) in [(old, 1_000), (new, 2_000)] {
+        rig.set().set_retention_hold(id, RetentionHold::Upload, 0);
+        for _ in 0..160 {
+            rig.append_at(id, 1, 4000, timestamp).unwrap();
+            rig.until_durable(id);
+        }
+    }
+    rig.pass(200);
+    (world, rig, [old, new])
+}
+
+#[test]
+fn a_nearly_full_volume_evicts_the_oldest_uploaded_segments_until_it_has_space() {
+    let (world, mut rig, ids) = logs_on_a_full_volume();
+    ids.iter().for_each(|id| rig.set().set_retention_hold(*id, RetentionHold::Upload, 160));
+    rig.pass(2_000);
+    assert_eq!(ids.map(|id| rig.set().offsets(id).start), [0, 0]);
+
+    // About two segments are missing from 8 % of free space.
+    let used_bytes = world.used_bytes();
+    world.faults(|faults| faults.capacity = (used_bytes - 100_000) * 100 / 92);
+    rig.pass(3_000);
+    let [old_start, new_start] = ids.map(|id| rig.set().offsets(id).start);
+    assert!((1..100).contains(&old_start) && new_start == 0, "{old_start} {new_start}");
+    assert!(world.used_bytes() <= used_bytes - 100_000);
+}
+
+#[test]
+fn eviction_deletes_nothing_that_is_held_and_asks_for_its_upload() {
+    let (world, mut rig, [tiered, plain]) = logs_on_a_full_volume();
+    rig.set().set_retention_hold(plain, RetentionHold::Upload, i64::MAX);
+    let used_bytes = world.used_bytes();
+    world.faults(|faults| faults.capacity = used_bytes);
+    rig.until_event("the hold", |event| *event == StorageEvent::UploadHoldReached { id: tiered });
+    rig.pass(2_000);
+    assert_eq!(rig.set().offsets(tiered).start, 0);
+
+    let uploaded_end = rig.set().describe_segments(tiered)[0].end;
+    rig.set().set_retention_hold(tiered, RetentionHold::Upload, uploaded_end + 1);
+    rig.pass(2_000);
+    assert_eq!([tiered, plain].map(|id| rig.set().offsets(id).start), [uploaded_end, 0]);
+}

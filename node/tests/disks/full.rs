@@ -129,6 +129,38 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
     }
 }
 
+/// The topic's local retention is longer than the disk can hold, and its files are deleted with the default delay.
+#[test]
+fn uploaded_segments_make_room_before_a_producer_is_refused() {
+    let Some(disk) = mount() else { return };
+    let bucket = crate::common::folder();
+    let url = format!("remote.log.storage.url=file://{}", bucket.path().display());
+    let broker = Broker::start(&disk.path().join("data"), &["--shards", "1", "--override", &url]);
+    let mut client = broker.client();
+    let settings = [("remote.storage.enable", "true"), ("segment.bytes", "1048576"), ("retention.ms", "-1")];
+    assert_eq!(client.create_topic_with("tiered", 1, &settings), 0);
+
+    let has_room = || {
+        let space = nix::sys::statvfs::statvfs(disk.path()).expect("it is mounted");
+        space.blocks_available() * 100 >= space.blocks() * 7
+    };
+    let value = |offset: i64| format!("{offset}{}", "x".repeat(200_000));
+    let count = (DISK_BYTES / 200_000) as i64;
+    for offset in 0..count {
+        // A disk this small has room for only a moment's writes, so the producer must not outrun the uploads.
+        crate::common::until(has_room, "eviction");
+        assert_eq!(client.produce("tiered", 0, &[&value(offset)]), (0, offset));
+    }
+
+    assert!(broker.logged("ahead of their local retention").contains("WARN"));
+    let segments = crate::common::files_with_extension(&disk.path().join("data/tiered-0"), "log");
+    assert!(segments.len() > 10, "more was evicted than necessary: {segments:?}");
+    for offset in [0, count / 2, count - 1] {
+        crate::common::until(|| client.fetch("tiered", 0, offset).1.first() == Some(&value(offset)), "a record");
+    }
+    broker.stop();
+}
+
 /// A crash finds a log whose last write did not fit: its start, still without room, serves what was acknowledged.
 #[test]
 fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {

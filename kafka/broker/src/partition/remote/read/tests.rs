@@ -1,7 +1,7 @@
 //! The block cache with its readers, against a bucket whose blocks are real batches.
 
 use super::block::CachedBlock;
-use super::cache::{BlockCache, CacheRead, Download, QUEUED_MAX, RUN_BLOCKS, WINDOW_MAX, into_runs};
+use super::cache::{BlockCache, CacheRead, Download, QUEUED_MAX, REPEATED_WAIT_MS, RUN_BLOCKS, WINDOW_MAX, into_runs};
 use super::slot::{EXPIRY_MS, IDLE_MS, TURN_MS};
 use crate::io::PartitionKey;
 use crate::store::ReadRange;
@@ -96,6 +96,23 @@ impl Rig {
             position += 1;
         }
         position
+    }
+
+    /// A consumer's fetch from a bucket with this latency. Returns whether it has got a record.
+    fn fetch_waiting(&mut self, index: i32, offset: i64, latency_ms: u64) -> bool {
+        let (mut in_flight, mut has_record) = (Vec::new(), None);
+        while has_record.is_none() || !in_flight.is_empty() {
+            has_record = has_record.or_else(|| match self.read(index, range(offset, 0)) {
+                CacheRead::Miss if self.cache.wait_for(key(index), offset, 500, self.now_ms) => None,
+                read => Some(offsets_of(&read).is_some()),
+            });
+            let arrival_ms = self.now_ms + latency_ms;
+            in_flight.extend(self.schedule().into_iter().map(|download| (arrival_ms, download)));
+            self.now_ms += 100;
+            let now_ms = self.now_ms;
+            in_flight.extract_if(.., |(ms, _)| *ms <= now_ms).for_each(|(_, download)| self.complete(&download));
+        }
+        has_record == Some(true)
     }
 
     /// Caches the blocks that begin at `starts`.
@@ -301,4 +318,39 @@ fn a_steady_reader_downloads_whole_runs_and_a_failed_run_is_split() {
     }
     rig.now_ms += 100;
     assert_eq!(into_runs(rig.schedule()).len(), RUN_BLOCKS);
+}
+
+#[test]
+fn slow_readers_advance_with_every_second_fetch_whatever_the_cache_and_the_latency() {
+    for (capacity_bytes, latency_ms, pause_ms) in [(1, 100, 0), (1, 3_000, 0), (UNLIMITED, 9_000, 1_000 * EXPIRY_MS)] {
+        let mut rig = Rig::new(capacity_bytes);
+        let mut positions = [0; 20];
+        for _ in 0..6 {
+            for (index, position) in (0..).zip(&mut positions) {
+                *position += i64::from(rig.fetch_waiting(index, *position, latency_ms));
+            }
+            rig.now_ms += pause_ms;
+            rig.schedule();
+        }
+        assert!(positions.iter().all(|position| *position >= 3), "{capacity_bytes} {latency_ms}: {positions:?}");
+    }
+}
+
+#[test]
+fn a_repeated_miss_goes_ahead_of_later_ones_even_in_a_full_queue() {
+    let mut rig = Rig::new(1);
+    rig.read(0, range(0, 0));
+    rig.now_ms += IDLE_MS;
+    assert!(rig.schedule().is_empty());
+
+    for index in (0..=QUEUED_MAX as i32).rev() {
+        rig.read(index, range(0, 0));
+    }
+    assert!(rig.cache.wait_for(key(0), 0, 0, rig.now_ms));
+    assert_eq!(rig.schedule()[0].key, key(0));
+
+    // The download hangs, which delays fetches only once.
+    rig.now_ms += REPEATED_WAIT_MS;
+    assert!(rig.cache.schedule(1, rig.now_ms, |_| false).forgotten.contains(&key(0)));
+    assert!(!rig.cache.wait_for(key(0), 0, 500, rig.now_ms));
 }

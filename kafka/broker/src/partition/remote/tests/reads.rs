@@ -4,7 +4,7 @@ use super::{Rig, manifest};
 use crate::ConnId;
 use crate::partition::list_offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, MAX_TIMESTAMP};
 use crate::partition::request::FetchParams;
-use crate::testing::{Call, FetchCall, ask_offsets, body_of};
+use crate::testing::{Call, FetchCall, ask_offsets, body_of, produce, records};
 use protocol::batch::{AbortedTransaction, BatchBuilder, Marker};
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -71,6 +71,25 @@ impl Rig {
         Some((part.code, part.batches))
     }
 
+    /// Fetches the offset 0 of `t` together with a record that is in memory.
+    fn start_mixed_fetch(&mut self, max_wait_ms: i32) -> (ConnId, u64) {
+        let conn = self.world.connect(0);
+        if self.world.brokers[0].image().topic("live").is_none() {
+            self.world.topic("live", 1, &[]);
+            let batch = records(self.world.now.wall_ms, &["value"]);
+            produce(&mut self.world, conn, &[("live", 0, &batch[..])]);
+        }
+        let call = FetchCall { max_wait_ms, ..FetchCall::default() };
+        let seq = self.world.send(conn, call.frame(&[("live", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 0, 0)]));
+        self.world.run();
+        (conn, seq)
+    }
+
+    fn batch_counts(&self, (conn, seq): (ConnId, u64)) -> Option<Vec<usize>> {
+        let parts = FetchCall::default().read(self.world.outcome(conn, seq)?).2;
+        Some(parts.iter().map(|part| part.batches.len()).collect())
+    }
+
     fn start_search(&mut self, timestamp: i64, timeout_ms: i32) -> (ConnId, u64) {
         let partitions = vec![ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() }];
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
@@ -100,6 +119,51 @@ fn one_download_completes_every_fetch_that_waits_for_it() {
     for fetch in fetches {
         assert_eq!(rig.fetched(fetch), Some((ErrorCode::None, vec![1, 2, 3])));
     }
+}
+
+#[test]
+fn a_fetch_with_local_records_waits_for_its_download() {
+    let mut rig = Rig::offloaded(0);
+    let fetch = rig.start_mixed_fetch(1);
+    rig.world.advance(400);
+    rig.serve_read(Ok(Response::Block(block(0..4, &[0, 1, 2, 3]))));
+    assert_eq!(rig.batch_counts(fetch), Some(vec![1, 4]));
+}
+
+#[test]
+fn a_hanging_download_delays_local_records_once() {
+    let mut rig = Rig::offloaded(0);
+    let fetch = rig.start_mixed_fetch(20_000);
+    assert_eq!((rig.reads_after(499).len(), rig.batch_counts(fetch)), (1, None));
+    rig.world.advance(1);
+    assert_eq!(rig.batch_counts(fetch), Some(vec![1, 0]));
+
+    let fetch = rig.start_mixed_fetch(20_000);
+    assert_eq!(rig.batch_counts(fetch), Some(vec![1, 0]));
+}
+
+#[test]
+fn a_consumer_that_came_back_too_late_waits_for_a_slow_bucket() {
+    for max_wait_ms in [0, 500] {
+        let mut rig = Rig::offloaded(0);
+        for expected in [[1, 0], [1, 4]] {
+            let fetch = rig.start_mixed_fetch(max_wait_ms);
+            rig.world.advance(1);
+            rig.world.advance(4_000);
+            rig.serve_read(Ok(Response::Block(block(0..4, &[0, 1, 2, 3]))));
+            assert_eq!(rig.batch_counts(fetch), Some(expected.to_vec()), "{max_wait_ms}");
+            rig.world.advance(600_000);
+        }
+    }
+}
+
+#[test]
+fn a_read_of_deleted_records_raises_the_log_start_offset() {
+    let mut rig = Rig::offloaded(0);
+    rig.fetch(0);
+    rig.serve_read(Err(Failure::NotCovered(2..4)));
+    assert_eq!(rig.describe(&manifest(2, 4)), 1);
+    assert_eq!((rig.starts(), rig.fetch(0).0), ((2, 4), ErrorCode::OffsetOutOfRange));
 }
 
 #[test]

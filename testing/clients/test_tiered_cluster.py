@@ -1,11 +1,13 @@
 """Tiered storage with replicas: what a new one copies and knows, and what an outage of the bucket must not block."""
+import shutil
 import struct
 
+import needs
 import pytest
 import raw
 import tiered
 from admin_calls import delete_records, delete_topic
-from clusters import Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, TopicPartition
 from ours import wait_for
 from test_odd_batches import NONE, batch, records
@@ -204,3 +206,31 @@ def test_a_leader_that_missed_a_deletion_serves_what_is_left_and_goes_on_uploadi
         records = read_to_ends({**cluster.client, "auto.offset.reset": "earliest"}, "t", {0: end})
         assert [it.offset() for it in records] == list(range(start, end))
         assert tiered.offset(cluster[2].address, "t", EARLIEST) == start
+
+
+@pytest.mark.full
+def test_a_follower_with_a_small_disk_evicts_only_what_the_bucket_has(tmp_path, directory_bucket):
+    disk, leader, follower = tmp_path / "disk", Node(tmp_path, 1), Node(tmp_path, 2, "broker")
+    follower.data = disk / "data"
+    settings = LONG_TIMEOUTS | directory_bucket.settings | {"remote.log.manager.task.interval.ms": 200}
+    with needs.file_system(disk, "64M"), Cluster([leader, follower], settings) as cluster:
+        cluster.start().create("t", 1, -1, replica_assignment=[[1, 2]], config={
+            "remote.storage.enable": "true", "segment.bytes": str(1 << 20), "retention.ms": "-1", "min.insync.replicas": "2"})
+
+        def free_share():
+            usage = shutil.disk_usage(disk)
+            return usage.free / usage.total
+
+        count = 0
+        with directory_bucket.outage():
+            while free_share() > 0.06:
+                tiered.write(cluster.client, "t", range(count, count + 5))
+                count += 5
+            follower.says("cannot use its manifest yet")
+            assert tiered.segments(follower.data, "t")[0] == 0
+
+        for start in range(count, count + 100, 10):
+            wait_for(lambda: free_share() > 0.07, what="eviction")
+            tiered.write(cluster.client, "t", range(start, start + 10))
+        assert tiered.segments(follower.data, "t")[0] >= 80 and tiered.segments(leader.data, "t")[0] == 0
+        assert "refuse producers" not in follower.said()

@@ -8,7 +8,8 @@ use broker::metadata::record;
 use broker::store::StorageEvent;
 use tiering::request::{Block, Failure, Operation, Request, Response};
 
-const BUCKET: &[(&str, &str)] = &[(REMOTE_STORAGE_URL, "file:///bucket")];
+/// A fetch waits for a download as long as for records.
+const BUCKET: &[(&str, &str)] = &[(REMOTE_STORAGE_URL, "file:///bucket"), ("remote.fetch.max.wait.ms", "200")];
 
 /// Enables tiered storage, and deletes the local records of partition 0 below `start`. Returns their block.
 fn offload(q: &mut Queue<'_>, start: i64) -> Block {
@@ -53,6 +54,26 @@ fn a_late_or_failed_download_skips_no_record_and_counts_no_delivery() {
         q.rig.world.advance(WAIT_MS);
         serve_download(q, Ok(block));
         assert_eq!(q.fetch(a, 10), [(0, 2, 1)]);
+    });
+}
+
+#[test]
+fn a_tiered_partition_gets_its_turn_beside_one_that_always_has_records() {
+    each_queue_with(BUCKET, |q| {
+        let [a] = &mut q.members();
+        assert_eq!(q.fetch(a, 1), []);
+        q.produce(0, &[1, 1]);
+        q.produce(1, &[1, 1, 1]);
+        let block = offload(q, 1);
+
+        let mut fetches = (0..2).filter_map(|_| {
+            let sent = q.send_fetch(a, |it| it.max_records = 1);
+            q.fetched(sent).is_none().then_some(sent)
+        });
+        let waiting = fetches.next().unwrap();
+        q.rig.world.advance(WAIT_MS / 2);
+        serve_download(q, Ok(block));
+        assert_eq!(q.fetched(waiting), Some(vec![(0, 0, 1)]));
     });
 }
 

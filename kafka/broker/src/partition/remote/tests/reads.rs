@@ -131,6 +131,22 @@ fn a_fetch_with_local_records_waits_for_its_download() {
 }
 
 #[test]
+fn a_fetch_waits_for_all_downloads_that_fit_its_response_and_no_others() {
+    for (partition_bytes, expected) in [(1 << 19, None), (1 << 20, Some(vec![2, 0]))] {
+        let mut rig = Rig::offloaded(0);
+        let conn = rig.world.connect(0);
+        let call = FetchCall { max_wait_ms: 500, max_bytes: 1 << 20, partition_bytes, ..FetchCall::default() };
+        let fetch = (conn, rig.world.send(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 0, 2)])));
+        rig.serve_read(Ok(Response::Block(block(0..2, &[0, 1]))));
+        assert_eq!(rig.batch_counts(fetch), expected);
+
+        rig.world.advance(100);
+        rig.serve_read(Ok(Response::Block(block(2..4, &[2, 3]))));
+        assert_eq!(rig.batch_counts(fetch), expected.or(Some(vec![2, 2])));
+    }
+}
+
+#[test]
 fn a_hanging_download_delays_local_records_once() {
     let mut rig = Rig::offloaded(0);
     let fetch = rig.start_mixed_fetch(20_000);

@@ -1,16 +1,18 @@
 """Tiered storage with replicas: what a new one copies and knows, and what an outage of the bucket must not block."""
+import shutil
 import struct
 
+import needs
 import pytest
 import raw
 import tiered
 from admin_calls import delete_records, delete_topic
-from clusters import Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, TopicPartition
 from ours import wait_for
 from test_odd_batches import NONE, batch, records
 from tiered import EARLIEST, LATEST, TIERED
-from traffic import STAMP
+from traffic import STAMP, read_to_ends
 
 pytestmark = pytest.mark.ours
 
@@ -177,3 +179,58 @@ def test_a_broker_with_another_bucket_reports_it_and_keeps_its_segments(tmp_path
 
         wait_for(lambda: "the brokers [1] have not used this node's bucket" in new.said() and tiered.metric(new, "failing_seconds"))
         assert tiered.segments(new.data, "t")[0] == 0 and not list((tmp_path / "other").rglob("*.extent"))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_unclean", [False, True])
+def test_a_leader_that_missed_a_deletion_serves_what_is_left_and_goes_on_uploading(tmp_path, directory_bucket, is_unclean):
+    with tiered.cluster(tmp_path, directory_bucket) as cluster:
+        config = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"} if is_unclean else {"min.insync.replicas": "2"}
+        cluster.create("t", 1, -1, replica_assignment=[[1, 2]], config=TIERED | config)
+        tiered.write(cluster.client, "t", range(25))
+        await_all_offloaded(cluster.nodes[:2], 20)
+        cluster.stop(2)
+        if is_unclean:
+            tiered.write(cluster.client, "t", range(25, 65))
+            await_all_offloaded([cluster[1]], 60)
+        delete_records(cluster.client, "t", 0, 50 if is_unclean else 10)
+        wait_for(lambda: 0 not in tiered.extents(directory_bucket, "t"))
+        cluster[1].kill()
+        cluster.start_nodes(2)
+        wait_for(lambda: tiered.offset(cluster[2].address, "t", LATEST) == 25, seconds=120)
+
+        if is_unclean:
+            tiered.write(cluster.client, "t", range(25, 45))
+            await_all_offloaded([cluster[2]], 40)
+        start, end = (20, 45) if is_unclean else (10, 25)
+        records = read_to_ends({**cluster.client, "auto.offset.reset": "earliest"}, "t", {0: end})
+        assert [it.offset() for it in records] == list(range(start, end))
+        assert tiered.offset(cluster[2].address, "t", EARLIEST) == start
+
+
+@pytest.mark.full
+def test_a_follower_with_a_small_disk_evicts_only_what_the_bucket_has(tmp_path, directory_bucket):
+    disk, leader, follower = tmp_path / "disk", Node(tmp_path, 1), Node(tmp_path, 2, "broker")
+    follower.data = disk / "data"
+    settings = LONG_TIMEOUTS | directory_bucket.settings | {"remote.log.manager.task.interval.ms": 200}
+    with needs.file_system(disk, "64M"), Cluster([leader, follower], settings) as cluster:
+        cluster.start().create("t", 1, -1, replica_assignment=[[1, 2]], config={
+            "remote.storage.enable": "true", "segment.bytes": str(1 << 20), "retention.ms": "-1", "min.insync.replicas": "2"})
+
+        def free_share():
+            usage = shutil.disk_usage(disk)
+            return usage.free / usage.total
+
+        count = 0
+        with directory_bucket.outage():
+            while free_share() > 0.06:
+                tiered.write(cluster.client, "t", range(count, count + 5))
+                count += 5
+            follower.says("cannot use its manifest yet")
+            assert tiered.segments(follower.data, "t")[0] == 0
+
+        for start in range(count, count + 100, 10):
+            wait_for(lambda: free_share() > 0.07, what="eviction")
+            tiered.write(cluster.client, "t", range(start, start + 10))
+        assert tiered.segments(follower.data, "t")[0] >= 80 and tiered.segments(leader.data, "t")[0] == 0
+        assert "refuse producers" not in follower.said()

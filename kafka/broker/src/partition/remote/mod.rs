@@ -17,6 +17,7 @@
 //! | [`epochs`] | The leader epochs of the whole log |
 //! | [`read`] | Fetches and searches by timestamp below the local log |
 //! | [`restart`] | Starting a local log in the middle of the partition's history |
+//! | [`rewind`] | Truncating a log to an offset in the bucket, at a region's failback |
 //! | [`leader`] | Uploads, total retention and trimming |
 
 mod backoff;
@@ -31,6 +32,7 @@ mod probe;
 pub(super) mod read;
 mod report;
 mod restart;
+mod rewind;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
@@ -54,6 +56,7 @@ use crate::store::Storage;
 use leader::{LeaderCall, TieringLeaders};
 use probe::Probe;
 use restart::FollowerStartCall;
+use rewind::RewindCall;
 use std::collections::BTreeSet;
 use tiering::request::{Failure, RemotePartition, Request, Response};
 use verify::DescribeCall;
@@ -64,6 +67,7 @@ pub(crate) enum TieringCall {
     Probe(Probe),
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
+    Rewind(RewindCall),
     Leader(LeaderCall),
 }
 
@@ -122,14 +126,19 @@ impl<'a, S: Storage> Tiering<'a, S> {
         match change {
             Change::Opened { image, topic, .. } => self.open_remote_log(image, key, topic),
             Change::Reconfigured { image, topic } => self.apply_remote_config(image, key, topic),
-            Change::RoleChanged(_) | Change::SegmentSealed => self.wake_leader(key),
+            Change::RoleChanged(_) => {
+                self.check_manifest_after_unclean_election(key);
+                self.wake_leader(key);
+            }
+            Change::SegmentSealed => self.wake_leader(key),
             // An upload may cover records that are gone.
             Change::Truncated | Change::Unwritable => self.reset_leader(key),
             Change::UploadHoldReached => self.handle_upload_hold_reached(key),
             Change::RemoteStateDurable => self.handle_remote_state_durable(key),
             Change::PeersStartAt(start) => self.check_manifest_for_lost_segments(key, start),
             Change::LeaderStartsAt(start) => self.restart_from_remote_tier(key, start),
-            Change::VerifiedLocally => self.check_manifest(key),
+            Change::DivergedInRemoteTier(offset) => self.rewind(key, offset),
+            Change::VerifiedLocally | Change::RemoteOffsetMissing => self.check_manifest(key),
             Change::Closed { remote_id: Some(id) } => self.forget(key, id),
             _ => {}
         }
@@ -146,8 +155,9 @@ impl<'a, S: Storage> Tiering<'a, S> {
             (TieringCall::Probe(probe), _) => self.handle_probe_result(probe, result),
             (TieringCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (TieringCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
+            (TieringCall::Rewind(call), Some(key)) => self.handle_rewind_step(key, call, result),
             (TieringCall::Leader(call), _) => self.handle_leader_result(call, result),
-            (TieringCall::Describe(_) | TieringCall::FollowerStart(_), None) => {}
+            (TieringCall::Describe(_) | TieringCall::FollowerStart(_) | TieringCall::Rewind(_), None) => {}
         }
     }
 

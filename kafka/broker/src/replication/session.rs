@@ -33,6 +33,8 @@ struct Entry {
     /// The sequence number of the request that added the partition after [`FetchSessionHandler::add_pipelined`];
     /// otherwise 0.
     added_at_seq: u64,
+    /// A response had data for the partition after it was removed, and before a request told the leader so.
+    has_missed_response: bool,
 }
 
 impl Entry {
@@ -83,6 +85,10 @@ impl FetchSessionHandler {
         self.desired_count =
             self.desired_count + usize::from(position.is_some()) - usize::from(entry.desired.is_some());
         entry.desired = position;
+        // The partition returns while it is still in the leader's session, where the missed offsets count as sent.
+        if std::mem::take(&mut entry.has_missed_response) {
+            self.force_full_fetch();
+        }
         self.dirty.insert(key);
     }
 
@@ -212,6 +218,7 @@ impl FetchSessionHandler {
     pub(crate) fn advance(&mut self, key: &PartitionKey, data: &PartitionData<'_>) -> Option<FetchPartition> {
         let entry =
             self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.added_at_seq <= self.ended_count)?;
+        entry.has_missed_response |= entry.desired.is_none();
         let expected = entry.expected.as_mut().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
         self.dirty.insert(*key);
         let sent_position = expected.clone();
@@ -338,6 +345,27 @@ mod tests {
         assert_eq!([respond(session, &batch(0)), respond(session, &[])], [None, None]);
         assert!(!session.has_queued_addition());
         assert_eq!(respond(session, &batch(5)), Some(5));
+    }
+
+    /// A replica that leaves the ISR and rejoins it moves to another fetcher and back.
+    #[test]
+    fn a_partition_that_returns_after_missing_a_response_gets_a_full_fetch() {
+        for misses_response in [false, true] {
+            let session = &mut FetchSessionHandler::default();
+            session.set_position(KEY, at(0));
+            session.build_request();
+            respond(session, &[]);
+            session.build_request();
+
+            session.set_position(KEY, None);
+            if misses_response {
+                respond(session, &[]);
+            } else {
+                session.handle_response(7);
+            }
+            session.set_position(KEY, at(0));
+            assert_eq!(session.build_request().session_epoch == 0, misses_response);
+        }
     }
 
     #[test]

@@ -109,16 +109,19 @@ pub(crate) async fn write_where(
 
         // If the ISR keeps falling below min ISR, a write can fail with NOT_ENOUGH_REPLICAS_AFTER_APPEND every time, behind a
         // backlog of `acks=1` writes. With a short `segment.ms`, that backlog takes several flushes per segment, and outlasts any
-        // deadline. The partition must still append records, and commit some.
+        // deadline. The partition must still append records, and commit some. If that takes two followers, one may always have to
+        // leave before the other has joined, so only the ISR must keep changing.
         let before = leader_state(&me.scene, key);
         while !router.write(me, key, timeout_ms).await? {
             let is_flapping = topic.min_isr(state) > 1 && do_flushes_outlast_lag(me, id, key)?;
+            let epoch = me.scene.image().partition(key).map_or(0, |it| it.partition_epoch);
+            let followers_alternate = topic.min_isr(state) > 2 && epoch >= state.partition_epoch + 2;
             if is_flapping
                 && let (Some(before), Some(leader)) = (&before, leader_state(&me.scene, key))
                 && leader.offsets.end > before.offsets.end
-                && leader.high_watermark > before.high_watermark
+                && (leader.high_watermark > before.high_watermark || followers_alternate)
             {
-                tracing::info!("{}-{} appends and commits records while its ISR flaps", topic.name, state.partition_id);
+                tracing::info!("{}-{} appends records while its ISR flaps", topic.name, state.partition_id);
                 break;
             }
             ensure!(

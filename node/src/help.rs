@@ -14,7 +14,17 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Security", &["acls", "principal"]),
     (
         "Storage and recovery",
-        &["log-dirs", "restore", "strays", "skip-corrupt", "verify", "dump-log", "accept-loss", "rebuild-metadata"],
+        &[
+            "log-dirs",
+            "backup",
+            "restore",
+            "strays",
+            "skip-corrupt",
+            "verify",
+            "dump-log",
+            "accept-loss",
+            "rebuild-metadata",
+        ],
     ),
     ("Replication and migration", &["region", "mirror", "migrate", "hand-back"]),
     (

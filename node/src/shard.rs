@@ -398,6 +398,7 @@ where
     fn next_turn(&self, now: Mono) -> Turn {
         if !self.inbox.borrow().is_empty()
             || (matches!(self.phase, Phase::ControlledShutdown) && self.broker.may_stop())
+            || (matches!(self.phase, Phase::BackingUp { .. }) && self.broker.is_backed_up())
         {
             return Turn::Again;
         }
@@ -405,6 +406,7 @@ where
         let broker = self.broker.next_deadline().map(|at| Mono(at.saturating_mul(1_000_000)));
         let drain = match self.phase {
             Phase::Draining { until } => until,
+            Phase::BackingUp { until } => Some(until),
             _ => None,
         };
         let logs = self.broker.store().logs.next_deadline();

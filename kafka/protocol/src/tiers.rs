@@ -6,6 +6,11 @@
 /// The name of the resource.
 pub const RESOURCE_NAME: &str = "tiers";
 
+/// To request a restore point, IncrementalAlterConfigs sets [`POINT_REQUEST_KEY`] of the broker with this name.
+pub const BACKUP_RESOURCE: &str = "-3";
+/// Its value must be one more than [`PointRequests::requested`]. INVALID_UPDATE_VERSION means that another request has that number.
+pub const POINT_REQUEST_KEY: &str = "requested";
+
 /// A longer cause is cut short, since it may quote a response of the bucket.
 const CAUSE_CHARS_MAX: usize = 1_000;
 
@@ -82,6 +87,22 @@ pub struct Report {
     pub directory: Option<String>,
     /// How many tiered partitions the whole cluster has. Only [`Scope::AllTopics`] counts them.
     pub tiered_partition_count: usize,
+    /// Present once a restore point has been requested. It comes from the metadata too.
+    pub point_requests: Option<PointRequests>,
+}
+
+/// The progress of the requests for a restore point, which are numbered from 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PointRequests {
+    /// The number of the last request.
+    pub requested: u64,
+    /// The restore point in the bucket was begun after the request with this number.
+    pub served: u64,
+    /// When that restore point was taken, in milliseconds since the Unix epoch.
+    pub taken_ms: i64,
+    /// What the other requests are waiting for.
+    pub delay: Option<String>,
 }
 
 /// The state of a cluster's continuous backup.
@@ -150,6 +171,7 @@ impl Report {
         self.backup = self.backup.take().or(other.backup);
         self.directory = self.directory.take().or(other.directory);
         self.tiered_partition_count = self.tiered_partition_count.max(other.tiered_partition_count);
+        self.point_requests = self.point_requests.take().or(other.point_requests);
     }
 
     /// The entry names of a response.
@@ -165,6 +187,7 @@ impl Report {
         lines.extend(self.backup.as_ref().map(BackupStatus::encode));
         lines.extend(self.directory.as_ref().map(|directory| format!("directory {directory}")));
         lines.extend((self.tiered_partition_count > 0).then(|| format!("tiered {}", self.tiered_partition_count)));
+        lines.extend(self.point_requests.as_ref().map(PointRequests::encode));
         lines.extend(self.partitions.iter().map(PartitionTiers::encode));
         lines
     }
@@ -186,6 +209,7 @@ impl Report {
                 "backup" => report.backup = BackupStatus::decode(rest),
                 "directory" => report.directory = Some(rest.to_owned()),
                 "tiered" => report.tiered_partition_count = rest.parse().unwrap_or(0),
+                "point-requests" => report.point_requests = PointRequests::decode(rest),
                 "partition" => report.partitions.extend(PartitionTiers::decode(rest)),
                 _ => {}
             }
@@ -207,6 +231,23 @@ impl BackupStatus {
             age_ms: fields.next()?.parse().ok()?,
             is_stale: fields.next()?.parse().ok()?,
             problem: fields.next().filter(|problem| !problem.is_empty()).map(str::to_owned),
+        })
+    }
+}
+
+impl PointRequests {
+    fn encode(&self) -> String {
+        let PointRequests { requested, served, taken_ms, delay } = self;
+        format!("point-requests {requested} {served} {taken_ms} {}", delay.as_deref().unwrap_or_default())
+    }
+
+    fn decode(text: &str) -> Option<PointRequests> {
+        let mut fields = text.splitn(4, ' ');
+        Some(PointRequests {
+            requested: fields.next()?.parse().ok()?,
+            served: fields.next()?.parse().ok()?,
+            taken_ms: fields.next()?.parse().ok()?,
+            delay: fields.next().filter(|delay| !delay.is_empty()).map(str::to_owned),
         })
     }
 }
@@ -253,6 +294,7 @@ mod tests {
             remote_id: crate::Uuid([7; 16]),
         };
         Report {
+            point_requests: Some(PointRequests { requested: 3, served: 2, taken_ms: 9, delay: Some("a b".to_owned()) }),
             shards: 2,
             directory: Some("a cluster".to_owned()),
             tiered_partition_count: 2,

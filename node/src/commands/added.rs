@@ -28,6 +28,11 @@ pub(crate) enum AddedCommand {
     ///
     /// Exits with 0 on success, 1 on failure or if a partition is damaged, 2 if the command line is invalid.
     RebuildMetadata(super::rebuild_metadata::RebuildArgs),
+    /// Take a restore point of a cluster's backup now, and wait until the bucket has it.
+    ///
+    /// It has all records, topics, settings and group offsets that were committed before the command. A running backup
+    /// also takes one in every interval, and when a node stops.
+    Backup(cli::internal::BackupArgs),
     /// Restore a cluster, or one topic, from its backup in a bucket.
     ///
     /// A cluster is restored into a new, empty one of any size, which has the same bucket and another cluster id. Its
@@ -83,6 +88,7 @@ impl AddedCommand {
             AddedCommand::Strays(args) => cli::io::on_process(|io| cli::strays::run(args, io)),
             AddedCommand::SkipCorrupt(args) => cli::io::on_process(|io| cli::skip_corrupt::run(args, io)),
             AddedCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
+            AddedCommand::Backup(args) => cli::io::on_process(|io| args.run(io)),
             AddedCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
             AddedCommand::Registry(command) => cli::io::on_process(|io| command.run(io)),
             AddedCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),

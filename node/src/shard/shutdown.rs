@@ -1,4 +1,5 @@
-//! A shard's shutdown: it performs the controlled shutdown, drains its connections, and flushes and closes its logs.
+//! A shard's shutdown: it performs the controlled shutdown, drains its connections, completes its backup, and flushes
+//! and closes its logs.
 
 use super::{Shard, Turn};
 use crate::lifecycle::{DRAIN_TIMEOUT_MS, Lifecycle, STALL_TIMEOUT_MS};
@@ -16,7 +17,8 @@ const LOGGER: &str = "node::shard::stop";
 /// How far the shard's shutdown has progressed. The phases follow each other in this order.
 pub(super) enum Phase {
     Serving,
-    /// Clients are still served, while the controller moves leadership of this broker's partitions to other brokers.
+    /// Clients are still served, while the controller takes a restore point, and then moves leadership of this broker's
+    /// partitions to other brokers.
     ControlledShutdown,
     /// No connection is accepted. Open ones may get their responses until the deadline, which is `None` once it has
     /// passed and they are being closed.
@@ -25,7 +27,11 @@ pub(super) enum Phase {
     },
     /// This shard has no connection left, but still serves its partitions to the connections of other shards.
     Drained,
-    /// No shard has a connection. The logs are flushed, and get their clean-shutdown markers.
+    /// No shard has a connection, so no more records are acknowledged. The last ones may reach the backup until the deadline.
+    BackingUp {
+        until: Mono,
+    },
+    /// The logs are flushed, and get their clean-shutdown markers.
     Closing(Box<Closing>),
     /// The shard has stopped, with this result until it is taken.
     Stopped(Option<Result<(), ShutdownError>>),
@@ -47,6 +53,9 @@ const COUNT_INTERVAL_MS: u64 = 500;
 
 /// How long a shutdown waits for a metadata snapshot, in milliseconds. The next start does not depend on it.
 const SNAPSHOT_TIMEOUT_MS: u64 = 2_000;
+
+/// How long a shutdown waits for its last records to reach the backup, in milliseconds.
+const BACKUP_TIMEOUT_MS: u64 = 5_000;
 
 impl Closing {
     fn report_progress(&mut self, lifecycle: &Lifecycle, now: Mono) {
@@ -139,6 +148,11 @@ where
         }
 
         if matches!(self.phase, Phase::Drained) && self.lifecycle.is_drained() {
+            self.phase = Phase::BackingUp { until: now.plus_millis(BACKUP_TIMEOUT_MS) };
+        }
+
+        if matches!(self.phase, Phase::BackingUp { until } if until <= now || self.broker.is_backed_up()) {
+            self.broker.log_backup_gaps();
             self.begin_close(now);
         }
     }

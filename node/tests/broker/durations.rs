@@ -89,6 +89,7 @@ fn a_bare_number_keeps_its_unit() {
         ("groups status --interval", "0.5", Some(500)),
         ("groups status --min-distance", "7", Some(7_000)),
         ("groups status --watch", "7", Some(7_000)),
+        ("backup --timeout", "7", Some(7_000)),
         ("cluster safe-to-stop --wait", "7", Some(7_000)),
         ("mirror cutover --quiet", "7", Some(7_000)),
         ("mirror cutover --timeout", "7", Some(7_000)),

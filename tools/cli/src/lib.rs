@@ -13,6 +13,7 @@
 
 pub mod acls;
 pub mod applet;
+mod backup;
 pub mod brokers;
 pub mod cluster;
 pub mod command;
@@ -47,6 +48,7 @@ pub mod zookeeper;
 /// For the `ringlog` binary only. It can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backup::BackupArgs;
     pub use crate::cluster::features::initial::InitialLevelArgs;
     pub use crate::registry::{ConfluentApplet, RegistryCommand};
 }

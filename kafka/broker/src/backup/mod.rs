@@ -4,9 +4,11 @@
 //! |---|---|---|
 //! | [`stream`] | Every shard | Writes the committed batches that no extent has yet. It is a layer below `partition`, which feeds it |
 //! | [`points`] | The active controller | Takes and writes restore points. It is a layer above `region`, whose checkpoints it uses |
+//! | [`last_point`] | A node that stops | Requests a restore point, and waits for it |
 //!
 //! Extents are tiering's (`partition/remote/leader`), and a restore finds its consistent cut as a region failover does
 //! (`region/cut/backup.rs`).
 
+pub(crate) mod last_point;
 pub(crate) mod points;
 pub(crate) mod stream;

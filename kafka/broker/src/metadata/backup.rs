@@ -12,12 +12,12 @@ use crate::config::backup::{BackupSettings, PASSWORD, password, stream_interval_
 use crate::config::remote::{self, URL};
 use crate::config::resource::ResourceType;
 use protocol::Uuid;
-use protocol::tiers::BackupStatus;
+use protocol::tiers::{BACKUP_RESOURCE, BackupStatus, POINT_REQUEST_KEY, PointRequests};
 use std::str::FromStr;
 use tiering::backup::{Config, DeletedTopic, Topic};
 
 /// The broker whose configs they are.
-pub(crate) const RESOURCE: &str = "-3";
+pub(crate) const RESOURCE: &str = BACKUP_RESOURCE;
 
 /// The [backup id](tiering::backup::Writer::backup_id). It is committed before the bucket is first written, and changes only with
 /// the [history](super::history).
@@ -36,6 +36,12 @@ pub(crate) const PURGED_MS: &str = "purged.ms";
 pub(crate) const PURGING_SINCE_MS: &str = "purging.since.ms";
 /// What stops or delays the backup, or what its restore point lacks.
 pub(crate) const PROBLEM: &str = "problem";
+/// The number of the last request for a restore point.
+pub(crate) const REQUESTED: &str = POINT_REQUEST_KEY;
+/// The value of [`REQUESTED`] when the restore point in the bucket was begun.
+pub(crate) const SERVED: &str = "served";
+/// What the requests above [`SERVED`] are waiting for.
+pub(crate) const REQUEST_DELAY: &str = "request.delay";
 
 /// The backup is enabled, and the head in the bucket is this cluster's.
 pub(crate) const RUNNING: &str = "running";
@@ -71,6 +77,22 @@ impl MetadataImage {
         self.running_backup()
             .filter(|_| self.has_histories())
             .map(|_| self.backup_number(PURGED_MS).unwrap_or(0).max(0))
+    }
+
+    /// The number of the last request for a restore point, while a running backup has yet to serve it.
+    pub(crate) fn pending_point_request(&self) -> Option<u64> {
+        self.running_backup()?;
+        self.backup_number(REQUESTED).filter(|number| Some(*number) > self.backup_number(SERVED))
+    }
+
+    /// `None` until a restore point has been requested.
+    pub(crate) fn point_requests(&self) -> Option<PointRequests> {
+        let mut requests = PointRequests::default();
+        requests.requested = self.backup_number(REQUESTED)?;
+        requests.served = self.backup_number(SERVED).unwrap_or(0);
+        requests.taken_ms = self.backup_number(TAKEN_MS).unwrap_or(0);
+        requests.delay = self.backup_value(REQUEST_DELAY).map(str::to_owned);
+        Some(requests)
     }
 
     pub(crate) fn is_backup_claimed(&self) -> bool {

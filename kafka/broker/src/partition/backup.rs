@@ -146,7 +146,12 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
     }
 
     fn partition_of(&self, read: &Read) -> Option<&Partition<S::Chunk>> {
-        self.replicas.led_partition(&read.key, read.leader_epoch).ok()
+        if self.stream.deposed(read.key).is_none() {
+            return self.replicas.led_partition(&read.key, read.leader_epoch).ok();
+        }
+        let partition = self.replicas.table.get(&read.key).filter(|partition| partition.is_serving())?;
+        (read.offsets.end <= partition.committed_end_of_epoch(self.replicas.store, read.leader_epoch))
+            .then_some(partition)
     }
 
     /// An object may take half of the budget for uploads.
@@ -161,6 +166,11 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
 }
 
 impl<C> Partition<C> {
+    /// The end of the committed records that the log has from `leader_epoch` or earlier.
+    pub(super) fn committed_end_of_epoch(&self, store: &impl Storage, leader_epoch: i32) -> i64 {
+        self.find_epoch_end(store, leader_epoch).map_or(0, |(_, end)| end.min(self.offsets.high_watermark().0))
+    }
+
     /// Compaction must keep the tombstones and markers from this offset on, because no extent has them yet. Only the leader
     /// knows it. The other replicas get it with the leader's first dirty offset, before each pass.
     pub(super) fn backup_tombstone_limit(&self) -> Offset {

@@ -215,6 +215,7 @@ impl<S: Storage> Broker<S> {
                 self.coordinators.groups.coordinator.end_all_holds(now);
                 self.drain_groups();
                 self.store_for_next_start();
+                self.partitions.with_tiering(|tiering| tiering.end_backup());
             }
             Input::Tick => self.tick(),
         }

@@ -27,6 +27,7 @@ impl<S: Storage> Broker<S> {
         report.disk_full_in_ms = self.cluster.disk_full_in_ms();
         report.directory = self.image.bucket_directory().map(str::to_owned);
         report.backup = self.image.backup_status(self.now.wall_ms);
+        report.point_requests = self.image.point_requests();
         report
     }
 

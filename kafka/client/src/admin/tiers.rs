@@ -1,12 +1,16 @@
 //! Reads the brokers' [reports on tiered storage](protocol::tiers), and puts them into words. It needs DESCRIBE on the cluster.
 
-pub use protocol::tiers::{BackupStatus, Outage, PartitionTiers, Report, Scope};
+pub use protocol::tiers::{BackupStatus, Outage, PartitionTiers, PointRequests, Report, Scope};
 
+use super::configs::resource::Kind;
 use super::strays::ask_private;
 use crate::progress::bytes;
 use crate::text::{duration, escaped};
 use crate::{Client, Error};
-use protocol::tiers::{RESOURCE_NAME, Request};
+use protocol::ErrorCode;
+use protocol::messages::IncrementalAlterConfigsRequest;
+use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use protocol::tiers::{BACKUP_RESOURCE, POINT_REQUEST_KEY, RESOURCE_NAME, Request};
 use std::time::Duration;
 
 /// A later time says only that the disk hardly grows.
@@ -23,6 +27,27 @@ pub fn report(client: &mut Client, broker: i32, scope: Scope<'_>, timeout: Durat
             return Ok(report);
         }
     }
+}
+
+/// Requests a restore point. `number` must be one more than [`PointRequests::requested`], or the error is
+/// INVALID_UPDATE_VERSION. It needs ALTER on the cluster.
+pub fn request_restore_point(client: &mut Client, number: u64) -> Result<(), Error> {
+    let (name, value) = (POINT_REQUEST_KEY.into(), Some(number.to_string().into()));
+    let resource = AlterConfigsResource {
+        resource_type: Kind::Brokers.code(),
+        resource_name: BACKUP_RESOURCE.into(),
+        configs: vec![AlterableConfig { name, value, ..Default::default() }],
+    };
+    let answer = client.any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
+    let response = answer.read();
+
+    let what = || "a restore point".to_owned();
+    let result = response.responses.first().ok_or_else(|| Error::omitted(what()))?;
+    if result.error_code == ErrorCode::InvalidRequest.code() {
+        let message = Some("the controller runs Kafka, or Ringlog 0.4 or earlier".to_owned());
+        return Err(Error::Refused { what: what(), code: ErrorCode::UnsupportedVersion, message });
+    }
+    Error::check(result.error_code, result.error_message.as_deref(), what)
 }
 
 /// What to say of a node during an outage, after its name.

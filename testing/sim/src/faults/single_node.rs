@@ -114,7 +114,8 @@ pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     me.hang_up();
     me.scene.node(1).down_until = NEVER;
     me.scene.node(1).request_stop();
-    let within_ms = if is_slow { 600_000 } else { 10_000 };
+    let bucket_wait_ms = if me.scene.plan.has(Feature::Backup) { 15_000 } else { 0 };
+    let within_ms = if is_slow { 600_000 } else { 10_000 + bucket_wait_ms };
     me.wait_for(within_ms, "the node does not stop", |scene| scene.node(1).process.is_none()).await?;
 
     me.scene.world.crash();

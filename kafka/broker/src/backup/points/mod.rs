@@ -18,7 +18,7 @@ use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::MetadataImage;
 use crate::metadata::backup::{
-    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS,
+    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, REQUEST_DELAY, RUNNING, SINCE_MS, TAKEN_MS,
 };
 use crate::partition::remote::Outgoing;
 use sampler::{Sample, Sampler};
@@ -93,6 +93,7 @@ struct Point {
     positions: Vec<LogPosition>,
     round: Option<u64>,
     shortfall: Option<String>,
+    request: Option<u64>,
 }
 
 impl RestorePoints {
@@ -180,6 +181,7 @@ impl RestorePoints {
             Err(failure) => {
                 term.running.iter_mut().for_each(|running| running.written = None);
                 term.due_ms = cx.now.mono_ms + settings.interval_ms.min(RETRY_MS_MAX);
+                delay_requests(cx, &format!("the controller cannot write the restore point: {failure}"));
                 // A brief outage is no problem, and a conflict is explained by the next attempt.
                 if failure != Failure::Conflict && (is_stale(cx, settings) || matches!(failure, Failure::Refused(_))) {
                     let problem = format!("the controller cannot write the restore point: {failure}");
@@ -195,6 +197,8 @@ impl RestorePoints {
         if let Some(sample) = running.sampler.poll(cx, settings.interval_ms, timer) {
             running.next = Some(Point::of(cx, settings, sample, &running.previous));
             term.due_ms = 0;
+        } else if let Some(delay) = running.sampler.delay() {
+            delay_requests(cx, delay);
         }
     }
 
@@ -268,6 +272,7 @@ impl Running {
             plan.set_backup(TAKEN_MS, Some(&point.taken_ms.to_string()));
             plan.set_backup(PURGED_MS, Some(&point.purged_ms.to_string()));
             plan.set_backup_problem(point.shortfall.as_deref());
+            plan.serve_point_requests(point.request.unwrap_or(0));
         });
         self.round = point.round.unwrap_or(self.round);
         self.previous = Arc::clone(&point.checkpoint);
@@ -292,6 +297,7 @@ impl Point {
             positions: sample.positions,
             round: sample.round,
             shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),
+            request: sample.request,
         }
     }
 }
@@ -404,6 +410,13 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
         plan.set_backup(PHASE, phase);
         plan.set_backup_problem(Some(&problem));
     });
+}
+
+/// Tells those who have requested a restore point what it is waiting for.
+fn delay_requests(cx: &mut Context<'_>, delay: &str) {
+    if cx.image.pending_point_request().is_some() && cx.image.backup_value(REQUEST_DELAY) != Some(delay) {
+        change(cx, |plan| plan.delay_point_requests(delay));
+    }
 }
 
 fn is_stale(cx: &Context<'_>, settings: BackupSettings) -> bool {

@@ -13,6 +13,7 @@
 use super::Context;
 use super::calls::{CallKind, Calls, Listing, Offsets, by_leader, leaders, partition_name};
 use super::{contents, groups};
+use crate::backup::stream::Urgency;
 use crate::cluster::links::{Call, Outcome};
 use crate::io::Timer;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
@@ -27,6 +28,8 @@ use tiering::past::LogPosition;
 
 /// The longest pause before a step is repeated, except that each partition adds a quarter of a millisecond.
 const PAUSE_MS_MAX: u64 = 1_000;
+/// The same while a restore point is requested.
+const URGENT_PAUSE_MS_MAX: u64 = 50;
 
 /// A checkpoint that is reached.
 #[derive(Debug, Default)]
@@ -44,6 +47,8 @@ pub(super) struct Sample {
     pub(super) waived: BTreeSet<PartitionKey>,
     /// What the checkpoint lacks, for the operator.
     pub(super) shortfall: Option<String>,
+    /// The request for a restore point that was pending when the sample was begun.
+    pub(super) request: Option<u64>,
 }
 
 /// A baseline. It is valid for every checkpoint that is taken after it.
@@ -112,6 +117,9 @@ pub(super) struct Sampler {
     /// Since when every checkpoint has been partial.
     partial_since_ms: Option<u64>,
     delay: Option<String>,
+    urgency: Urgency,
+    /// See [`Sample::request`].
+    request: Option<u64>,
 }
 
 impl Sampler {
@@ -124,9 +132,18 @@ impl Sampler {
         self.delay.as_deref()
     }
 
-    /// Begins the next stage when the last one is over. Returns a sample once the bucket covers it, at most once per interval.
+    /// Begins the next stage when the last one is over. Returns a sample once the bucket covers it, at most once per interval
+    /// or request.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, interval_ms: u64, timer: &mut Timer) -> Option<Sample> {
         let mut covered = None;
+        let request = cx.image.pending_point_request();
+        if self.urgency.update(request, timer.now_ms)
+            && let Stage::Idle { due_ms } | Stage::Retry { due_ms } | Stage::Upload { due_ms, .. } = &mut self.stage
+        {
+            *due_ms = 0;
+        }
+        let pause_ms_max = if self.urgency.is_urgent(timer.now_ms) { URGENT_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
+
         while self.calls.is_done() {
             if let Stage::Idle { due_ms } | Stage::Retry { due_ms } | Stage::Upload { due_ms, .. } = self.stage
                 && !timer.is_due(due_ms)
@@ -135,10 +152,10 @@ impl Sampler {
             }
 
             let (now_ms, listed) = (timer.now_ms, self.calls.take_listed());
-            let due_ms = now_ms + (interval_ms / 4).clamp(1, PAUSE_MS_MAX) + cx.image.partition_count() as u64 / 4;
+            let due_ms = now_ms + (interval_ms / 4).clamp(1, pause_ms_max) + cx.image.partition_count() as u64 / 4;
             self.stage = match std::mem::take(&mut self.stage) {
                 Stage::Start | Stage::Idle { .. } => {
-                    (self.started_ms, self.pending) = (now_ms, Pending::default());
+                    (self.started_ms, self.pending, self.request) = (now_ms, Pending::default(), request);
                     let keeps_points = cx.image.has_histories();
                     self.calls.list(cx, Listing::LogStart, &|_| keeps_points);
                     Stage::LogStarts
@@ -211,6 +228,7 @@ impl Sampler {
                         None => {
                             (covered, self.delay) = (Some(awaited.sample), None);
                             self.calls.take_refusal();
+                            let interval_ms = if request > self.request { 0 } else { interval_ms };
                             Stage::Idle { due_ms: (self.started_ms + interval_ms).max(now_ms + 1) }
                         }
                         // Only new checkpoints can waive it.
@@ -329,7 +347,7 @@ impl Sampler {
         let Baseline { round, bounds, offline } = std::mem::take(&mut self.baseline);
         let (round, bounds) = if offline.is_subset(&waived) { (Some(round), bounds) } else { Default::default() };
         let positions = contents::positions(image, &self.log_starts);
-        Some(Sample { checkpoint, bounds, round, high_watermarks, positions, waived, shortfall })
+        Some(Sample { checkpoint, bounds, round, high_watermarks, positions, waived, shortfall, request: self.request })
     }
 
     /// A broker's refusal explains more than its effect.

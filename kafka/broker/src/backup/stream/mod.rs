@@ -18,9 +18,11 @@ mod results;
 #[cfg(test)]
 mod tests;
 mod track;
+mod urgency;
 
 pub(crate) use results::StreamCall;
 pub(crate) use track::LogState;
+pub(crate) use urgency::Urgency;
 
 use crate::io::{Now, PartitionKey};
 use crate::store::ReadFault;
@@ -47,6 +49,9 @@ const FIRST_COLLECTION_INTERVALS: u64 = 240;
 const HOLD_INTERVALS: u64 = 10;
 const HOLD_MS_MIN: u64 = 60_000;
 
+/// The interval between objects while a restore point is requested, or the node is stopping.
+const URGENT_INTERVAL_MS: u64 = 250;
+
 /// See the module comment. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct BackupStream {
@@ -66,6 +71,9 @@ pub(crate) struct BackupStream {
     needs_object: bool,
     /// A failure was logged, and no object was written since.
     is_paused: bool,
+    urgency: Urgency,
+    /// The node is stopping.
+    is_ending: bool,
 }
 
 /// The stream's identity in the bucket, and how far it has got.
@@ -149,6 +157,43 @@ impl BackupStream {
         }
     }
 
+    /// This shard no longer leads the partition, whose log was committed up to `end`. A node that is stopping still writes
+    /// those records, because the next leader may be stopping too, or there may be none.
+    /// Otherwise it returns false, and the caller retires the partition.
+    pub(crate) fn depose(&mut self, key: PartitionKey, end: impl FnOnce(i32) -> i64) -> bool {
+        let Some(track) = self.tracks.get_mut(&key).filter(|track| self.is_ending && track.is_placed()) else {
+            return false;
+        };
+        track.depose(end(track.leader_epoch()));
+        self.is_awake |= track.has_work();
+        true
+    }
+
+    /// The leader epoch and the committed end of a partition that [`BackupStream::depose`] has kept.
+    pub(crate) fn deposed(&self, key: PartitionKey) -> Option<(i32, i64)> {
+        let track = self.tracks.get(&key)?;
+        Some((track.leader_epoch(), track.deposed_end()?))
+    }
+
+    /// Takes the pending request for a restore point. Returns whether it is a new one, which begins the next interval now.
+    pub(crate) fn apply_point_request(&mut self, pending: Option<u64>, now_ms: u64) -> bool {
+        let is_new = self.urgency.update(pending, now_ms);
+        if is_new {
+            self.next_interval_ms = 0;
+        }
+        is_new
+    }
+
+    /// The node is stopping, so the next interval begins now, and the following ones are short.
+    pub(crate) fn begin_ending(&mut self) {
+        (self.is_ending, self.next_interval_ms) = (true, 0);
+    }
+
+    /// Whether a request for a restore point or a stop is waiting for the stream.
+    pub(crate) fn is_urgent(&self, now_ms: u64) -> bool {
+        self.is_ending || self.urgency.is_urgent(now_ms)
+    }
+
     /// The backup is off. What is in flight completes, and nothing follows it.
     pub(crate) fn stop(&mut self) {
         self.tracks.clear();
@@ -225,7 +270,9 @@ impl BackupStream {
 
         if matches!(self.phase, Phase::Idle) {
             if self.is_awake && now.mono_ms >= self.next_interval_ms {
-                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + limits.write_interval_ms);
+                let urgent_ms = if self.is_urgent(now.mono_ms) { URGENT_INTERVAL_MS } else { u64::MAX };
+                let interval_ms = limits.write_interval_ms.min(urgent_ms);
+                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + interval_ms);
                 if self.place_first_leaders() {
                     self.phase = Phase::Surveying;
                     return Some(Action::Survey);

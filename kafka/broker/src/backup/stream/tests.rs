@@ -102,6 +102,38 @@ impl Rig {
 }
 
 #[test]
+fn a_request_for_a_restore_point_shortens_the_intervals_for_a_while() {
+    let mut rig = Rig::default();
+    let mut pause_after_write = |end: i64, pending: Option<u64>| {
+        rig.stream.apply_point_request(pending, rig.now_ms);
+        rig.observe(0, log(end));
+        rig.interval();
+        rig.observe(0, log(end + 1));
+        rig.stream.next_deadline() - rig.now_ms
+    };
+    assert_eq!([pause_after_write(1, None), pause_after_write(2, Some(1))], [INTERVAL_MS, URGENT_INTERVAL_MS]);
+    assert_eq!((3..20).map(|end| pause_after_write(end, Some(1))).last(), Some(INTERVAL_MS));
+    assert_eq!([pause_after_write(20, Some(2)), pause_after_write(21, None)], [URGENT_INTERVAL_MS, INTERVAL_MS]);
+
+    assert!(rig.stream.apply_point_request(Some(3), rig.now_ms));
+    assert_eq!(rig.stream.next_deadline(), 0);
+}
+
+#[test]
+fn only_a_stopping_node_writes_the_last_records_of_a_partition_that_it_has_handed_over() {
+    for (is_ending, expected) in [(false, ""), (true, "[0:1 0:2]")] {
+        let mut rig = Rig::default();
+        rig.observe(0, log(1));
+        rig.interval();
+        if is_ending {
+            rig.stream.begin_ending();
+        }
+        assert_eq!(rig.stream.depose(key(0), |_| 3), is_ending);
+        assert_eq!(rig.interval(), expected);
+    }
+}
+
+#[test]
 fn a_shard_writes_one_object_per_interval_and_none_while_it_is_idle() {
     let mut rig = Rig::default();
     rig.observe(0, log(0));

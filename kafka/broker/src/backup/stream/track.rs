@@ -32,6 +32,8 @@ pub(super) struct Track {
     behind_since_ms: Option<u64>,
     /// An earlier high watermark and its time. That becomes `behind_since_ms` once the stream reaches it.
     milestone: Option<(i64, u64)>,
+    /// The leader epoch is over, so `log` is final.
+    is_deposed: bool,
 }
 
 #[derive(Debug)]
@@ -51,7 +53,7 @@ struct Placement {
 
 impl Track {
     pub(super) fn new(partition: RemotePartition, log: LogState) -> Track {
-        Track { partition, log, placement: None, behind_since_ms: None, milestone: None }
+        Track { partition, log, placement: None, behind_since_ms: None, milestone: None, is_deposed: false }
     }
 
     pub(super) fn partition(&self) -> &RemotePartition {
@@ -89,6 +91,23 @@ impl Track {
     /// Whether this is the partition's first leader, and it began with an empty log.
     pub(super) fn is_new(&self) -> bool {
         self.log.leader_epoch == 0 && self.log.epoch_start == 0
+    }
+
+    pub(super) fn is_placed(&self) -> bool {
+        self.placement.is_some()
+    }
+
+    /// The leader epoch has ended with the high watermark `end`. No extent will follow.
+    pub(super) fn depose(&mut self, end: i64) {
+        if !std::mem::replace(&mut self.is_deposed, true) {
+            let high_watermark = self.log.high_watermark.max(end);
+            let log_end = self.log.log_end.max(end);
+            self.log = LogState { high_watermark, log_end, is_uploading: false, ..self.log };
+        }
+    }
+
+    pub(super) fn deposed_end(&self) -> Option<i64> {
+        self.is_deposed.then_some(self.log.high_watermark)
     }
 
     /// Whether [`Track::place`] is due.

@@ -2,10 +2,11 @@
 
 use super::{Plan, Rejection};
 use crate::config::Values;
-use crate::config::backup::ENABLE;
+use crate::config::alter::{Operation, Step};
+use crate::config::backup::{BackupSettings, ENABLE};
 use crate::config::resource::ResourceType;
 use crate::config::value::boolean;
-use crate::metadata::backup::{self, PROBLEM};
+use crate::metadata::backup::{self, PROBLEM, REQUEST_DELAY, REQUESTED, SERVED};
 use crate::metadata::{TopicImage, record};
 use protocol::ErrorCode;
 
@@ -27,6 +28,46 @@ impl Plan {
             self.warn(format!("backup: {text}"));
         }
         self.set_backup(PROBLEM, problem.as_deref());
+    }
+
+    /// Records a request for a restore point. The requester chooses the number, so that it knows which one to wait for.
+    pub(crate) fn request_restore_point(&mut self, steps: &[Step]) -> Result<(), Rejection> {
+        let number = match steps {
+            [step] if step.key == REQUESTED && step.operation == Operation::Set => step.value.parse::<u64>().ok(),
+            _ => None,
+        };
+        let Some(number) = number else {
+            return Err(Rejection::new(ErrorCode::InvalidRequest, "Only the controller changes the backup's state."));
+        };
+
+        if !BackupSettings::resolve(self.image.layers()).is_enabled {
+            let message = format!("The backup is off. Enable it with {ENABLE}=true.");
+            return Err(Rejection::new(ErrorCode::InvalidConfig, message));
+        }
+        if let Some(problem) = self.image.backup_value(PROBLEM).filter(|_| self.image.running_backup().is_none()) {
+            return Err(Rejection::new(ErrorCode::InvalidConfig, format!("The backup is not running: {problem}.")));
+        }
+        let next = self.image.backup_number(REQUESTED).unwrap_or(0_u64) + 1;
+        if number != next {
+            return Err(Rejection::new(ErrorCode::InvalidUpdateVersion, format!("The next request is number {next}.")));
+        }
+        self.set_backup(REQUESTED, Some(&number.to_string()));
+        Ok(())
+    }
+
+    /// A restore point has been written that was begun after the request with this number.
+    pub(crate) fn serve_point_requests(&mut self, number: u64) {
+        if number > self.image.backup_number(SERVED).unwrap_or(0) {
+            self.set_backup(SERVED, Some(&number.to_string()));
+            self.set_backup(REQUEST_DELAY, None);
+        }
+    }
+
+    /// Says what a requested restore point is waiting for, if there is one.
+    pub(crate) fn delay_point_requests(&mut self, delay: &str) {
+        if self.image.pending_point_request().is_some() {
+            self.set_backup(REQUEST_DELAY, Some(&String::from_iter(delay.chars().take(PROBLEM_CHARS_MAX))));
+        }
     }
 
     /// Checks the cluster-wide settings that a request changes.

@@ -98,6 +98,7 @@ impl<S: Storage> Tiering<'_, S> {
         old: Option<&MetadataImage>,
         image: &MetadataImage,
     ) -> BTreeSet<PartitionKey> {
+        self.apply_point_request(image);
         let mut keys = std::mem::take(&mut self.state.awaiting_metadata);
         if old.is_none_or(|old| !image.has_same_broker_configs(old)) {
             let before = std::mem::replace(&mut self.bucket.settings, image.remote_settings());

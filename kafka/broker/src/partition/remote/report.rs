@@ -4,9 +4,11 @@ use super::health::BucketFailure;
 use super::leader::TierSizes;
 use super::{BucketLink, ShardTiering};
 use crate::backup::stream::BackupStream;
+use crate::partition::PartitionKey;
 use crate::partition::table::PartitionTable;
 use crate::store::Storage;
 use protocol::tiers::{PartitionTiers, Scope};
+use std::ops::Range;
 
 const NO_BUCKET: &str = "it has replicas of a tiered topic, but no remote.log.storage.url";
 
@@ -46,6 +48,23 @@ impl<S: Storage> TieringStatus<'_, S> {
         let TierSizes { remote_bytes, set_aside_bytes, pending_bytes } = self.state.leaders.sizes();
         let (failing, backup_lag_ms) = (self.bucket_failure(), self.backup.lag_ms(self.now_ms));
         RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes, backup_lag_ms }
+    }
+
+    /// The acknowledged offsets that are not known to be in the backup, of the partitions that this shard leads, or has
+    /// led until its controlled shutdown.
+    pub(crate) fn backup_gaps(&self) -> impl Iterator<Item = (PartitionKey, Range<i64>)> {
+        self.bucket.replicas.keys().filter_map(|&key| {
+            let partition = self.table.get(&key)?;
+            partition.remote.as_deref().filter(|remote| remote.config().is_backed_up)?;
+            let (offsets, metadata) = (&partition.offsets, &partition.metadata);
+
+            // A single replica soon commits what it has acknowledged with `acks=1`.
+            let end = if metadata.is_replicated() { offsets.high_watermark() } else { offsets.log_end() };
+            let led = partition.status.is_leader().then_some((metadata.leader_epoch().0, end.0));
+            let (leader_epoch, end) = led.or_else(|| self.backup.deposed(key))?;
+            let start = self.backup.backed_up_end(key, leader_epoch).unwrap_or(0).max(offsets.log_start().0);
+            (start < end).then_some((key, start..end))
+        })
     }
 
     /// Why this shard cannot use the bucket, if it cannot.

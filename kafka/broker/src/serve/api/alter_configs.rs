@@ -8,7 +8,7 @@ use crate::controller::bucket_steps::BucketStep;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::controller::restore_steps::{RestorePurpose, RestoreStep};
 use crate::loggers::{LoggerError, Loggers};
-use crate::metadata::{MetadataImage, region, remote_deletion};
+use crate::metadata::{MetadataImage, backup, region, remote_deletion};
 use crate::request::{Disconnect, Request};
 use crate::settings::BrokerSettings;
 use crate::store::Chunk;
@@ -97,6 +97,18 @@ pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode
                 How::Steps(steps) => plan.complete_remote_deletions(&steps),
                 How::Replace(_) => Err(invalid(format!("Node id must not be negative, but it is: {name}"))),
             };
+        }
+        // An operator requests a restore point through this resource, and so does a node that stops.
+        if kind == ResourceType::Broker as i8 && name == backup::RESOURCE && mode == Mode::Incremental {
+            let may = |operation| planning.access.unaudited().may_on_cluster(operation);
+            if !may(acl::Operation::ClusterAction) && !planning.access.may_on_cluster(acl::Operation::Alter) {
+                let message = "Requesting a restore point needs the ALTER permission on the cluster.";
+                return Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message));
+            }
+            let How::Steps(steps) = parse_changes(resource, mode)? else {
+                unreachable!("incremental changes are steps")
+            };
+            return plan.request_restore_point(&steps);
         }
         planning.access.configs(kind, name)?;
 

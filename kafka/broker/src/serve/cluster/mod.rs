@@ -9,12 +9,14 @@ mod forward;
 mod history;
 mod in_process;
 mod isolation;
+mod last_backup;
 mod membership;
 mod remote_deletions;
 mod replicas;
 pub(crate) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{ListOffsetsCall, handle_remote_offsets};
+use crate::backup::last_point::{LastPoint, PointRequest};
 use crate::backup::points::{RestorePoints, SampleCall};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
@@ -79,7 +81,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), LastPoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -102,6 +104,8 @@ pub(crate) struct Cluster<C> {
     pub(super) fetchers: Fetchers,
     pub(super) region: Region,
     restore_points: RestorePoints,
+    /// Present while a stop waits for its restore point.
+    last_point: Option<LastPoint>,
     replica_check: ReplicaCheck,
     /// Partitions are assigned to shards by the map from [`Broker::adopt_shard_map`], instead of by `shard_of`.
     pub(super) has_shard_map: bool,
@@ -133,6 +137,7 @@ impl<C: Chunk> Cluster<C> {
             fetchers: Default::default(),
             region: Default::default(),
             restore_points: Default::default(),
+            last_point: None,
             replica_check: Default::default(),
             has_shard_map: false,
             first_image: None,
@@ -208,7 +213,8 @@ impl<S: Storage> Broker<S> {
 
     /// Whether the shutdown may proceed to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
-        !self.settings.cluster().has_quorum_address() || self.cluster.is_shutdown_complete
+        let is_waiting = self.settings.cluster().has_quorum_address() || self.cluster.last_point.is_some();
+        !is_waiting || self.cluster.is_shutdown_complete
     }
 
     pub(super) fn handle_cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
@@ -226,6 +232,7 @@ impl<S: Storage> Broker<S> {
                 bytes.as_deref(),
             ),
             (ClusterInput::DiskFailed(reason), _) => self.metadata_log_failed(reason),
+            (ClusterInput::Leave, _) if self.image.running_backup().is_some() => self.begin_last_point(),
             (ClusterInput::Leave, _) if may_stop => {}
             (input, Some(membership)) => membership.handle_input(now, input),
             (_, None) => {}
@@ -248,6 +255,7 @@ impl<S: Storage> Broker<S> {
         self.drive_forwards(&mut timer);
         self.drive_history(&mut timer);
         self.drive_remote_deletions(&mut timer);
+        self.drive_last_point(&mut timer);
         self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
         self.drain_partitions();
@@ -337,6 +345,11 @@ impl<S: Storage> Broker<S> {
             }
             Purpose::ShareLag(call) => handle_remote_offsets(self, call, outcome),
             Purpose::Backup(call) => self.with_restore_points(|points, cx| points.handle_response(cx, call, outcome)),
+            Purpose::LastPoint(request) => {
+                if let Some(last_point) = &mut self.cluster.last_point {
+                    last_point.handle_response(request, outcome, self.now.mono_ms);
+                }
+            }
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
         }
     }

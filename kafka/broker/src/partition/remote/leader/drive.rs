@@ -28,7 +28,11 @@ impl<S: Storage> Tiering<'_, S> {
         let old = self.state.leaders.remove(key);
         let Some(partition) = self.replicas.table.get(&key).filter(|partition| partition.status.is_leader()) else {
             self.state.leaders.forget(key);
-            return self.retire_from_backup(key);
+            let (partition, store) = (self.replicas.table.get(&key), &*self.replicas.store);
+            if !self.backup.depose(key, |epoch| partition.map_or(0, |it| it.committed_end_of_epoch(store, epoch))) {
+                self.retire_from_backup(key);
+            }
+            return;
         };
         let Some(remote) = partition.remote.as_deref() else { return };
         let term = partition.remote_term(remote);

@@ -41,6 +41,8 @@ use std::collections::BTreeMap;
 
 /// How often a leader looks at a partition that changes, or that waits for its followers, in milliseconds.
 const RECHECK_MS: u64 = 500;
+/// The same while a restore point is requested, or the node is stopping.
+const URGENT_RECHECK_MS: u64 = 100;
 
 /// The limit on the timers, and on the queued partitions, that one tick handles. Client requests are served between
 /// ticks.
@@ -172,8 +174,26 @@ impl<S: Storage> Tiering<'_, S> {
     /// Discards the state of a partition's uploads and remote retention, because its log was truncated or has failed.
     pub(super) fn reset_leader(&mut self, key: PartitionKey) {
         self.state.leaders.forget(key);
-        self.backup.retire(key, self.replicas.now_ms);
+        // A former leader truncates only uncommitted records, and each of its reads checks that.
+        if self.backup.deposed(key).is_none() {
+            self.backup.retire(key, self.replicas.now_ms);
+        }
         self.wake_leader(key);
+    }
+
+    /// Makes the stream write at once if the image has a new request for a restore point.
+    pub(super) fn apply_point_request(&mut self, image: &MetadataImage) {
+        if self.backup.apply_point_request(image.pending_point_request(), self.replicas.now_ms) {
+            self.state.leaders.next_recheck_ms = 0;
+        }
+    }
+
+    /// The node is stopping, so the stream writes at once. It may be called again.
+    pub(crate) fn end_backup(&mut self) {
+        if self.bucket.settings.backup_id.is_some() {
+            self.backup.begin_ending();
+            self.state.leaders.next_recheck_ms = 0;
+        }
     }
 
     /// Applies the copy quota of the shard's current settings.
@@ -190,7 +210,8 @@ impl<S: Storage> Tiering<'_, S> {
             return;
         }
         if now.mono_ms >= self.state.leaders.next_recheck_ms {
-            self.state.leaders.next_recheck_ms = now.mono_ms + RECHECK_MS;
+            let pause_ms = if self.backup.is_urgent(now.mono_ms) { URGENT_RECHECK_MS } else { RECHECK_MS };
+            self.state.leaders.next_recheck_ms = now.mono_ms + pause_ms;
             while let Some(key) = self.replicas.table.pop_changed(Subscriber::TieringLeaders) {
                 self.wake_leader(key);
             }

@@ -1,0 +1,71 @@
+//! Brings the backup up to date when the node stops: first with a [`LastPoint`], and finally with the shard's stream.
+
+use super::context;
+use crate::backup::last_point::LastPoint;
+use crate::cluster::ClusterInput;
+use crate::controller::CONTROLLER;
+use crate::io::Timer;
+use crate::serve::shard_message::ShardMessage;
+use crate::{Broker, Storage};
+
+/// The partitions that the warning of one shard names.
+const GAPS_LOGGED_MAX: usize = 10;
+
+impl<S: Storage> Broker<S> {
+    /// Whether the backup has all records that this shard has acknowledged, or is off. A shutdown waits for that.
+    #[doc(hidden)]
+    pub fn is_backed_up(&self) -> bool {
+        self.partitions.tiering_status().backup_gaps().next().is_none()
+    }
+
+    /// Logs the records that keep [`Broker::is_backed_up`] false, if there are any.
+    #[doc(hidden)]
+    pub fn log_backup_gaps(&self) {
+        let status = self.partitions.tiering_status();
+        let gaps = Vec::from_iter(status.backup_gaps());
+        if gaps.is_empty() {
+            return;
+        }
+        let named = gaps.iter().take(GAPS_LOGGED_MAX).map(|(key, offsets)| {
+            format!(
+                "{}-{} from offset {} to {}",
+                self.image.topic_name(key.topic),
+                key.index,
+                offsets.start,
+                offsets.end - 1
+            )
+        });
+        let more = (gaps.len() > GAPS_LOGGED_MAX).then(|| format!("and {} more", gaps.len() - GAPS_LOGGED_MAX));
+        let cause = status.stats().failing.map_or("the upload has not finished".to_owned(), |failure| failure.cause);
+        tracing::warn!(
+            "stopping although the backup may lack records: {}. Keep the disks until their next leaders have uploaded them. \
+             Cause: {cause}",
+            Vec::from_iter(named.chain(more)).join(", ")
+        );
+    }
+
+    /// The node has been told to stop, and its backup is running.
+    pub(super) fn begin_last_point(&mut self) {
+        self.partitions.with_tiering(|tiering| tiering.end_backup());
+        let wait = if self.shard == CONTROLLER { LastPoint::requesting } else { LastPoint::passive };
+        self.cluster.last_point.get_or_insert(wait(self.now.mono_ms));
+    }
+
+    /// Begins the controlled shutdown once the wait for the restore point is over.
+    pub(super) fn drive_last_point(&mut self, timer: &mut Timer) {
+        let Some(last_point) = &mut self.cluster.last_point else { return };
+        if !last_point.drive(context!(self), timer) {
+            return;
+        }
+        (self.cluster.last_point, self.cluster.wake_ms) = (None, 0);
+
+        if self.settings.cluster().has_quorum_address() {
+            if let Some(membership) = &mut self.cluster.membership {
+                membership.handle_input(self.now, ClusterInput::<S::Chunk>::Leave);
+            }
+        } else if self.shard == CONTROLLER {
+            self.cluster.leave();
+            self.broadcast(|| ShardMessage::ShutdownAllowed);
+        }
+    }
+}

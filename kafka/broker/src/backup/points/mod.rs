@@ -19,7 +19,8 @@ use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::MetadataImage;
 use crate::metadata::backup::{
-    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS, WINDOW_CLOCK_MS,
+    CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, REQUEST_DELAY, RUNNING, SINCE_MS, TAKEN_MS,
+    WINDOW_CLOCK_MS,
 };
 use crate::partition::remote::Outgoing;
 use sampler::{Sample, Sampler};
@@ -92,6 +93,7 @@ struct Point {
     positions: Vec<LogPosition>,
     round: Option<u64>,
     shortfall: Option<String>,
+    request: Option<u64>,
 }
 
 impl RestorePoints {
@@ -186,6 +188,7 @@ impl RestorePoints {
             Err(failure) => {
                 term.running.iter_mut().for_each(|running| running.written = None);
                 term.due_ms = cx.now.mono_ms + settings.interval_ms.min(RETRY_MS_MAX);
+                delay_requests(cx, &format!("the controller cannot write the restore point: {failure}"));
                 // A brief outage is no problem, and a conflict is explained by the next attempt.
                 if failure != Failure::Conflict && (is_stale(cx, settings) || matches!(failure, Failure::Refused(_))) {
                     let problem = format!("the controller cannot write the restore point: {failure}");
@@ -203,6 +206,8 @@ impl RestorePoints {
             let elapsed_ms = started_ms.saturating_sub(std::mem::replace(&mut running.sampled_ms, started_ms));
             running.next = Some(Point::of(cx, settings, sample, &running.previous, elapsed_ms));
             term.due_ms = 0;
+        } else if let Some(delay) = running.sampler.delay() {
+            delay_requests(cx, delay);
         }
     }
 
@@ -275,6 +280,7 @@ impl Running {
             plan.set_backup(PURGED_MS, Some(&point.window.start_ms.to_string()));
             plan.set_backup(WINDOW_CLOCK_MS, Some(&point.window.clock_ms.to_string()));
             plan.set_backup_problem(point.shortfall.as_deref());
+            plan.serve_point_requests(point.request.unwrap_or(0));
         });
         self.round = point.round.unwrap_or(self.round);
         self.previous = Arc::clone(&point.checkpoint);
@@ -295,6 +301,7 @@ impl Point {
             positions: sample.positions,
             round: sample.round,
             shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),
+            request: sample.request,
         }
     }
 }
@@ -407,6 +414,13 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
         plan.set_backup(PHASE, phase);
         plan.set_backup_problem(Some(&problem));
     });
+}
+
+/// Tells those who have requested a restore point what it is waiting for.
+fn delay_requests(cx: &mut Context<'_>, delay: &str) {
+    if cx.image.pending_point_request().is_some() && cx.image.backup_value(REQUEST_DELAY) != Some(delay) {
+        change(cx, |plan| plan.delay_point_requests(delay));
+    }
 }
 
 fn is_stale(cx: &Context<'_>, settings: BackupSettings) -> bool {

@@ -156,12 +156,26 @@ groups:
         annotations:
           summary: "The bucket is failing, and a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           action: "Fix the cause that `ringlog cluster status` names, add space, or throttle the producers. A full disk refuses them."
+      - alert: RinglogBucketDamaged
+        expr: ringlog_remote_damaged_objects > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found {{ $value }} missing or corrupt objects that it has not replaced."
+          action: "`ringlog cluster status` and the node's log name them. Restore them, and check that no lifecycle rule deletes objects."
+      - alert: RinglogBackupEnded
+        expr: count by (job) (last_over_time(ringlog_backup_failing[6h])) unless count by (job) (ringlog_backup_failing)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No node reports the backup any more."
+          action: "Unless you have disabled it, check remote.log.backup.enable on every controller."
       - alert: RinglogBackupFailing
         expr: min by (job) (ringlog_backup_failing) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The backup has had no recent, complete restore point for five minutes."
+          summary: "The backup has had no recent, complete restore point for five minutes, or the nodes' backup settings differ."
           action: "`ringlog cluster status` names the cause and the age of the restore point. A restore would lose what is newer."
       - alert: RinglogSlowProduce
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ringlog_request_duration_seconds_bucket{api="Produce"}[5m]))) > 0.25

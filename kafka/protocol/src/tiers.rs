@@ -72,6 +72,10 @@ pub struct Report {
     pub pending_upload_bytes: u64,
     /// The size of the extents that unclean leader elections have left outside their logs.
     pub set_aside_bytes: u64,
+    /// How many objects the audit has found missing or corrupt.
+    pub damaged_objects: u64,
+    /// What is wrong with one of them.
+    pub damage: Option<String>,
     /// When the first log directory will refuse producers, at its recent growth rate; `None` if none grows.
     pub disk_full_in_ms: Option<u64>,
     /// The tiered partitions in the request's scope.
@@ -146,6 +150,8 @@ impl Report {
         self.pending_upload_bytes = self.pending_upload_bytes.saturating_add(other.pending_upload_bytes);
         self.set_aside_bytes = self.set_aside_bytes.saturating_add(other.set_aside_bytes);
         self.disk_full_in_ms = self.disk_full_in_ms.into_iter().chain(other.disk_full_in_ms).min();
+        self.damaged_objects = self.damaged_objects.saturating_add(other.damaged_objects);
+        self.damage = self.damage.take().or(other.damage);
         self.partitions.extend(other.partitions);
         self.backup = self.backup.take().or(other.backup);
         self.directory = self.directory.take().or(other.directory);
@@ -162,6 +168,8 @@ impl Report {
         ];
         lines.extend(self.disk_full_in_ms.map(|ms| format!("full-in {ms}")));
         lines.extend(self.outage.as_ref().map(|outage| format!("outage {} {}", outage.duration_ms, outage.cause)));
+        lines.extend((self.damaged_objects > 0).then(|| format!("damaged {}", self.damaged_objects)));
+        lines.extend(self.damage.as_ref().map(|cause| format!("damage {cause}")));
         lines.extend(self.backup.as_ref().map(BackupStatus::encode));
         lines.extend(self.directory.as_ref().map(|directory| format!("directory {directory}")));
         lines.extend((self.tiered_partition_count > 0).then(|| format!("tiered {}", self.tiered_partition_count)));
@@ -183,6 +191,8 @@ impl Report {
                     let fields = rest.split_once(' ');
                     report.outage = fields.and_then(|(ms, cause)| Some(Outage::new(ms.parse().ok()?, cause)));
                 }
+                "damaged" => report.damaged_objects = rest.parse().unwrap_or(0),
+                "damage" => report.damage = Some(rest.to_owned()),
                 "backup" => report.backup = BackupStatus::decode(rest),
                 "directory" => report.directory = Some(rest.to_owned()),
                 "tiered" => report.tiered_partition_count = rest.parse().unwrap_or(0),
@@ -260,6 +270,8 @@ mod tests {
             remote_bytes: 10,
             pending_upload_bytes: 20,
             set_aside_bytes: 30,
+            damaged_objects: 2,
+            damage: Some(cause.to_owned()),
             disk_full_in_ms,
             partitions: vec![PartitionTiers { tiered_end: None, ..partition.clone() }, partition],
             backup: Some(BackupStatus {

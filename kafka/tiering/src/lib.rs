@@ -3,6 +3,7 @@
 //! The crate has no I/O, clock or threads of its own. Its host supplies a [`bucket::Bucket`] and a [`clock::Clock`],
 //! so the simulator runs the same code as the node. `README.md` explains the design.
 
+pub mod audit;
 pub mod backup;
 pub mod bucket;
 pub mod clock;

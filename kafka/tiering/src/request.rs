@@ -141,7 +141,7 @@ pub enum Operation {
         /// The time, in milliseconds since the Unix epoch.
         now_ms: i64,
         /// It begins at the manifest's log start offset, or where the previous rewrite ended. So a tombstone never leaves the
-        /// bucket before the records that it deletes.
+        /// bucket before the records that it deletes. In a log without compaction, it may begin with any extent.
         extent: NewExtent,
     },
     /// Finds the log start offset that retention calls for, and changes nothing. Returns [`Response::LogStart`].

@@ -1,6 +1,7 @@
 //! The requests that came after release 0.4, whose [`Request`](crate::request::Request) cannot grow. They have the same
 //! guarantee: exactly one result, in bounded time.
 
+use crate::audit::{Audit, Audited};
 use crate::backup::{Operation, Writer};
 use crate::history::{Renewal, Verdict};
 use crate::past::Window;
@@ -11,6 +12,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Task {
+    /// Returns [`Reply::Audited`].
+    Audit(Audit),
     /// Returns [`Reply::History`].
     RenewHistory(Renewal),
     /// As [`Request::RestorePoint`](crate::request::Request::RestorePoint), but earlier restore points stay. Returns
@@ -45,6 +48,8 @@ pub enum Task {
 pub enum Reply {
     /// That of the equivalent request.
     Response(Response),
+    /// What an audit has found.
+    Audited(Audited),
     /// Whose history the bucket has.
     History(Verdict),
     /// What is left of the journal.

@@ -40,6 +40,9 @@ pub(super) fn families(counters: Option<&Counters>, readings: &Readings, out: &m
         out.family(name, Gauge, help).series(&[], value(&report));
     }
 
+    out.family("ringlog_remote_damaged_objects", Gauge, "Objects that the audit has found missing or corrupt.")
+        .series(&[], report.damaged_objects);
+
     // An outage that has just begun must not read as none.
     let failing_ms = report.outage.as_ref().map_or(0, |outage| outage.duration_ms.max(1));
     out.family("ringlog_remote_failing_seconds", Gauge, "How long requests to the bucket have been failing, or 0.")
@@ -58,9 +61,10 @@ pub(super) fn problems(readings: &Readings) -> Vec<((bool, String), Subject)> {
     let report = node_report(readings);
     let outage = tiers::describe_outage(&report).map(|text| ((true, format!("this node {text}")), Subject::Log));
     let set_aside = tiers::describe_set_aside(&report).map(|text| ((false, format!("this node {text}")), Subject::Log));
+    let damage = tiers::describe_damage(&report).map(|text| ((false, format!("this node {text}")), Subject::Log));
     let backup = report.backup.as_ref().filter(|backup| tiers::is_backup_failing(backup));
     let backup = backup.map(|backup| ((false, tiers::describe_backup(backup)), Subject::Log));
-    outage.into_iter().chain(set_aside).chain(backup).collect()
+    outage.into_iter().chain(set_aside).chain(damage).chain(backup).collect()
 }
 
 fn node_report(readings: &Readings) -> Report {

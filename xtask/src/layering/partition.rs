@@ -13,6 +13,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("Tiering", "partition/remote/"),
     ("BackupWriter", "partition/backup.rs"),
     ("RestorePoints", "backup/"),
+    ("Audits", "partition/audit/"),
     ("Repairs", "partition/repair/"),
     ("Regions", "partition/region/"),
 ];

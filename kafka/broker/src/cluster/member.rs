@@ -14,6 +14,7 @@ use crate::controller::history::History;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
 use crate::log_dirs::LogDir;
+use crate::metadata::backup_settings::{self, WRONG_PASSWORD};
 use crate::metadata::{MetadataImage, features};
 use crate::settings::{BrokerSettings, ClusterSettings};
 use protocol::messages::{
@@ -54,6 +55,8 @@ pub(crate) struct Member {
     duplicate: Option<(u64, bool)>,
     /// The start and the deadline of a controlled shutdown.
     leaving: Option<(u64, u64)>,
+    /// The controller registers with [`WRONG_PASSWORD`].
+    pub(crate) has_wrong_backup_password: bool,
 }
 
 impl Member {
@@ -148,8 +151,13 @@ impl Member {
                 security_protocol: settings.security.protocol(&listener.name) as i16,
             }
         });
-        let features = features::registered_by_broker(&settings.statics).map(|(name, min, max)| {
-            broker_registration::Feature { name: name.into(), min_supported_version: min, max_supported_version: max }
+        let features =
+            features::registered_by_broker(&settings.statics).map(|(name, min, max)| (name.to_owned(), min, max));
+        let features = features.chain(backup_settings::features(&settings.statics).map(|name| (name, 0, 1)));
+        let features = features.map(|(name, min, max)| broker_registration::Feature {
+            name: name.into(),
+            min_supported_version: min,
+            max_supported_version: max,
         });
         let request = BrokerRegistrationRequest {
             broker_id,
@@ -347,8 +355,10 @@ impl Member {
     pub(crate) fn controller_registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Option<Call> {
         let settings = image.settings();
         let controller_id = cluster.controller.as_ref().map(|_| settings.node_id)?;
-        let is_known =
-            image.members().controllers.get(&controller_id).is_some_and(|own| own.incarnation_id == self.incarnation);
+        let is_known = image.members().controllers.get(&controller_id).is_some_and(|own| {
+            own.incarnation_id == self.incarnation
+                && own.features.iter().any(|it| it.name == WRONG_PASSWORD) == self.has_wrong_backup_password
+        });
         if is_known || image.metadata_version() < features::CONTROLLERS_SINCE {
             return None;
         }
@@ -358,7 +368,11 @@ impl Member {
             port: listener.advertised.port,
             security_protocol: settings.security.protocol(name) as i16,
         });
-        let features = features::registered().map(|(name, min, max)| controller_registration::Feature {
+        let backup = backup_settings::features(&settings.statics)
+            .chain(self.has_wrong_backup_password.then(|| WRONG_PASSWORD.to_owned()))
+            .map(|name| (name, 0, 1));
+        let features = features::registered().map(|(name, min, max)| (name.to_owned(), min, max)).chain(backup);
+        let features = features.map(|(name, min, max)| controller_registration::Feature {
             name: name.into(),
             min_supported_version: min,
             max_supported_version: max,

@@ -3,11 +3,11 @@
 
 use super::broker;
 use super::layers::{Layers, Source, Values};
-use super::value::boolean;
 
 pub(crate) const ENABLE: &str = "remote.log.backup.enable";
 pub(crate) const PASSWORD: &str = "remote.log.backup.password";
-const INTERVAL_MS: &str = "remote.log.backup.interval.ms";
+pub(crate) const OLD_PASSWORD: &str = "remote.log.backup.old.password";
+pub(crate) const INTERVAL_MS: &str = "remote.log.backup.interval.ms";
 const DELETED_RETENTION_MS: &str = "remote.log.backup.deleted.retention.ms";
 
 /// Time for an election, or for a slow upload.
@@ -24,7 +24,6 @@ const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BackupSettings {
-    pub(crate) is_enabled: bool,
     pub(crate) interval_ms: u64,
     /// The window: how long deleted records and topics stay restorable.
     pub(crate) deleted_retention_ms: u64,
@@ -33,11 +32,7 @@ pub(crate) struct BackupSettings {
 impl BackupSettings {
     pub(crate) fn resolve(layers: Layers<'_>) -> Self {
         let number = |key: &'static str| -> u64 { layers.broker_parsed(key).unwrap_or_else(|| broker::default(key)) };
-        Self {
-            is_enabled: layers.broker_value(ENABLE).is_some_and(|(value, _)| boolean(value.trim()) == Some(true)),
-            interval_ms: number(INTERVAL_MS).max(1),
-            deleted_retention_ms: number(DELETED_RETENTION_MS),
-        }
+        Self { interval_ms: number(INTERVAL_MS).max(1), deleted_retention_ms: number(DELETED_RETENTION_MS) }
     }
 
     /// A restore point waits up to an interval for its records, and is replaced up to an interval later.
@@ -63,6 +58,11 @@ pub(crate) fn stream_interval_ms(layers: Layers<'_>, shard_count: usize, partiti
 /// The password in a node's static settings.
 pub(crate) fn password(statics: &Values) -> Option<&str> {
     statics.get(PASSWORD).map(|password| password.trim()).filter(|password| !password.is_empty())
+}
+
+/// The password that [`password`] replaces.
+pub(crate) fn old_password(statics: &Values) -> Option<&str> {
+    statics.get(OLD_PASSWORD).map(|password| password.trim()).filter(|password| !password.is_empty())
 }
 
 #[cfg(test)]

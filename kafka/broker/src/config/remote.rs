@@ -121,6 +121,8 @@ pub(crate) struct RemoteSettings {
     pub(crate) window_ms: u64,
     /// Present during a purge of the backup. It differs for each.
     pub(crate) purging_since_ms: Option<i64>,
+    /// `remote.log.audit.interval.ms`.
+    pub(crate) audit_interval_ms: u64,
 }
 
 impl RemoteSettings {
@@ -139,6 +141,7 @@ impl RemoteSettings {
             copy_bytes_per_s: rate("remote.log.manager.copy.max.bytes.per.second"),
             fetch_bytes_per_s: rate("remote.log.manager.fetch.max.bytes.per.second"),
             follower_starts_at_tiered_end: tail_only.is_some_and(|(value, _)| is_true(&value)),
+            audit_interval_ms: number("remote.log.audit.interval.ms"),
             backup_id: None,
             backup_interval_ms: backup.interval_ms,
             window_ms: backup.deleted_retention_ms,

@@ -117,6 +117,15 @@ impl Membership {
         }
     }
 
+    /// Makes the controller register again if this has changed, so that all nodes can report it. Returns whether it has.
+    pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
+        let has_changed = std::mem::replace(&mut self.member.has_wrong_backup_password, is_wrong) != is_wrong;
+        if has_changed {
+            self.register_ms = Some(0);
+        }
+        has_changed
+    }
+
     /// The image to publish to the shards, if there is a new one. The error says why the node cannot go on.
     pub(crate) fn poll_image(
         &mut self,

@@ -88,14 +88,18 @@ impl MetadataImage {
         Some(u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0))
     }
 
-    /// `None` unless the backup is enabled, or a restore has claimed it.
+    /// `None` unless the backup is enabled, a restore has claimed it, or the voters disagree on whether to enable it.
     pub(crate) fn backup_status(&self, now_ms: i64) -> Option<BackupStatus> {
-        let age_ms = self.backup_age_ms(now_ms)?;
+        let conflict = self.backup_settings_conflict();
+        let age_ms = self.backup_age_ms(now_ms).or(conflict.as_ref().map(|_| 0))?;
         let mut status = BackupStatus::default();
         status.has_restore_point = self.backup_value(TAKEN_MS).is_some();
         status.age_ms = age_ms;
         status.is_stale = BackupSettings::resolve(self.layers()).is_stale(age_ms);
-        status.problem = self.backup_value(PROBLEM).map(str::to_owned);
+        status.problem = match (self.backup_value(PROBLEM), conflict) {
+            (Some(problem), Some(conflict)) if problem != conflict => Some(format!("{problem}; {conflict}")),
+            (problem, conflict) => problem.map(str::to_owned).or(conflict),
+        };
         Some(status)
     }
 

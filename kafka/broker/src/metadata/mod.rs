@@ -6,6 +6,7 @@
 //! follows images `serve`'s.
 
 pub(crate) mod backup;
+pub(crate) mod backup_settings;
 pub mod batches;
 pub(crate) mod clock;
 mod coordinated;

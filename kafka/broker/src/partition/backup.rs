@@ -9,6 +9,7 @@ use crate::partition::remote::leader::{TieringLeaders, extent_age_ms};
 use crate::partition::remote::{BucketLink, RemoteCall, response};
 use crate::partition::replay::concat_chunks;
 use crate::partition::replica::Partition;
+use crate::partition::replica::status::Health;
 use crate::partition::replicas::Replicas;
 use crate::store::{ReadFault, ReadRange, Storage};
 use protocol::ErrorCode;
@@ -45,6 +46,16 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         let partition = self.replicas.led_partition(&key, current_epoch)?;
         let known = self.stream.backed_up_end(key, partition.metadata.leader_epoch().0);
         known.or((partition.offsets.high_watermark() == Offset(0)).then_some(0)).ok_or(ErrorCode::OffsetNotAvailable)
+    }
+
+    /// Whether the backup of a partition may be unable to advance until it is repaired.
+    pub(super) fn is_damaged(&self, key: PartitionKey, current_epoch: i32) -> bool {
+        let partition = self.replicas.led_partition(&key, current_epoch);
+        partition.is_ok_and(|it| {
+            it.status.health() != Health::Healthy
+                || self.replicas.store.damaged_offsets(it.log).is_some_and(|ranges| !ranges.is_empty())
+                || self.uploads.has_unusable_manifest(key)
+        })
     }
 
     pub(super) fn drive(&mut self, now: Now) {

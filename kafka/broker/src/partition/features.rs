@@ -10,10 +10,11 @@
 //!        └────────── FollowUp, after the call ──────────┘
 //! ```
 
+use super::audit::{Audits, ShardAudits};
 use super::backup::BackupWriter;
 use super::region::{Regions, ShardRegion};
 use super::remote::read::{RemoteReads, TierReads};
-use super::remote::{BucketLink, RemoteCall, ShardTiering, Tiering, TieringStatus, response};
+use super::remote::{BucketLink, RemoteCall, ShardTiering, Tiering, TieringStatus, audited, response};
 use super::repair::{RepairFetch, RepairStatus, Repairs, ShardRepairs};
 use super::replicas::{Change, FollowUp, Queues, Replicas};
 use super::table::PartitionTable;
@@ -31,6 +32,7 @@ pub(super) struct Features<C> {
     tiering: ShardTiering,
     reads: RemoteReads<C>,
     backup: BackupStream,
+    audits: ShardAudits,
     repairs: ShardRepairs,
     region: ShardRegion,
 }
@@ -38,14 +40,14 @@ pub(super) struct Features<C> {
 impl<C> Features<C> {
     pub(super) fn new() -> Self {
         let (tiering, backup, repairs, region) = Default::default();
-        Features { tiering, reads: RemoteReads::new(), backup, repairs, region }
+        Features { tiering, reads: RemoteReads::new(), backup, audits: ShardAudits::default(), repairs, region }
     }
 
     /// When [`Partitions::drive_remote`] is due, in monotonic milliseconds.
     #[inline]
     pub(super) fn next_remote_deadline(&self, bucket: &BucketLink, table: &PartitionTable<C>, now: Now) -> u64 {
         let write_ms = self.tiering.next_deadline(bucket, table).min(self.backup.next_deadline());
-        let write_ms = write_ms.min(bucket.next_denial_ms());
+        let write_ms = write_ms.min(bucket.next_denial_ms()).min(self.audits.next_deadline(bucket));
         write_ms.max(now.mono_ms).min(self.reads.next_deadline())
     }
 
@@ -95,6 +97,7 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn report(&mut self, key: PartitionKey, change: Change<'_>) {
         self.with_tiering(|tiering| tiering.handle(key, change));
         self.with_tier_reads(|reads| reads.handle(key, change));
+        self.with_audits(|audits| audits.handle(key, change));
         self.with_repairs(|repairs| repairs.handle(key, change));
         self.with_regions(|regions| regions.handle(key, change));
     }
@@ -127,6 +130,13 @@ impl<S: Storage> Partitions<S> {
         result
     }
 
+    fn with_audits<R>(&mut self, call: impl FnOnce(&mut Audits<'_, S>) -> R) -> R {
+        let Features { audits, backup, .. } = &mut self.features;
+        let result = call(&mut Audits::new(audits, &mut self.bucket, backup, replicas!(self)));
+        self.run_follow_ups();
+        result
+    }
+
     pub(crate) fn with_repairs<R>(&mut self, call: impl FnOnce(&mut Repairs<'_, S>) -> R) -> R {
         let result = call(&mut Repairs::new(&mut self.features.repairs, replicas!(self)));
         self.run_follow_ups();
@@ -141,7 +151,8 @@ impl<S: Storage> Partitions<S> {
 
     pub(crate) fn tiering_status(&self) -> TieringStatus<'_, S> {
         let Partitions { features, bucket, table, store, now_ms, .. } = self;
-        TieringStatus { state: &features.tiering, backup: &features.backup, bucket, table, store, now_ms: *now_ms }
+        let Features { tiering, backup, audits, .. } = features;
+        TieringStatus { state: tiering, backup, audits, bucket, table, store, now_ms: *now_ms }
     }
 
     pub(crate) fn repair_status(&self) -> RepairStatus<'_, S> {
@@ -154,6 +165,7 @@ impl<S: Storage> Partitions<S> {
         self.with_tier_reads(|reads| reads.drive());
         self.with_tiering(|tiering| tiering.drive(now));
         self.with_backup(|backup| backup.drive(now));
+        self.with_audits(|audits| audits.drive(now));
     }
 
     /// Passes a result of the tiering service to the sender of its request.
@@ -169,6 +181,8 @@ impl<S: Storage> Partitions<S> {
                 self.with_tier_reads(|reads| reads.send_lookups());
             }
             RemoteCall::Backup(call) => self.with_backup(|backup| backup.handle_result(now, call, result)),
+            RemoteCall::Audit(step) => self.with_audits(|audits| audits.handle_result(step, audited(result))),
+            RemoteCall::PointAudit => self.bucket.point_audit = Some(audited(result)),
             RemoteCall::DeleteTopic => self.bucket.topic_deletion = Some(result.map(drop)),
             RemoteCall::RestorePoint => self.bucket.restore_point = Some(response(result)),
             RemoteCall::History => self.bucket.renewal = Some(result),

@@ -30,6 +30,9 @@ pub(crate) const FROZEN_END: i64 = -7_000;
 /// Ringlog's sentinel for backup: the offset below which every record is either deleted or in remote storage.
 pub(crate) const BACKED_UP_END: i64 = -7_001;
 
+/// The timestamp in a response to [`BACKED_UP_END`] if the partition is damaged. Its offset is then 0 if it is unknown.
+pub(crate) const BACKUP_IS_DAMAGED: i64 = -7_001;
+
 /// The replica id of a debugging tool, which may query any replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
@@ -43,7 +46,13 @@ impl<S: Storage> Partitions<S> {
     pub(super) fn list_offsets(&mut self, reply_to: ReplyTo, key: PartitionKey, params: &ListOffsetsParams) {
         if params.timestamp == BACKED_UP_END {
             let result = self.with_backup(|backup| backup.backed_up_end(key, params.current_epoch));
-            let result = result.map(|offset| TimestampAndOffset { offset, ..TimestampAndOffset::NONE });
+            let result = if self.with_backup(|backup| backup.is_damaged(key, params.current_epoch)) {
+                Ok((result.unwrap_or(0), BACKUP_IS_DAMAGED))
+            } else {
+                result.map(|offset| (offset, TimestampAndOffset::NONE.timestamp))
+            };
+            let result =
+                result.map(|(offset, timestamp)| TimestampAndOffset { offset, timestamp, ..TimestampAndOffset::NONE });
             return self.respond(reply_to, PartitionResponse::ListOffsets(result));
         }
 

@@ -47,6 +47,7 @@ mod replica;
 mod replicas;
 mod table;
 
+mod audit;
 mod backup;
 mod delete_records;
 pub(crate) mod fetch;

@@ -54,6 +54,8 @@ pub(super) enum Change<'a> {
     LeaderStartsAt(Offset),
     /// Its local log is verified, and a reassignment waits for the same of its remote tier.
     VerifiedLocally,
+    /// The audit has found one of its objects missing or corrupt.
+    BucketLost(BucketLoss),
     /// It is an observer, and has applied this response of the other region to its log.
     SourceResponded(&'a PartitionData<'a>),
     /// Its log has this health, and is about to be set aside for a new copy.
@@ -62,6 +64,18 @@ pub(super) enum Change<'a> {
     Closed {
         remote_id: Option<&'a RemotePartition>,
     },
+}
+
+/// An object that a leader may be able to replace.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BucketLoss {
+    Manifest,
+    Extent {
+        start: i64,
+        end: i64,
+    },
+    /// It had records above the tiered end.
+    Journal,
 }
 
 /// Work that may involve any feature, so the core does it once the current one has returned.

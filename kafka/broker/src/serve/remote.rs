@@ -61,6 +61,9 @@ impl<S: Storage> Broker<S> {
         if let Some(result) = self.partitions.bucket.topic_deletion.take() {
             self.handle_remote_deletion(result);
         }
+        if let Some(audited) = self.partitions.bucket.point_audit.take() {
+            self.handle_point_audit(audited);
+        }
         if let Some(result) = self.partitions.bucket.restore_point.take() {
             self.handle_restore_point_result(result);
         }

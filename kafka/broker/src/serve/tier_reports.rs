@@ -24,6 +24,7 @@ impl<S: Storage> Broker<S> {
         report.remote_bytes = stats.remote_bytes;
         report.pending_upload_bytes = stats.pending_upload_bytes;
         report.set_aside_bytes = stats.set_aside_bytes;
+        (report.damaged_objects, report.damage) = (stats.damaged_objects, stats.damage);
         report.disk_full_in_ms = self.cluster.disk_full_in_ms();
         report.directory = self.image.bucket_directory().map(str::to_owned);
         report.backup = self.image.backup_status(self.now.wall_ms);
@@ -53,7 +54,7 @@ impl<S: Storage> Broker<S> {
         // An empty report spares the tool a request to each other shard.
         let has_bucket = self.partitions.bucket.settings.has_bucket;
         if !has_bucket
-            && self.image.backup_age_ms(self.now.wall_ms).is_none()
+            && self.image.backup_status(self.now.wall_ms).is_none()
             && !self.image.topics().any(|topic| is_tiered(&topic.overrides))
         {
             return Ok(Report::default());

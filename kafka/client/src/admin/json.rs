@@ -63,6 +63,7 @@ fn node_tiers(report: &Report) -> Value {
     json!({
         "outage": outage, "remote_bytes": report.remote_bytes, "pending_upload_bytes": report.pending_upload_bytes,
         "set_aside_bytes": report.set_aside_bytes, "disk_full_in_ms": report.disk_full_in_ms,
+        "damaged_objects": report.damaged_objects,
     })
 }
 

@@ -55,6 +55,16 @@ pub fn describe_set_aside(report: &Report) -> Option<String> {
     })
 }
 
+/// What to say of a node whose audit has found missing or corrupt objects, after its name.
+pub fn describe_damage(report: &Report) -> Option<String> {
+    let count = Some(report.damaged_objects).filter(|count| *count > 0)?;
+    Some(format!(
+        "has found missing or corrupt objects in the bucket ({count}), such as for {}. Leaders upload again what they still \
+         have. Restore the others, and check that no lifecycle rule deletes objects",
+        escaped(report.damage.as_deref().unwrap_or("a partition"))
+    ))
+}
+
 /// The age of the restore point and what is wrong, as a sentence.
 pub fn describe_backup(backup: &BackupStatus) -> String {
     let age = duration(backup.age_ms / 1_000);

@@ -1,5 +1,6 @@
 //! The service that carries out requests against a bucket. Each module adds one job to `Inner`.
 
+mod audit;
 mod cache;
 mod calls;
 mod claim;
@@ -152,6 +153,7 @@ impl Service {
     pub fn handle_task(&self, task: Task) -> LocalBoxFuture<'static, Result<Reply, Failure>> {
         let inner = Rc::clone(&self.0);
         match task {
+            Task::Audit(audit) => Box::pin(async move { Service(inner).audit(audit).await.map(Reply::Audited) }),
             Task::RenewHistory(renewal) => {
                 Box::pin(async move { inner.renew_history(&renewal).await.map(Reply::History) })
             }

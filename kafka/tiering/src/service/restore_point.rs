@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// It is outside the clusters' directories, so that a restore finds all backups without listing their records.
 const BACKUPS: &str = "backups/";
 
-const WRONG_PASSWORD: &str = "the backup's metadata cannot be decrypted: the password differs from the \
+pub(super) const WRONG_PASSWORD: &str = "the backup's metadata cannot be decrypted: the password differs from the \
                               remote.log.backup.password that the old cluster's active controller had";
 
 impl Service {

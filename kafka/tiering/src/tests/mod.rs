@@ -1,5 +1,6 @@
 //! Tests of the service through its requests, against a bucket with scripted faults and in virtual time.
 
+mod audit;
 mod contracts;
 mod formats;
 mod journal;

@@ -51,6 +51,8 @@ remote.log.storage.credentials.file=/mnt/bucket/credentials.json
 {{- end }}
 {{- if (.Values.backup).enabled }}
 remote.log.backup.enable=true
+{{- else }}
+remote.log.backup.enable=false
 {{- end }}
 {{- end }}
 

@@ -4,13 +4,13 @@ use super::Context;
 use crate::cluster::links::{Call, Channel, IN_PROCESS, Outcome};
 use crate::io::LeaderEpoch;
 use crate::metadata::MetadataImage;
-use crate::partition::list_offsets::{BACKED_UP_END, EARLIEST, LATEST};
+use crate::partition::list_offsets::{BACKED_UP_END, BACKUP_IS_DAMAGED, EARLIEST, LATEST};
 use crate::region::error_name;
 use crate::region::sample::{list_ends, listed_offsets};
 use crate::{Chunk, PartitionKey};
 use protocol::ErrorCode;
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type Offsets = BTreeMap<PartitionKey, i64>;
 
@@ -49,6 +49,10 @@ pub(super) struct Calls {
     run: u64,
     outstanding: usize,
     listed: Offsets,
+    /// The partitions whose last backed-up end was marked with [`BACKUP_IS_DAMAGED`].
+    damaged: BTreeSet<PartitionKey>,
+    /// The partitions whose leader has last reported that it cannot load their log.
+    unloaded: BTreeSet<PartitionKey>,
     /// The last error that retrying does not fix.
     refusal: Option<String>,
 }
@@ -82,6 +86,9 @@ impl Calls {
 
     /// Asks the leaders of the wanted partitions. [`Calls::take_listed`] then has the offsets of those that responded.
     pub(super) fn list(&mut self, cx: &mut Context<'_>, listing: Listing, is_wanted: &dyn Fn(PartitionKey) -> bool) {
+        if matches!(listing, Listing::BackedUpEnd) {
+            self.damaged.retain(|key| !is_wanted(*key) && cx.image.partition(*key).is_some());
+        }
         for (leader, partitions) in by_leader(cx.image, is_wanted) {
             let call = match listing {
                 Listing::LogStart => cx.list_call(&partitions, EARLIEST),
@@ -100,6 +107,15 @@ impl Calls {
         std::mem::take(&mut self.listed)
     }
 
+    pub(super) fn damaged(&self) -> &BTreeSet<PartitionKey> {
+        &self.damaged
+    }
+
+    /// A partition that its leader cannot load is as unavailable as one without a leader.
+    pub(super) fn is_offline(&self, key: PartitionKey, leader: i32) -> bool {
+        leader < 0 || self.unloaded.contains(&key)
+    }
+
     pub(super) fn take_refusal(&mut self) -> Option<String> {
         self.refusal.take()
     }
@@ -113,7 +129,19 @@ impl Calls {
         let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
         self.listed.extend(listed_offsets(&response, &|name| image.topic(name).map(|topic| topic.id)));
         for topic in &response.topics {
-            topic.partitions.iter().for_each(|it| self.note_error("topic", &topic.name, it.error_code));
+            let id = image.topic(&topic.name).map(|topic| topic.id);
+            for partition in &topic.partitions {
+                self.note_error("topic", &topic.name, partition.error_code);
+                let Some(key) = id.map(|topic| PartitionKey { topic, index: partition.partition_index }) else {
+                    continue;
+                };
+                if partition.error_code == ErrorCode::KafkaStorageError as i16 {
+                    self.unloaded.insert(key);
+                } else {
+                    self.unloaded.remove(&key);
+                }
+                self.damaged.extend((partition.timestamp == BACKUP_IS_DAMAGED).then_some(key));
+            }
         }
     }
 

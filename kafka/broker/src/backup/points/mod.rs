@@ -2,8 +2,10 @@
 //! checkpoints, [`contents`] turns them into restore points, and this module writes those and keeps the
 //! [backup's state](crate::metadata::backup). `kafka/tiering/BACKUP.md` explains the design.
 
+mod audit;
 mod calls;
 mod contents;
+mod damaged;
 mod groups;
 mod sampler;
 
@@ -20,9 +22,12 @@ use crate::metadata::MetadataImage;
 use crate::metadata::backup::{
     CLAIMED, HAS_OBJECTS, ID, PHASE, PROBLEM, PURGED_MS, PURGING_SINCE_MS, RUNNING, SINCE_MS, TAKEN_MS,
 };
+use crate::metadata::backup_settings::wrong_password;
 use crate::partition::remote::Outgoing;
+use audit::PointAudit;
 use sampler::{Sample, Sampler};
 use std::sync::Arc;
+use tiering::audit::{Audit, PointState};
 use tiering::backup::{self as bucket, Checkpoint, Denial, NewPoint, Operation, Snapshot, Writer};
 use tiering::past::{LogPosition, Window};
 use tiering::request::{Failure, Request, Response};
@@ -53,8 +58,8 @@ pub(crate) struct RestorePoints {
     outbox: Option<Outgoing>,
     /// Parsed once per image.
     settings: Option<BackupSettings>,
-    /// It outlives terms, because it has the derived key.
-    cipher: Option<Arc<SnapshotCipher>>,
+    is_enabled: Option<bool>,
+    audit: PointAudit,
 }
 
 #[derive(Debug)]
@@ -75,6 +80,8 @@ struct Running {
     previous: Arc<Checkpoint>,
     /// This controller's last restore point, unless a write has failed since.
     written: Option<Point>,
+    /// An object of the restore point is lost, so the next one uploads all its objects.
+    is_damaged: bool,
     /// The restore point that is being written, or is to be.
     next: Option<Point>,
     /// The round that the bucket has reached.
@@ -104,12 +111,39 @@ impl RestorePoints {
 
     /// This shard has a newer image.
     pub(crate) fn apply_image(&mut self) {
-        self.settings = None;
+        (self.settings, self.is_enabled) = (None, None);
     }
 
     /// The next request to the bucket. Its result goes to [`RestorePoints::handle_result`].
     pub(crate) fn poll_request(&mut self) -> Option<Outgoing> {
         self.outbox.take()
+    }
+
+    /// Whether this controller's password fails to decrypt the backup.
+    pub(crate) fn is_password_wrong(&self) -> bool {
+        self.audit.is_password_wrong()
+    }
+
+    /// The next [`audit`], on shard 0 of any controller. Its result goes to [`RestorePoints::handle_audit`].
+    pub(crate) fn poll_audit(
+        &mut self,
+        image: &MetadataImage,
+        controller_epoch: Option<LeaderEpoch>,
+        timer: &mut Timer,
+    ) -> Option<Audit> {
+        let settings = *self.settings.get_or_insert_with(|| BackupSettings::resolve(image.layers()));
+        self.audit.poll(image, settings, controller_epoch, timer)
+    }
+
+    /// `state` is `None` after a failure.
+    pub(crate) fn handle_audit(&mut self, cx: &mut Context<'_>, state: Option<PointState>) {
+        self.audit.handle_result(state.as_ref());
+        let Some(running) = self.term.as_mut().and_then(|term| term.running.as_mut()) else { return };
+        if let Some(PointState::Damaged(cause)) = state {
+            running.is_damaged = true;
+            let problem = format!("{cause}. It is uploaded again; check that no lifecycle rule deletes objects");
+            change(cx, |plan| plan.set_backup_problem(Some(&problem)));
+        }
     }
 
     /// Does what is due. `controller_epoch` is `None` unless this node is the active controller.
@@ -119,7 +153,7 @@ impl RestorePoints {
             return;
         };
         let settings = *self.settings.get_or_insert_with(|| BackupSettings::resolve(cx.image.layers()));
-        if !settings.is_enabled {
+        if !*self.is_enabled.get_or_insert_with(|| cx.image.is_backup_enabled()) {
             self.term = None;
             return stop(cx, None);
         }
@@ -167,8 +201,21 @@ impl RestorePoints {
             Ok(bucket::Outcome::Begun(previous)) => {
                 self.run += 1;
                 let (sampler, previous) = (Sampler::new(self.run), Arc::new(previous.unwrap_or_default()));
-                term.running = Some(Running { sampler, previous, written: None, next: None, round: 0, swept_ms: 0 });
+                term.running = Some(Running {
+                    sampler,
+                    previous,
+                    written: None,
+                    is_damaged: false,
+                    next: None,
+                    round: 0,
+                    swept_ms: 0,
+                });
                 handle_begun(cx);
+            }
+            Ok(bucket::Outcome::Written) if self.audit.is_password_wrong() => {
+                term.running.iter_mut().for_each(|running| (running.written, running.next) = (None, None));
+                let problem = wrong_password(cx.image.settings().node_id);
+                change(cx, |plan| plan.set_backup_problem(Some(&problem)));
             }
             Ok(bucket::Outcome::Written) => term.running.iter_mut().for_each(|it| it.handle_written(cx, settings)),
             Ok(bucket::Outcome::Denied(denial)) => {
@@ -191,7 +238,8 @@ impl RestorePoints {
 
     fn sample(&mut self, cx: &mut Context<'_>, settings: BackupSettings, timer: &mut Timer) {
         let Some(term) = self.term.as_mut().filter(|_| cx.image.running_backup().is_some()) else { return };
-        let Some(running) = &mut term.running else { return };
+        let is_permitted = self.audit.permits_snapshot(cx.image, term.controller_epoch);
+        let Some(running) = term.running.as_mut().filter(|_| is_permitted) else { return };
         if let Some(sample) = running.sampler.poll(cx, settings.interval_ms, timer) {
             running.next = Some(Point::of(cx, settings, sample, &running.previous));
             term.due_ms = 0;
@@ -206,13 +254,10 @@ impl RestorePoints {
         term.due_ms = timer.after(RECHECK_MS);
         let Some(backup_id) = prepare(cx) else { return };
         let image = cx.image;
-        let Some(password) = config::password(&image.settings().statics).filter(|_| !term.directory.is_empty()) else {
-            return;
-        };
+        let Some(cipher) = self.audit.cipher(image).filter(|_| !term.directory.is_empty()) else { return };
 
-        let cipher = self.cipher.get_or_insert_with(|| Arc::new(SnapshotCipher::new(password)));
-        let operation = match &term.running {
-            Some(running) => Operation::Write(running.new_point(Arc::clone(cipher))),
+        let operation = match &mut term.running {
+            Some(running) => Operation::Write(running.new_point(cipher)),
             None if image.running_backup().is_some() => Operation::Continue,
             None => Operation::Begin,
         };
@@ -236,7 +281,10 @@ impl RestorePoints {
 
 impl Running {
     /// Leaves out what the bucket has already.
-    fn new_point(&self, cipher: Arc<SnapshotCipher>) -> Option<NewPoint> {
+    fn new_point(&mut self, cipher: Arc<SnapshotCipher>) -> Option<NewPoint> {
+        if std::mem::take(&mut self.is_damaged) {
+            self.written = None;
+        }
         let (next, written) = (self.next.as_ref()?, self.written.as_ref());
         Some(NewPoint {
             taken_ms: next.taken_ms,

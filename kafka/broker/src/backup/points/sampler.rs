@@ -12,6 +12,7 @@
 
 use super::Context;
 use super::calls::{CallKind, Calls, Listing, Offsets, by_leader, leaders, partition_name};
+use super::damaged::Damaged;
 use super::{contents, groups};
 use crate::cluster::links::{Call, Outcome};
 use crate::io::Timer;
@@ -109,6 +110,7 @@ pub(super) struct Sampler {
     positions: Positions,
     pending: Pending,
     stalls: Stalls,
+    damaged: Damaged,
     /// Since when every checkpoint has been partial.
     partial_since_ms: Option<u64>,
     delay: Option<String>,
@@ -152,17 +154,21 @@ impl Sampler {
                     self.calls.list(cx, Listing::HighWatermark, &|_| true);
                     Stage::SettledEnds { round, scan_starts: listed }
                 }
-                Stage::SettledEnds { round, scan_starts } => match Baseline::of(cx.image, round, &scan_starts, &listed)
-                {
-                    Ok(baseline) => {
-                        self.baseline = baseline;
-                        Stage::Retry { due_ms: 0 }
+                Stage::SettledEnds { round, scan_starts } => {
+                    match Baseline::of(cx.image, &self.calls, round, &scan_starts, &listed) {
+                        Ok(baseline) => {
+                            self.baseline = baseline;
+                            Stage::Retry { due_ms: 0 }
+                        }
+                        Err(key) => {
+                            self.note_delay(format!(
+                                "the leader of {} does not respond",
+                                partition_name(cx.image, key)
+                            ));
+                            Stage::Idle { due_ms }
+                        }
                     }
-                    Err(key) => {
-                        self.note_delay(format!("the leader of {} does not respond", partition_name(cx.image, key)));
-                        Stage::Idle { due_ms }
-                    }
-                },
+                }
                 Stage::Retry { .. } => {
                     self.checkpoint = Checkpoint { started_ms: now_ms, ..Checkpoint::default() };
                     groups::request(cx, &mut self.calls);
@@ -202,6 +208,8 @@ impl Sampler {
                 }
                 Stage::BackedUpEnds(mut awaited) => {
                     awaited.handle_backed_up_ends(cx.image, &listed);
+                    self.damaged.observe(&listed, self.calls.damaged(), now_ms);
+                    awaited.waive_damaged(cx.image, |key| self.damaged.waived_end(key, now_ms, interval_ms));
                     self.calls.list(cx, Listing::HighWatermark, &|key| awaited.behind.contains(&key));
                     Stage::Truncations(awaited)
                 }
@@ -214,7 +222,7 @@ impl Sampler {
                             Stage::Idle { due_ms: (self.started_ms + interval_ms).max(now_ms + 1) }
                         }
                         // Only new checkpoints can waive it.
-                        Some(_) if awaited.has_offline(cx.image) => Stage::Idle { due_ms },
+                        Some(_) if awaited.has_offline(cx.image, &self.calls) => Stage::Idle { due_ms },
                         Some(key) => {
                             self.note_delay(format!("{} is still being uploaded", partition_name(cx.image, key)));
                             Stage::Upload { awaited, due_ms }
@@ -256,7 +264,7 @@ impl Sampler {
     fn request_ends(&mut self, cx: &mut Context<'_>) {
         for (key, leader) in leaders(cx.image) {
             self.checkpoint.ends.insert(key, None);
-            self.checkpoint.offline.extend((leader < 0).then_some(key));
+            self.checkpoint.offline.extend(self.calls.is_offline(key, leader).then_some(key));
         }
         self.calls.list(cx, Listing::HighWatermark, &|_| true);
     }
@@ -340,14 +348,20 @@ impl Sampler {
 
 impl Baseline {
     /// Fails with a partition whose leader has not responded.
-    fn of(image: &MetadataImage, round: u64, scan_starts: &Offsets, ends: &Offsets) -> Result<Baseline, PartitionKey> {
+    fn of(
+        image: &MetadataImage,
+        calls: &Calls,
+        round: u64,
+        scan_starts: &Offsets,
+        ends: &Offsets,
+    ) -> Result<Baseline, PartitionKey> {
         let mut baseline = Baseline { round, ..Baseline::default() };
         for (key, leader) in leaders(image) {
             match (scan_starts.get(&key), ends.get(&key)) {
                 (Some(&start), Some(&end)) => {
                     baseline.bounds.insert(key, Bounds { scan_from: start.min(end), settled_below: end });
                 }
-                _ if leader < 0 => _ = baseline.offline.insert(key),
+                _ if calls.is_offline(key, leader) => _ = baseline.offline.insert(key),
                 _ => return Err(key),
             }
         }
@@ -375,8 +389,24 @@ impl Awaited {
         }
     }
 
-    fn has_offline(&self, image: &MetadataImage) -> bool {
-        self.behind.iter().any(|key| image.partition(*key).is_some_and(|partition| partition.leader < 0))
+    /// The restore point has a damaged partition as far as the bucket has it, or else as the previous one had it.
+    fn waive_damaged(&mut self, image: &MetadataImage, waived_end: impl Fn(PartitionKey) -> Option<i64>) {
+        let sample = &mut self.sample;
+        self.behind.retain(|key| {
+            let Some(end) = waived_end(*key) else { return true };
+            sample.high_watermarks.remove(key);
+            sample.high_watermarks.extend((end > 0).then_some((*key, end)));
+            sample.waived.insert(*key);
+            sample.shortfall.get_or_insert_with(|| {
+                let name = partition_name(image, *key);
+                format!("the restore point lacks the newer records of {name}, whose log or manifest is damaged")
+            });
+            false
+        });
+    }
+
+    fn has_offline(&self, image: &MetadataImage, calls: &Calls) -> bool {
+        self.behind.iter().any(|key| image.partition(*key).is_some_and(|it| calls.is_offline(*key, it.leader)))
     }
 }
 
@@ -405,7 +435,7 @@ mod tests {
         let mut listed = ends.clone();
         listed.retain(|key, _| *key == DATA || coordinator >= 0);
         let mut sampler = Sampler::new(1);
-        sampler.baseline = Baseline::of(&image(coordinator), 1, &listed, &listed).unwrap();
+        sampler.baseline = Baseline::of(&image(coordinator), &sampler.calls, 1, &listed, &listed).unwrap();
 
         for key in [DATA, DECISIONS] {
             sampler.checkpoint.ends.insert(key, Some(end));

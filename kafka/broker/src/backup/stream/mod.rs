@@ -193,6 +193,11 @@ impl BackupStream {
         }
     }
 
+    /// What the last footer says of each partition that this shard leads.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = (PartitionKey, &Progress)> {
+        self.tracks.iter().filter_map(|(key, track)| Some((*key, track.listed()?)))
+    }
+
     /// For how long the oldest committed record that the bucket lacks has been waiting.
     pub(crate) fn lag_ms(&self, now_ms: u64) -> u64 {
         self.tracks.values().filter_map(Track::behind_since_ms).min().map_or(0, |ms| now_ms.saturating_sub(ms))

@@ -8,7 +8,9 @@ use crate::backup::stream::StreamCall;
 use crate::config::remote::RemoteSettings;
 use crate::metadata::MetadataImage;
 use crate::partition::PartitionKey;
+use crate::partition::audit::AuditStep;
 use std::collections::{BTreeMap, VecDeque};
+use tiering::audit::{Audit, Audited};
 use tiering::backup;
 use tiering::request::{Failure, Operation, RemotePartition, Request, Response};
 use tiering::task::{Reply, Task};
@@ -19,6 +21,9 @@ pub(crate) enum RemoteCall {
     Tiering(TieringCall),
     Read(ReadCall),
     Backup(StreamCall),
+    Audit(AuditStep),
+    /// Its result goes to [`BucketLink::point_audit`].
+    PointAudit,
     /// Its result goes to [`BucketLink::topic_deletion`].
     DeleteTopic,
     /// Its result goes to [`BucketLink::restore_point`].
@@ -42,7 +47,7 @@ impl Outgoing {
                 _,
                 Operation::Read { .. } | Operation::ReadRun { .. } | Operation::FindTimestamp { .. },
             ))
-            | Outgoing::Task(Task::RenewHistory(_)) => Need::Nothing,
+            | Outgoing::Task(Task::RenewHistory(_) | Task::Audit(Audit::RestorePoint { .. })) => Need::Nothing,
             Outgoing::Task(Task::RestorePoint { operation: backup::Operation::Begin, .. }) => Need::HistoryIfBegun,
             Outgoing::Request(_) | Outgoing::Task(_) => Need::History,
         }
@@ -55,6 +60,11 @@ pub(crate) fn response(result: Result<Reply, Failure>) -> Result<Response, Failu
         Reply::Response(response) => Ok(response),
         _ => Err(Failure::Corrupt("the reply does not match the request".to_owned())),
     }
+}
+
+/// The result of an [`Audit`]; `None` after a failure, which the bucket's health reports.
+pub(crate) fn audited(result: Result<Reply, Failure>) -> Option<Audited> {
+    if let Ok(Reply::Audited(audited)) = result { Some(audited) } else { None }
 }
 
 /// The memory that one shard may use for tiered storage.
@@ -88,6 +98,8 @@ pub(crate) struct BucketLink {
     /// See [`MetadataImage::window_start_ms`].
     pub(crate) window_start_ms: Option<i64>,
     pub(crate) gate: Gate,
+    /// The result of a [`RemoteCall::PointAudit`], until the broker takes it.
+    pub(crate) point_audit: Option<Option<Audited>>,
     /// The version of the metadata whose brokers the tiering service was last given.
     pub(crate) members_version: Option<i64>,
     /// The open partitions that have a remote tier, each with the number that distinguishes it from its predecessors.
@@ -161,6 +173,12 @@ impl BucketLink {
         for (ticket, outgoing, since_ms) in std::mem::take(&mut self.held) {
             self.route(ticket, outgoing, since_ms);
         }
+    }
+
+    /// Whether the node has a bucket, and a replica of this shard has a remote tier.
+    #[inline]
+    pub(in crate::partition) fn is_in_use(&self) -> bool {
+        !self.replicas.is_empty() && self.settings.has_bucket
     }
 
     /// The next request for the tiering service, with its ticket.

@@ -39,7 +39,7 @@ mod verify;
 
 pub(crate) use file::stored_log_start;
 pub use health::BucketFailure;
-pub(crate) use link::{BucketLink, Outgoing, RemoteCall, RemoteLimits, response};
+pub(crate) use link::{BucketLink, Outgoing, RemoteCall, RemoteLimits, audited, response};
 pub use report::RemoteStats;
 pub(crate) use report::TieringStatus;
 pub(super) use restart::initial_snapshot;
@@ -130,6 +130,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
             Change::PeersStartAt(start) => self.check_manifest_for_lost_segments(key, start),
             Change::LeaderStartsAt(start) => self.restart_from_remote_tier(key, start),
             Change::VerifiedLocally => self.check_manifest(key),
+            Change::BucketLost(loss) => self.handle_bucket_loss(key, loss),
             Change::Closed { remote_id: Some(id) } => self.forget(key, id),
             _ => {}
         }

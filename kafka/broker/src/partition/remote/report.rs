@@ -4,6 +4,7 @@ use super::health::BucketFailure;
 use super::leader::TierSizes;
 use super::{BucketLink, ShardTiering};
 use crate::backup::stream::BackupStream;
+use crate::partition::audit::ShardAudits;
 use crate::partition::table::PartitionTable;
 use crate::store::Storage;
 use protocol::tiers::{PartitionTiers, Scope};
@@ -15,11 +16,14 @@ const NO_BUCKET: &str = "it has replicas of a tiered topic, but no remote.log.st
 const HOLD_MS_MAX: u64 = 60_000;
 const HOLD_INTERVALS_MAX: u64 = 10;
 
+/// A leader may be fenced shortly before the metadata shows its successor, or the deletion of its topic.
+const FENCED_MS_MAX: u64 = 10_000;
+
 /// The state of one shard's tiered storage, for metrics and the cluster status. Sizes count the partitions that it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RemoteStats {
-    /// Present while requests fail, uploads are held back for long, or a tiered replica has no bucket.
+    /// Present while requests fail, uploads are fenced, held back or too slow, or a tiered replica has no bucket.
     pub failing: Option<BucketFailure>,
     /// The size of the batches in the bucket.
     pub remote_bytes: u64,
@@ -29,6 +33,10 @@ pub struct RemoteStats {
     pub pending_upload_bytes: u64,
     /// For how long the oldest committed record that the backup lacks has been waiting; 0 if there is none.
     pub backup_lag_ms: u64,
+    /// How many objects the audit has found missing or corrupt.
+    pub damaged_objects: u64,
+    /// What is wrong with one of them.
+    pub damage: Option<String>,
 }
 
 /// A read-only view of one shard's tiered storage and backup stream.
@@ -36,6 +44,7 @@ pub(crate) struct TieringStatus<'a, S: Storage> {
     pub(in crate::partition) state: &'a ShardTiering,
     pub(in crate::partition) bucket: &'a BucketLink,
     pub(in crate::partition) backup: &'a BackupStream,
+    pub(in crate::partition) audits: &'a ShardAudits,
     pub(in crate::partition) table: &'a PartitionTable<S::Chunk>,
     pub(in crate::partition) store: &'a S,
     pub(in crate::partition) now_ms: u64,
@@ -45,18 +54,55 @@ impl<S: Storage> TieringStatus<'_, S> {
     pub(crate) fn stats(&self) -> RemoteStats {
         let TierSizes { remote_bytes, set_aside_bytes, pending_bytes } = self.state.leaders.sizes();
         let (failing, backup_lag_ms) = (self.bucket_failure(), self.backup.lag_ms(self.now_ms));
-        RemoteStats { failing, remote_bytes, set_aside_bytes, pending_upload_bytes: pending_bytes, backup_lag_ms }
+        let damage = self.audits.first_damage();
+        RemoteStats {
+            failing,
+            remote_bytes,
+            set_aside_bytes,
+            pending_upload_bytes: pending_bytes,
+            backup_lag_ms,
+            damaged_objects: self.audits.damage_count(),
+            damage: damage
+                .and_then(|(key, cause)| Some(format!("{}-{}: {cause}", self.table.get(&key)?.name, key.index))),
+        }
     }
 
     /// Why this shard cannot use the bucket, if it cannot.
     fn bucket_failure(&self) -> Option<BucketFailure> {
         if self.bucket.settings.has_bucket {
             let failure = self.bucket.gate.failure().or(self.bucket.health.failure(self.now_ms));
-            return failure.cloned().or_else(|| self.held_uploads());
+            return failure
+                .cloned()
+                .or_else(|| self.fenced_leader())
+                .or_else(|| self.held_uploads())
+                .or_else(|| self.backlog());
         }
         let mut replicas = self.bucket.replicas.keys().filter_map(|key| self.table.get(key));
         let is_needed = replicas.any(|partition| partition.tiered().is_some());
         is_needed.then(|| BucketFailure { since_ms: self.bucket.first_replica_ms, cause: NO_BUCKET.to_owned() })
+    }
+
+    fn fenced_leader(&self) -> Option<BucketFailure> {
+        let (key, since_ms) =
+            self.state.leaders.longest_fenced().filter(|(_, ms)| self.now_ms >= ms + FENCED_MS_MAX)?;
+        let cause = format!(
+            "it leads {}-{}, but uploads nothing, because the bucket has a manifest of a later leader or of a deleted topic. \
+             This node may run on an older copy of its disk, or a copy of the cluster may use the same bucket",
+            self.table.get(&key)?.name,
+            key.index
+        );
+        Some(BucketFailure { since_ms, cause })
+    }
+
+    fn backlog(&self) -> Option<BucketFailure> {
+        let (key, since_ms) = self.state.leaders.longest_backlog(self.now_ms)?;
+        let cause = format!(
+            "the upload backlog of {}-{} does not shrink. Check the node's log, the bandwidth to the bucket, and \
+             remote.log.manager.copy.max.bytes.per.second",
+            self.table.get(&key)?.name,
+            key.index
+        );
+        Some(BucketFailure { since_ms, cause })
     }
 
     /// Uploads that wait for another region fill the disk just as an outage does, so they are reported as one.

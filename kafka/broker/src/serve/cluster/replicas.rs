@@ -12,7 +12,9 @@ use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
 use crate::{Broker, PartitionKey, Storage};
+use tiering::audit::Audited;
 use tiering::request::{Failure, Response};
+use tiering::task::Task;
 
 /// Builds the [`Context`] of the region link or the restore points.
 macro_rules! controller_context {
@@ -98,6 +100,12 @@ impl<S: Storage> Broker<S> {
         self.cluster.wake_ms = 0;
     }
 
+    pub(in crate::serve) fn handle_point_audit(&mut self, audited: Option<Audited>) {
+        let state = if let Some(Audited::RestorePoint(state)) = audited { Some(state) } else { None };
+        self.with_restore_points(|points, cx| points.handle_audit(cx, state));
+        self.cluster.wake_ms = 0;
+    }
+
     /// `controller_epoch` is the epoch in which this node leads the quorum, if it does.
     pub(super) fn drive_region_and_backup(&mut self, controller_epoch: Option<LeaderEpoch>, timer: &mut Timer) {
         self.with_staged_changes(|broker| {
@@ -107,10 +115,27 @@ impl<S: Storage> Broker<S> {
             let is_active = broker.controller_host.controller().is_some() && !broker.cluster.is_shutdown_complete;
             let epoch = is_active.then(|| controller_epoch.unwrap_or(LeaderEpoch(broker.image.quorum().epoch)));
             broker.cluster.restore_points.drive(controller_context!(broker), epoch, timer);
+            broker.audit_restore_point(epoch, timer);
 
             let backup_round = broker.cluster.restore_points.round(&broker.image);
             broker.cluster.region.drive(controller_context!(broker), backup_round, timer);
         });
+    }
+
+    /// A standby does this too, and registers a wrong password.
+    fn audit_restore_point(&mut self, controller_epoch: Option<LeaderEpoch>, timer: &mut Timer) {
+        let is_standby = self.cluster.membership.is_some() && self.settings.cluster().controller.is_some();
+        if controller_epoch.is_none() && !is_standby {
+            return;
+        }
+
+        let points = &mut self.cluster.restore_points;
+        if let Some(audit) = points.poll_audit(&self.image, controller_epoch, timer) {
+            self.partitions.bucket.send_task(Task::Audit(audit), RemoteCall::PointAudit, self.partitions.now_ms);
+        }
+        if self.cluster.membership.as_mut().is_some_and(|it| it.report_backup_password(points.is_password_wrong())) {
+            timer.after(0);
+        }
     }
 
     pub(super) fn with_region(&mut self, call: impl FnOnce(&mut Region, &mut Context<'_>)) {

@@ -65,6 +65,8 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
 
     let outages = status.tiers.iter().filter_map(|(id, report)| Some((id, tiers::describe_outage(report)?)));
     problems.extend(outages.map(|(id, outage)| format!("node {id} {outage}")));
+    let damage = status.tiers.iter().filter_map(|(id, report)| Some((id, tiers::describe_damage(report)?)));
+    problems.extend(damage.map(|(id, damage)| format!("node {id} {damage}")));
     problems.extend(status.backup().filter(|backup| tiers::is_backup_failing(backup)).map(tiers::describe_backup));
     problems
 }

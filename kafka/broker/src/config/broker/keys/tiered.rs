@@ -16,15 +16,19 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(REMOTE_FETCHES, "Maximum time that a fetch waits for tiered storage."),
     long("remote.list.offsets.request.timeout.ms", Some("30000"), Min(1), Cluster)
         .used("Maximum time that ListOffsets waits for tiered storage."),
+    long("remote.log.audit.interval.ms", Some("86400000"), Min(1000), Cluster)
+        .used("Ringlog only: how often each partition's objects in the bucket are checked."),
     long("remote.log.backup.deleted.retention.ms", Some("86400000"), Min(0), Cluster)
         .used("Ringlog only: how far back a restore can go, and so how long deleted records and topics stay in the backup."),
     boolean("remote.log.backup.enable", Some("false"), Any, Cluster).used(
-        "Ringlog only: whether all topics, offsets and metadata are backed up to the bucket. The active controller's \
-         value decides.",
+        "Ringlog only: whether all topics, offsets and metadata are backed up to the bucket. Only an explicit \
+         false ends a running backup.",
     ),
     long("remote.log.backup.interval.ms", Some("30000"), Range(100, 120_000), Cluster)
         .used("Ringlog only: the interval between uploads of new records to the backup, and between restore points. Unless it is \
          set, small clusters upload more often."),
+    password("remote.log.backup.old.password", None, Any, Fixed)
+        .used("Ringlog only: the backup's present password, while the controllers are restarted with a new one."),
     password("remote.log.backup.password", None, Any, Fixed).used(
         "Ringlog only: the password with which controllers encrypt the backup's metadata. A restore needs it.",
     ),

@@ -60,6 +60,11 @@ impl Schedule {
         self.final_end
     }
 
+    /// Makes the final records due now, because the stream has lost some.
+    pub(super) fn make_due(&mut self) {
+        self.due_end = self.final_end;
+    }
+
     /// Each partition has its own phase, so that their uploads are spread over the period.
     pub(super) fn advance(&mut self, key: PartitionKey, final_end: i64, wall_ms: i64, period_ms: i64) -> BackupView {
         let seed = (u128::from_be_bytes(key.topic.0) as u64).wrapping_add(key.index.unsigned_abs().into());
@@ -98,6 +103,18 @@ pub(super) fn next_rewrite(view: &LogView, summary: &Summary, from: Option<i64>)
     let read_start = start.max(view.log_start);
     let segment = merge_segments(view, read_start..summary.offsets.end)?;
     Some(ExtentPlan { start, read_start, segment, log_start: 0 })
+}
+
+/// The extent that replaces a lost one with these offsets, if the log still has them all.
+pub(super) fn reupload(view: &LogView, summary: &Summary, offsets: Range<i64>) -> Option<ExtentPlan> {
+    let start = offsets.start.max(summary.offsets.start);
+    let segment = merge_segments(view, start..offsets.end.min(summary.offsets.end))?;
+    (start >= view.local_start.max(view.log_start)).then_some(ExtentPlan {
+        start,
+        read_start: start,
+        segment,
+        log_start: 0,
+    })
 }
 
 /// Whether compaction may have removed a tombstone that no extent has, as while the backup was off. The deleted record would

@@ -1,5 +1,6 @@
 //! Carries out a leader's decisions: reads its log, sends its requests, and raises its log start offset.
 
+use super::backlog::Backlog;
 use super::backup::{BackupView, extent_age_ms};
 use super::extent::BuiltExtent;
 use super::machine::{Step, TieringLeader, Work};
@@ -32,6 +33,7 @@ impl<S: Storage> Tiering<'_, S> {
         };
         let Some(remote) = partition.remote.as_deref() else { return };
         let term = partition.remote_term(remote);
+        let old_backlog = old.as_ref().and_then(|old| old.backlog);
         let mut leader = match old {
             Some(old) if old.term == term => old.leader,
             _ => TieringLeader::new(partition.resume_threshold(remote)),
@@ -79,7 +81,12 @@ impl<S: Storage> Tiering<'_, S> {
         if backup.is_some() || sizes.pending_bytes == 0 {
             self.state.leaders.update_hold(key, upload::is_held_by_backup(&view, tiered_end), now.mono_ms);
         }
-        self.state.leaders.insert(key, LeaderEntry { term, leader, sizes });
+        let backlog = upload::due_end(&view, tiered_end).map(|end| {
+            let current = Backlog::new(now.mono_ms, sizes.pending_bytes, end);
+            old_backlog.map_or(current, |old| old.advance(current, tiered_end))
+        });
+        timer.wake_at(backlog.map_or(u64::MAX, Backlog::due_ms));
+        self.state.leaders.insert(key, LeaderEntry { term, leader, sizes, backlog });
         self.state.leaders.scheduler.wake_at(key, timer.wake_ms);
     }
 

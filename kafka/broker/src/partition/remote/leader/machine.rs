@@ -48,6 +48,8 @@ pub(super) struct TieringLeader {
     state: State,
     backoff: Backoff,
     schedule: Schedule,
+    /// The last request has found the manifest unusable, which no retry is likely to change.
+    has_unusable_manifest: bool,
 }
 
 #[derive(Debug)]
@@ -59,7 +61,8 @@ enum State {
     },
     Resuming(SessionId),
     Resumed(Box<Session>),
-    Fenced,
+    /// Since this time, in monotonic milliseconds.
+    Fenced(u64),
 }
 
 impl TieringLeader {
@@ -70,6 +73,7 @@ impl TieringLeader {
             state: State::Unresumed { resume_threshold },
             backoff: Backoff::default(),
             schedule: Schedule::default(),
+            has_unusable_manifest: false,
         }
     }
 
@@ -85,12 +89,28 @@ impl TieringLeader {
         &mut self.schedule
     }
 
+    /// In monotonic milliseconds.
+    pub(super) fn fenced_since_ms(&self) -> Option<u64> {
+        if let State::Fenced(since_ms) = self.state { Some(since_ms) } else { None }
+    }
+
+    pub(super) fn has_unusable_manifest(&self) -> bool {
+        self.has_unusable_manifest
+    }
+
+    /// Makes the leader read the manifest even without work.
+    pub(super) fn require_session(&mut self) {
+        if let State::Unresumed { resume_threshold } = &mut self.state {
+            *resume_threshold = None;
+        }
+    }
+
     /// Whether the results of this session still count.
     pub(super) fn is_in_session(&self, id: SessionId) -> bool {
         match &self.state {
             State::Resuming(current) => *current == id,
             State::Resumed(session) => session.id() == id,
-            State::Unresumed { .. } | State::Fenced => false,
+            State::Unresumed { .. } | State::Fenced(_) => false,
         }
     }
 
@@ -109,7 +129,7 @@ impl TieringLeader {
             }
             State::Resuming(_) => (stored, Work::NONE),
             State::Resumed(session) => (session.summary(), session.next_work(view, timer)),
-            State::Fenced => return Work::NONE,
+            State::Fenced(_) => return Work::NONE,
         };
 
         // A new leader's high watermark may be below the tiered end.
@@ -125,7 +145,7 @@ impl TieringLeader {
 
     pub(super) fn handle_resumed(&mut self, session: Session) {
         assert!(matches!(self.state, State::Resuming(id) if id == session.id()), "the caller checks the session");
-        self.state = State::Resumed(Box::new(session));
+        (self.state, self.has_unusable_manifest) = (State::Resumed(Box::new(session)), false);
     }
 
     /// An `Append` or a `Trim` has succeeded. A `Resume` does not end the backoff, since every retry begins with one.
@@ -135,8 +155,12 @@ impl TieringLeader {
 
     /// Ends the session, because a failed write may have taken effect. Returns true unless it is a repeated failure.
     pub(super) fn handle_failure(&mut self, failure: &Failure, now_ms: u64, pause_ms_max: u64) -> bool {
-        self.state =
-            if *failure == Failure::Fenced { State::Fenced } else { State::Unresumed { resume_threshold: None } };
+        self.state = if *failure == Failure::Fenced {
+            State::Fenced(now_ms)
+        } else {
+            State::Unresumed { resume_threshold: None }
+        };
+        self.has_unusable_manifest = matches!(failure, Failure::Fenced | Failure::Corrupt(_));
         self.backoff.record_failure(now_ms, pause_ms_max)
     }
 }

@@ -5,19 +5,23 @@
 //! |---|---|
 //! | `view`, `upload`, `retention`, `backup` | The pure decisions |
 //! | `machine`, `session`, `extent` | The state of one leader, of its writes to the manifest, and of one extent |
+//! | `backlog` | Whether a partition's uploads keep up |
 //! | `scheduler` | The shard's timers, memory budget, copy quota and backoff |
+//! | `reupload` | Replacing what the audit has found missing or corrupt |
 //! | `drive`, `results` | Carrying the decisions out, and passing results back |
 //!
 //! Events and results only wake a leader; it decides in the next tick. All other changes of its partition, such as a
 //! rising last stable offset, reach it through [`Subscriber::TieringLeaders`]. So a produce does no work for it, and an
 //! idle partition has no timer until something expires.
 
+mod backlog;
 mod backup;
 mod drive;
 mod extent;
 mod machine;
 mod results;
 mod retention;
+mod reupload;
 mod scheduler;
 mod session;
 mod upload;
@@ -35,6 +39,7 @@ use crate::partition::PartitionKey;
 use crate::partition::table::{PartitionTable, Subscriber};
 use crate::quota::Kind;
 use crate::store::Storage;
+use backlog::Backlog;
 use machine::TieringLeader;
 use scheduler::Scheduler;
 use std::collections::BTreeMap;
@@ -67,6 +72,8 @@ struct LeaderEntry {
     term: Term,
     leader: TieringLeader,
     sizes: TierSizes,
+    /// Present while a sealed segment is due for upload.
+    backlog: Option<Backlog>,
 }
 
 /// A leader starts over when this changes, and ignores the results of its earlier requests.
@@ -137,6 +144,23 @@ impl TieringLeaders {
     /// The partition whose uploads have been held back the longest, and since when.
     pub(super) fn longest_hold(&self) -> Option<(PartitionKey, u64)> {
         self.held_since_ms.iter().map(|(key, since_ms)| (*key, *since_ms)).min_by_key(|(_, since_ms)| *since_ms)
+    }
+
+    /// The leader that has been fenced the longest, and since when.
+    pub(super) fn longest_fenced(&self) -> Option<(PartitionKey, u64)> {
+        let fenced = self.by_key.iter().filter_map(|(key, led)| Some((*key, led.leader.fenced_since_ms()?)));
+        fenced.min_by_key(|(_, since_ms)| *since_ms)
+    }
+
+    /// The partition whose uploads have not kept up for the longest, and since when.
+    pub(super) fn longest_backlog(&self, now_ms: u64) -> Option<(PartitionKey, u64)> {
+        let growing = self.by_key.iter().filter_map(|(key, led)| Some((*key, led.backlog?.growing_since_ms(now_ms)?)));
+        growing.min_by_key(|(_, since_ms)| *since_ms)
+    }
+
+    /// Whether the partition's leader is fenced, or has found its manifest corrupt.
+    pub(in crate::partition) fn has_unusable_manifest(&self, key: PartitionKey) -> bool {
+        self.by_key.get(&key).is_some_and(|led| led.leader.has_unusable_manifest())
     }
 
     fn update_hold(&mut self, key: PartitionKey, is_held: bool, now_ms: u64) {

@@ -9,6 +9,8 @@ use super::{RECHECK_MS, backup, retention};
 use crate::io::Timer;
 use crate::partition::producers::Producers;
 use crate::store::{ReadFault, ReadRange};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use tiering::summary::Summary;
 
 /// The extents of one partition that may be in flight. The service adds them to the manifest one after another, so more
@@ -51,6 +53,10 @@ pub(super) struct Session {
     rewrite_end: Option<i64>,
     /// The last purge for which this session has begun a rewrite, or has found none needed.
     purged_since_ms: Option<i64>,
+    /// The starts and ends of lost extents that are to be uploaded again.
+    reuploads: BTreeMap<i64, i64>,
+    /// The end of the one that is being read.
+    reupload_end: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -88,6 +94,8 @@ impl Session {
             rewrite_from: None,
             rewrite_end: None,
             purged_since_ms: None,
+            reuploads: BTreeMap::new(),
+            reupload_end: None,
         }
     }
 
@@ -111,7 +119,7 @@ impl Session {
 
     /// Makes the session replace all extents with the local log.
     pub(super) fn require_rewrite(&mut self) {
-        (self.rewrite_from, self.rewrite_end) = (Some(0), None);
+        (self.rewrite_from, self.rewrite_end) = (self.rewrite_from.or(Some(0)), None);
     }
 
     /// Replaces the extents of a copy that may have deleted records: all if the log is compacted, and otherwise the first.
@@ -129,6 +137,11 @@ impl Session {
         }
     }
 
+    /// Makes the session replace one extent with the local log, which must not be compacted.
+    pub(super) fn require_reupload(&mut self, offsets: Range<i64>) {
+        self.reuploads.insert(offsets.start, offsets.end);
+    }
+
     /// What can start now, apart from raising the log start offset.
     pub(super) fn next_work(&self, view: &LogView, timer: &mut Timer) -> Work {
         let may_upload = matches!(self.reading, Reading::Idle)
@@ -138,7 +151,10 @@ impl Session {
         if upload == Upload::AwaitLogStart {
             timer.after(RECHECK_MS);
         } else if upload == Upload::Nothing && may_upload && self.append_count == 0 {
-            upload = backup::next_rewrite(view, &self.summary, self.rewrite_from).map_or(upload, Upload::Rewrite);
+            let reupload =
+                self.reuploads.iter().find_map(|(start, end)| backup::reupload(view, &self.summary, *start..*end));
+            let plan = reupload.or_else(|| backup::next_rewrite(view, &self.summary, self.rewrite_from));
+            upload = plan.map_or(upload, Upload::Rewrite);
         }
 
         let step = if self.is_cleaning { None } else { self.next_cleanup(view, timer) };
@@ -203,12 +219,20 @@ impl Session {
     /// Starts to read the extent that [`Session::next_work`] has chosen.
     pub(super) fn begin_extent(&mut self, plan: ExtentPlan, size_bytes_max: usize, wall_ms: i64, permit: Permit) {
         assert!(matches!(self.reading, Reading::Idle), "one extent is read at a time");
+        // Those before the planned one are no longer in the log.
+        self.reupload_end = None;
+        while let Some(first) =
+            self.reuploads.first_entry().filter(|it| *it.key() <= plan.start && plan.start < self.submitted_end)
+        {
+            self.reupload_end = Some(first.remove()).filter(|end| *end > plan.start);
+        }
+
         // Skipped records may have ended transactions and advanced sequences, so after a gap the producer state is
         // reset.
         let producers = if plan.read_start == self.submitted_end {
             self.producers.clone()
         } else if plan.start < self.submitted_end {
-            // A rewrite. No follower starts from the extents of a compacted log.
+            // A rewrite. No follower starts from the extents of a compacted log, and the state before a lost one is unknown.
             Producers::default()
         } else {
             marks::reached!("tiering: an upload skipped deleted or lost records");
@@ -235,6 +259,10 @@ impl Session {
         self.append_count += 1;
         self.read_backoff = Backoff::default();
         if built.extent.offsets.start < self.submitted_end {
+            if let Some(end) = self.reupload_end.take() {
+                self.reuploads.extend(Some((built.extent.offsets.end, end)).filter(|(next, end)| next < end));
+                return Some(Progress::Rewrite(built));
+            }
             let rewrite_end = self.rewrite_end.unwrap_or(i64::MAX).min(self.submitted_end);
             self.rewrite_from = Some(built.extent.offsets.end).filter(|end| *end < rewrite_end);
             self.rewrite_end.take_if(|_| self.rewrite_from.is_none());

@@ -15,7 +15,7 @@ pub(super) enum Upload {
     /// waits until the in-sync replicas have that offset.
     AwaitLogStart,
     Extent(ExtentPlan),
-    /// An extent below the tiered end, which replaces an outdated copy of a compacted log.
+    /// An extent below the tiered end, which replaces a lost one, or an outdated copy of a compacted log.
     Rewrite(ExtentPlan),
 }
 
@@ -72,6 +72,12 @@ fn due_segment(view: &LogView, start: i64, timer: &mut Timer) -> Option<SegmentI
     let final_end = view.backup.map_or(stable_end, |backup| backup.final_end);
     let segment = view.segments_above(start).first().copied()?;
     (!segment.is_active && segment.end <= final_end && has_copy_lag_passed(view, segment, timer)).then_some(segment)
+}
+
+/// The end of the sealed segments, if the first one that is not uploaded is due.
+pub(super) fn due_end(view: &LogView, tiered_end: i64) -> Option<i64> {
+    due_segment(view, tiered_end.max(view.log_start), &mut Timer::new(view.now))?;
+    view.segments.iter().rfind(|segment| !segment.is_active).map(|segment| segment.end)
 }
 
 /// Whether the next segment is sealed and stable, but has transactions that a restore or a region failover may still revoke.

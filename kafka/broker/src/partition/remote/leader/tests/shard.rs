@@ -1,5 +1,6 @@
 //! Runs the partitions of a single node against the real service and a bucket in memory, in virtual time.
 
+mod alarms;
 mod backup;
 
 use super::store::SegmentedStore;
@@ -60,6 +61,8 @@ struct Shard {
     service: Service,
     /// The operations since [`Shard::take_operations`].
     operations: Vec<&'static str>,
+    /// Audits are counted apart, since they have their own schedule.
+    audit_count: usize,
     is_bucket_down: bool,
     is_disk_stalled: bool,
     /// The result of every disk read, if they fail.
@@ -84,6 +87,7 @@ impl Shard {
             service: Service::new(Rc::new(bucket.clone()), Rc::new(StoppedClock::default()), Arc::default()),
             bucket,
             operations: Vec::new(),
+            audit_count: 0,
             is_bucket_down: false,
             is_disk_stalled: false,
             read_fault: None,
@@ -173,6 +177,11 @@ impl Shard {
             let result =
                 if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
             self.partitions.handle_remote_reply(self.now, ticket, result.map(tiering::task::Reply::Response));
+        } else if let Some((ticket, task)) = self.partitions.bucket.poll_task() {
+            assert!(matches!(task, tiering::task::Task::Audit(_)), "{task:?}");
+            self.audit_count += 1;
+            let result = complete(self.service.handle_task(task));
+            self.partitions.handle_remote_reply(self.now, ticket, result);
         } else {
             return false;
         }
@@ -180,13 +189,7 @@ impl Shard {
     }
 
     fn call(&self, request: Request) -> Result<Response, Failure> {
-        let (mut reply, mut context) = (self.service.handle(request), Context::from_waker(Waker::noop()));
-        for _ in 0..100 {
-            if let Poll::Ready(result) = reply.as_mut().poll(&mut context) {
-                return result;
-            }
-        }
-        panic!("the service waits for a timer")
+        complete(self.service.handle(request))
     }
 
     fn read_remote(&self, offset: i64) -> Block {
@@ -210,6 +213,16 @@ impl Shard {
     fn log_start(&self) -> i64 {
         self.partitions.table[&KEY].offsets.log_start().0
     }
+}
+
+fn complete<T>(mut reply: Pin<Box<dyn Future<Output = T>>>) -> T {
+    let mut context = Context::from_waker(Waker::noop());
+    for _ in 0..100 {
+        if let Poll::Ready(result) = reply.as_mut().poll(&mut context) {
+            return result;
+        }
+    }
+    panic!("the service waits for a timer")
 }
 
 fn config(key: &str, value: &str) -> Record {

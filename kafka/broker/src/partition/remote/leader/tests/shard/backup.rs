@@ -14,7 +14,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 impl Shard {
     /// The leader of a topic that is backed up, and not tiered.
-    fn with_backup() -> Shard {
+    pub(super) fn with_backup() -> Shard {
         let mut shard = Shard::new(MemoryBucket::new(), 0);
         shard.apply(&[backup_state(ID, Some("1")), backup_state(PHASE, Some(RUNNING)), config(ENABLE, "false")]);
         shard
@@ -28,7 +28,7 @@ impl Shard {
         self.bucket.keys().iter().filter(|key| key.ends_with(".journal")).count()
     }
 
-    fn restore_plan(&self) -> Plan {
+    pub(super) fn restore_plan(&self) -> Plan {
         let id = self.partitions.table[&KEY].remote.as_ref().unwrap().id().clone();
         let mut read = Box::pin(self.service.read_journal_index(&id.topic.cluster_id));
         let mut context = Context::from_waker(Waker::noop());

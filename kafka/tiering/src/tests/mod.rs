@@ -3,8 +3,10 @@
 mod audit;
 mod contracts;
 mod formats;
+mod history;
 mod journal;
 mod journal_windows;
+mod past;
 mod reads;
 mod restore;
 mod restore_points;

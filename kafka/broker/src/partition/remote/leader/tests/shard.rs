@@ -178,8 +178,10 @@ impl Shard {
                 if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
             self.partitions.handle_remote_reply(self.now, ticket, result.map(tiering::task::Reply::Response));
         } else if let Some((ticket, task)) = self.partitions.bucket.poll_task() {
-            assert!(matches!(task, tiering::task::Task::Audit(_)), "{task:?}");
-            self.audit_count += 1;
+            match task {
+                tiering::task::Task::Audit(_) => self.audit_count += 1,
+                _ => self.operations.push("task"),
+            }
             let result = complete(self.service.handle_task(task));
             self.partitions.handle_remote_reply(self.now, ticket, result);
         } else {
@@ -215,22 +217,22 @@ impl Shard {
     }
 }
 
-fn complete<T>(mut reply: Pin<Box<dyn Future<Output = T>>>) -> T {
-    let mut context = Context::from_waker(Waker::noop());
-    for _ in 0..100 {
-        if let Poll::Ready(result) = reply.as_mut().poll(&mut context) {
-            return result;
-        }
-    }
-    panic!("the service waits for a timer")
-}
-
 fn config(key: &str, value: &str) -> Record {
     record::config(ResourceType::Topic, "t", key, Some(value))
 }
 
 fn segment_bytes() -> u64 {
     2 * records(0, &["value"]).len() as u64
+}
+
+fn complete<T>(call: impl Future<Output = T>) -> T {
+    let (mut call, mut context) = (std::pin::pin!(call), Context::from_waker(Waker::noop()));
+    for _ in 0..1000 {
+        if let Poll::Ready(result) = call.as_mut().poll(&mut context) {
+            return result;
+        }
+    }
+    panic!("the service waits for a timer")
 }
 
 #[test]

@@ -119,6 +119,7 @@ interface NodeTiers {
   remote_bytes: number;
   pending_upload_bytes: number;
   set_aside_bytes: number;
+  damaged_objects: number;
   disk_full_in_ms: Int64 | null;
 }
 interface Retention { name: string; policy: string | null; ms: Int64 | null; bytes: Int64 | null }

@@ -167,6 +167,7 @@ impl Shard {
             self.operations.push(match &request {
                 Request::Partition(_, Operation::Resume { .. }) => "resume",
                 Request::Partition(_, Operation::Append { .. }) => "append",
+                Request::Partition(_, Operation::Rewrite { .. }) => "rewrite",
                 Request::Partition(_, Operation::PlanRetention(_)) => "plan",
                 Request::Partition(_, Operation::Trim { .. }) => "trim",
                 Request::Journal(JournalRequest::Survey(_)) => "survey",

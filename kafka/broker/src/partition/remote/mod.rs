@@ -41,7 +41,7 @@ mod verify;
 
 pub(crate) use file::stored_log_start;
 pub use health::BucketFailure;
-pub(crate) use link::{BucketLink, Outgoing, RemoteCall, RemoteLimits, response};
+pub(crate) use link::{BucketLink, Outgoing, RemoteCall, RemoteLimits, audited, response};
 pub use report::RemoteStats;
 pub(crate) use report::TieringStatus;
 pub(super) use restart::initial_snapshot;
@@ -139,6 +139,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
             Change::LeaderStartsAt(start) => self.restart_from_remote_tier(key, start),
             Change::DivergedInRemoteTier(offset) => self.rewind(key, offset),
             Change::VerifiedLocally | Change::RemoteOffsetMissing => self.check_manifest(key),
+            Change::BucketLost(loss) => self.handle_bucket_loss(key, loss),
             Change::Closed { remote_id: Some(id) } => self.forget(key, id),
             _ => {}
         }

@@ -1,5 +1,6 @@
 //! Runs the partitions of a single node against the real service and a bucket in memory, in virtual time.
 
+mod alarms;
 mod backup;
 
 use super::store::SegmentedStore;
@@ -60,6 +61,8 @@ struct Shard {
     service: Service,
     /// The operations since [`Shard::take_operations`].
     operations: Vec<&'static str>,
+    /// Audits are counted apart, since they have their own schedule.
+    audit_count: usize,
     is_bucket_down: bool,
     is_disk_stalled: bool,
     /// The result of every disk read, if they fail.
@@ -84,6 +87,7 @@ impl Shard {
             service: Service::new(Rc::new(bucket.clone()), Rc::new(StoppedClock::default()), Arc::default()),
             bucket,
             operations: Vec::new(),
+            audit_count: 0,
             is_bucket_down: false,
             is_disk_stalled: false,
             read_fault: None,
@@ -163,6 +167,7 @@ impl Shard {
             self.operations.push(match &request {
                 Request::Partition(_, Operation::Resume { .. }) => "resume",
                 Request::Partition(_, Operation::Append { .. }) => "append",
+                Request::Partition(_, Operation::Rewrite { .. }) => "rewrite",
                 Request::Partition(_, Operation::PlanRetention(_)) => "plan",
                 Request::Partition(_, Operation::Trim { .. }) => "trim",
                 Request::Journal(JournalRequest::Survey(_)) => "survey",
@@ -174,7 +179,10 @@ impl Shard {
                 if self.is_bucket_down { Err(Failure::Unavailable("down".into())) } else { self.call(request) };
             self.partitions.handle_remote_reply(self.now, ticket, result.map(tiering::task::Reply::Response));
         } else if let Some((ticket, task)) = self.partitions.bucket.poll_task() {
-            self.operations.push("task");
+            match task {
+                tiering::task::Task::Audit(_) => self.audit_count += 1,
+                _ => self.operations.push("task"),
+            }
             let result = complete(self.service.handle_task(task));
             self.partitions.handle_remote_reply(self.now, ticket, result);
         } else {

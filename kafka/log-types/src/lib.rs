@@ -22,6 +22,6 @@ pub use error::{AppendError, FollowerAppendError};
 pub use event::StorageEvent;
 pub use ids::{LeaderEpoch, LogId, Offset};
 pub use offsets::{LogBounds, LogOffsets};
-pub use repair::{KnownTransactions, RepairError, RepairEvent, RepairPolicy};
+pub use repair::{KnownTransactions, RepairError, RepairEvent, RepairPolicy, SAME_HISTORY};
 pub use segment::SegmentInfo;
 pub use shortage::Shortage;

@@ -6,6 +6,9 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+/// In place of a supplier's leader epoch: the owner knows that the batches are from this log's own history.
+pub const SAME_HISTORY: i32 = i32::MIN;
+
 /// Which batches a repair accepts in place of the lost ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairPolicy {

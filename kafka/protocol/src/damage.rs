@@ -23,6 +23,13 @@ pub enum Request {
         /// What to do.
         step: Step,
     },
+    /// What the bucket has of a partition, as [`InBucket`]. It is repeated until the response is not busy.
+    Bucket {
+        /// The topic's name.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+    },
 }
 
 /// Inspections and skips run in the background, and are polled until they end.
@@ -42,6 +49,7 @@ impl Request {
     pub fn encode(&self) -> String {
         match self {
             Request::List(shard) => format!("list {shard}"),
+            Request::Bucket { topic, partition } => format!("bucket {topic} {partition}"),
             Request::Replica { topic, partition, step: Step::Inspect } => format!("inspect {topic} {partition}"),
             Request::Replica { topic, partition, step: Step::Poll } => format!("poll {topic} {partition}"),
             Request::Replica { topic, partition, step: Step::Skip(ranges) } => {
@@ -59,6 +67,7 @@ impl Request {
         }
         let partition = words.next()?.parse().ok()?;
         let step = match verb {
+            "bucket" => return Some(Request::Bucket { topic: subject.to_owned(), partition }),
             "inspect" => Step::Inspect,
             "poll" => Step::Poll,
             "skip" => Step::Skip(words.map(parse_range).collect::<Option<_>>()?),
@@ -142,6 +151,46 @@ impl Damage {
     }
 }
 
+/// What the bucket has of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InBucket {
+    /// The partition is tiered or backed up.
+    pub is_used: bool,
+    /// The broker is still reading the bucket.
+    pub is_busy: bool,
+    /// Why it could not.
+    pub error: Option<String>,
+    /// The offsets that the bucket lists, in ascending order.
+    pub offsets: Vec<Range<i64>>,
+}
+
+impl InBucket {
+    /// The lines of the response.
+    pub fn encode(&self) -> Vec<String> {
+        let mut lines = vec![format!("used {}", self.is_used), format!("busy {}", self.is_busy)];
+        lines.extend(self.error.iter().map(|error| format!("error {error}")));
+        lines.extend(self.offsets.iter().map(|range| format!("offsets {range:?}")));
+        lines
+    }
+
+    /// The inverse of [`InBucket::encode`].
+    pub fn decode(lines: &[String]) -> InBucket {
+        InBucket {
+            is_used: values(lines, "used").any(|value| value == "true"),
+            is_busy: values(lines, "busy").any(|value| value == "true"),
+            error: values(lines, "error").next().map(str::to_owned),
+            offsets: values(lines, "offsets").filter_map(parse_range).collect(),
+        }
+    }
+
+    /// The parts of `ranges` that the bucket has.
+    pub fn among(&self, ranges: &[Range<i64>]) -> Vec<Range<i64>> {
+        let shared = ranges.iter().flat_map(|a| self.offsets.iter().map(|b| a.start.max(b.start)..a.end.min(b.end)));
+        shared.filter(|range| !range.is_empty()).collect()
+    }
+}
+
 fn values<'a>(lines: &'a [String], key: &'a str) -> impl Iterator<Item = &'a str> {
     lines.iter().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '))
 }
@@ -168,6 +217,11 @@ mod tests {
         let (error, unreadable) = (Some("a b".to_owned()), vec![3..5, 9..10]);
         let damage = Damage { is_busy: true, error, is_damaged: true, offsets: 1..20, unreadable };
         assert_eq!(Damage::decode(&damage.encode()), damage);
+        let request = Request::Bucket { topic: "t".to_owned(), partition: 2 };
+        assert_eq!(Request::decode(&request.encode()), Some(request));
+        let found = InBucket { is_used: true, is_busy: true, error: damage.error, offsets: vec![0..4, 6..20] };
+        assert_eq!(InBucket::decode(&found.encode()), found);
+        assert_eq!(found.among(&damage.unreadable), [3..4, 9..10]);
         let listing = Listing { shards: 4, replicas: vec![("t".to_owned(), 2)] };
         assert_eq!(Listing::decode(&listing.encode()), listing);
     }

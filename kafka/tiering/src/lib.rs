@@ -12,6 +12,7 @@ pub mod journal;
 pub mod keys;
 pub mod manifest;
 pub mod memory;
+pub mod replica;
 pub mod request;
 pub mod restore;
 pub mod service;

@@ -48,6 +48,7 @@ pub const MARKS: &[&str] = &[
     "follower: a damaged replica was re-replicated",
     "engine: a segment was repaired from a replica",
     "follower: a log lacked its oldest segments",
+    "repair: an unclean leader continued from the bucket",
     "follower: a replica that cannot write asked to leave the ISR",
     "leader: requested a handover because no follower fetches",
     "controller: moved a leadership from an isolated broker",

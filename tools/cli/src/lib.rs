@@ -24,6 +24,7 @@ pub mod console;
 pub mod duration;
 pub mod elsewhere;
 pub mod groups;
+mod in_bucket;
 pub mod io;
 pub mod links;
 pub mod log_dirs;

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, Partition, TopicPartition, Topics};
 use crate::failure::{Failure, Outcome};
+use crate::in_bucket;
 use crate::io::Io;
 use crate::options::{ClusterArgs, signs};
 use crate::progress::{Progress, counted};
@@ -72,7 +73,8 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
     }
 
     if args.dry_run {
-        return Ok(writeln!(io.out, "{name} would lose {}.", offsets(&lost))?);
+        writeln!(io.out, "{name} would lose {}.", offsets(&lost))?;
+        return if lost.is_empty() { Ok(()) } else { in_bucket::report_skip(&mut client, name, &lost, io) };
     }
     let progress = Progress::begin(signs(io), format!("rewriting the damaged segments of {name}"));
     take_step(&mut client, name, &brokers, &Step::Skip(lost.clone()))?;
@@ -144,7 +146,7 @@ pub(crate) fn await_service(client: &mut Client, name: &TopicPartition) -> Outco
     }
 }
 
-fn offsets(ranges: &[Range<i64>]) -> String {
+pub(crate) fn offsets(ranges: &[Range<i64>]) -> String {
     if ranges.is_empty() {
         return "no record, only corrupt bytes between batches".to_owned();
     }

@@ -158,6 +158,12 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
     };
     // A reader that has seen enough is no failure.
     let _ = writeln!(io::stdout(), "{}: {outcome}", journal.display());
+    if mode == Mode::DryRun {
+        eprintln!(
+            "ringlog: the bucket was not checked, because this command has no bucket settings. With a backup, `ringlog restore \
+             server.properties --dry-run` says how far that reaches; it may have records of the lost journal"
+        );
+    }
     check_result(data, logs.into_iter().map(|(folder, ..)| folder).collect(), mode)
 }
 
@@ -204,7 +210,15 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
         let rest = if set_aside.is_empty() { "nothing was changed" } else { "nothing is given up" };
         let _ = writeln!(io::stdout(), "{}: no segment is missing, {rest}", folder.display());
     }
+    let is_preview_of_loss = mode == Mode::DryRun && !given_up.is_empty();
     print_given_up(&folder, given_up, mode);
+    if is_preview_of_loss {
+        eprintln!(
+            "ringlog: the bucket was not checked, because this command has no bucket settings. With a backup or tiered \
+             storage, start the broker instead, which repairs the partition from the bucket. `ringlog skip-corrupt {name} \
+             --dry-run` then says what remains, and which of it the bucket has"
+        );
+    }
     check_result(data, vec![folder.clone()], mode)
 }
 

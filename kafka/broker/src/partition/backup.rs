@@ -9,6 +9,7 @@ use crate::partition::remote::leader::{TieringLeaders, extent_age_ms};
 use crate::partition::remote::{BucketLink, RemoteCall};
 use crate::partition::replay::concat_chunks;
 use crate::partition::replica::Partition;
+use crate::partition::replica::locate::Location;
 use crate::partition::replicas::Replicas;
 use crate::store::{ReadFault, ReadRange, Storage};
 use protocol::ErrorCode;
@@ -108,7 +109,10 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         let Some(partition) = self.partition_of(read) else {
             return self.handle_read(Err(ReadFault::OffsetOutOfRange));
         };
-        let (log, Offset(from)) = (partition.log, partition.skip_tier_gap(Offset(read.offsets.start)));
+        // Records that are lost for good must not keep the later ones out of the backup.
+        let (log, start) = (partition.log, Offset(read.offsets.start));
+        let is_lost = partition.locate(start) == Location::Lost;
+        let Offset(from) = if is_lost { partition.offsets.local_start() } else { partition.skip_tier_gap(start) };
         let range = ReadRange { from, upto: read.offsets.end, max_bytes: read.size_bytes_max, at_least_one: true };
 
         let found = if from < range.upto {

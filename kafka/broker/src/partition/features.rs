@@ -126,7 +126,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     pub(crate) fn with_repairs<R>(&mut self, call: impl FnOnce(&mut Repairs<'_, S>) -> R) -> R {
-        let result = call(&mut Repairs::new(&mut self.features.repairs, replicas!(self)));
+        let result = call(&mut Repairs::new(&mut self.features.repairs, &mut self.bucket, replicas!(self)));
         self.run_follow_ups();
         result
     }
@@ -176,7 +176,7 @@ impl<S: Storage> Partitions<S> {
         while let Some((key, result)) = self.with_repairs(|repairs| repairs.poll_ended_pass(now, image)) {
             self.with_repairs(|repairs| repairs.advance_inspection(key, &result));
         }
-        self.with_repairs(|repairs| repairs.drive(image, timer))
+        self.with_repairs(|repairs| repairs.drive(now, image, timer))
     }
 
     /// The list is taken first, so that a follow-up's own follow-ups run before the next one.

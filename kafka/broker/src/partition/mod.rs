@@ -17,7 +17,7 @@
 //! | [`producers`] | Idempotent producers, transactions, and their snapshots |
 //! | `replication` | Leader and follower: high watermark, ISR changes, truncation |
 //! | `features`, `replicas` | How the modules above, the *core*, meet the features below, which are machines of their own |
-//! | `repair` | Restoring a damaged log from other replicas |
+//! | `repair` | Restoring a damaged log from other replicas, or from the bucket |
 //! | `region` | Replication from another region |
 //! | `remote` | Tiered storage |
 //! | `backup` | Feeding the backup stream |
@@ -276,7 +276,7 @@ impl<S: Storage> Partitions<S> {
             || self.needs_replica_check
             || self.needs_checkpoint
             || self.store.has_repair_event()
-            || self.features.repairs().has_unsent_fetches()
+            || self.features.repairs().has_work()
         {
             return now.mono_ms;
         }

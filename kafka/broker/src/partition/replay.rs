@@ -64,6 +64,8 @@ impl<S: Storage> Partitions<S> {
         let awaits_salvage =
             partition.metadata.is_replicated() && health == Health::Unwritable && partition.repair.is_scheduled();
         if partition.status.is_truncating()
+            || partition.status.is_catching_up()
+            || (health == Health::Unwritable && partition.is_repairing())
             || partition.may_restore_start()
             || awaits_salvage
             || offsets.high_watermark() < offsets.log_end()

@@ -8,6 +8,9 @@ use std::ops::Range;
 /// The replica id of a Fetch for a repair. Any replica serves it, whatever its role, and also above its high watermark.
 pub(crate) const REPAIRING_REPLICA: i32 = -7_001;
 
+/// The bucket among a repair's peers. No broker has this id.
+pub(crate) const BUCKET: i32 = i32::MIN;
+
 /// The passes that must fail before a repair counts as stalled or failed. A peer may first have to scan for its own damage, and the
 /// first peer's batches may be unusable.
 const PASSES_MIN: u32 = 3;
@@ -143,8 +146,12 @@ impl Repair {
         let failures = self.unsupplied.as_deref().unwrap_or_default();
         let is_final = |(_, failure): &(i32, PeerFailure)| *failure != PeerFailure::Unavailable;
         let is_lost = failures.iter().all(|it| is_final(it) && it.1 != PeerFailure::Unusable);
+        // An outage of the bucket does not delay a new copy from a broker that has the records.
+        let is_awaited = |it: &(i32, PeerFailure)| {
+            !is_final(it) && (it.0 != BUCKET || failures.iter().all(|other| other.1 != PeerFailure::Unusable))
+        };
         let is_retry_futile =
-            failures.iter().all(is_final) || failures.iter().any(|it| Some(it.0) == decisive && is_final(it));
+            !failures.iter().any(is_awaited) || failures.iter().any(|it| Some(it.0) == decisive && is_final(it));
         self.status = match error {
             _ if self.failed_passes < PASSES_MIN => self.status,
             RepairError::Failed(_) => Status::Failed,

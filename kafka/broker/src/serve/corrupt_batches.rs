@@ -30,6 +30,16 @@ impl<S: Storage> Broker<S> {
                     Err(code) => Err(code),
                 }
             }
+            Some(damage::Request::Bucket { topic, partition }) => {
+                match self.locate_damaged_replica(request, &topic, partition, &Step::Inspect) {
+                    Ok((owner, _)) if owner != self.shard => return self.forward(owner, request),
+                    Ok((_, key)) => {
+                        let found = self.partitions.with_repairs(|repairs| repairs.poll_bucket_offsets(key));
+                        found.map(|found| found.encode()).ok_or(ErrorCode::ReplicaNotAvailable)
+                    }
+                    Err(code) => Err(code),
+                }
+            }
             _ => Err(ErrorCode::InvalidRequest),
         };
 
@@ -93,7 +103,12 @@ impl<S: Storage> Broker<S> {
             .with_repairs(|repairs| repairs.poll_inspection(key))
             .ok_or(ErrorCode::ReplicaNotAvailable)?;
 
-        // A coordinator that failed to load this partition tries again, now that the corrupt batches are skipped.
+        self.reload_coordinator(topic, key);
+        Ok(damage.encode())
+    }
+
+    /// A coordinator that failed to load this partition tries again, once the corrupt batches are repaired or skipped.
+    pub(super) fn reload_coordinator(&mut self, topic: &str, key: PartitionKey) {
         if let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic)
             && self.partitions.needs_reload(key)
         {
@@ -101,6 +116,5 @@ impl<S: Storage> Broker<S> {
             self.load_or_unload_coordinator(topic, key);
             self.drain_partitions();
         }
-        Ok(damage.encode())
     }
 }

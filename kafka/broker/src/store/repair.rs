@@ -61,7 +61,7 @@ pub trait RepairStorage<Route = Direct> {
 
     /// Responds to [`RepairEvent::Wanted`] with another replica's batches. The error says why they are unusable.
     ///
-    /// `peer_epoch` is that replica's largest leader epoch up to the event's `next_epoch`.
+    /// `peer_epoch` is that replica's largest leader epoch up to the event's `next_epoch`, or [`log_types::SAME_HISTORY`].
     fn supply_batches(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String>;
 
     /// Responds to [`RepairEvent::Wanted`] when no replica has the batches.

@@ -1,6 +1,6 @@
 //! Finds and skips the [corrupt batches](protocol::damage) of a partition's replicas.
 
-pub use protocol::damage::{Damage, Step};
+pub use protocol::damage::{Damage, InBucket, Step};
 
 use super::strays::ask_private;
 use crate::{Client, Error, TopicPartition};
@@ -27,6 +27,14 @@ pub fn step(client: &mut Client, broker: i32, partition: &TopicPartition, step: 
     let request = Request::Replica { topic: partition.topic.clone(), partition: partition.partition, step };
     let timeout = client.settings().request_timeout;
     ask_private(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout).map(|lines| Damage::decode(&lines))
+}
+
+/// What the bucket has of a partition, according to its replica on `broker`. Repeat it for as long as that
+/// [is busy](InBucket::is_busy).
+pub fn in_bucket(client: &mut Client, broker: i32, partition: &TopicPartition) -> Result<InBucket, Error> {
+    let request = Request::Bucket { topic: partition.topic.clone(), partition: partition.partition };
+    let timeout = client.settings().request_timeout;
+    ask_private(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout).map(|lines| InBucket::decode(&lines))
 }
 
 /// The offsets that one of the replicas cannot read and none has intact, in ascending order.

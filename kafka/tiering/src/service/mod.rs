@@ -11,6 +11,7 @@ mod pace;
 mod probe;
 mod queue;
 mod read;
+mod replica;
 mod restore;
 mod restore_journal;
 mod restore_point;

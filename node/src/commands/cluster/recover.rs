@@ -300,6 +300,14 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
     }
 
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    if partitions.map(|partition| fate(partition, lost)).any(|fate| fate != Fate::InSync) {
+        io.notice(
+            "the bucket was not checked. With a backup or tiered storage, these partitions continue from it after their unclean \
+             election; `ringlog restore server.properties --dry-run` says how far a backup reaches",
+        );
+    }
+
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let awaited = partitions.flat_map(|it| recovery::awaited(image, it, lost)).collect_set();
     if !awaited.is_empty() {
         writeln!(

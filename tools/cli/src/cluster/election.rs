@@ -5,6 +5,7 @@ use super::usable::await_partitions;
 use super::{TopicPartition, file, joined};
 use crate::client::{Client, Error};
 use crate::failure::{self, Failure, Outcome};
+use crate::in_bucket;
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
@@ -103,10 +104,15 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 fn dry_run(client: &mut Client, partitions: Option<&[TopicPartition]>, io: &mut Io<'_>) -> Outcome {
-    let mut failures = Vec::new();
-    for (partition, result) in describe_unclean_elections(client, partitions)? {
+    let (mut failures, described) = (Vec::new(), describe_unclean_elections(client, partitions)?);
+    let offline = Vec::from_iter(described.iter().filter(|(_, result)| result.is_ok()).map(|(it, _)| it.clone()));
+    let mut in_bucket = in_bucket::find(client, &offline).into_iter();
+    for (partition, result) in described {
         match result {
-            Ok(description) => writeln!(io.out, "{partition}: {description}")?,
+            Ok(description) => {
+                writeln!(io.out, "{partition}: {description}")?;
+                in_bucket.next().map_or(Ok(()), |found| in_bucket::report_election(&partition, found, io))?;
+            }
             Err(error) if error.code() == Some(ErrorCode::ElectionNotNeeded) => {
                 writeln!(io.out, "{partition}: it has a leader")?
             }

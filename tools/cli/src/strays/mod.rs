@@ -113,6 +113,9 @@ fn delete(args: &DeleteArgs, io: &mut Io<'_>) -> Outcome {
     }
 
     let (cluster, mut kept) = (client.metadata(Topics::All)?, 0);
+    if args.dry_run && found.iter().any(|(_, stray)| stray.hides_records()) {
+        io.notice("the bucket was not checked. With a backup, `ringlog restore --topic NAME --at TIME --dry-run` says what it has");
+    }
     for (broker, stray) in &found {
         let what = escaped(format!("{} on broker {broker} ({})", stray.path, progress::bytes(stray.bytes)));
         let (contents, needs_force) = judge(stray, &cluster);

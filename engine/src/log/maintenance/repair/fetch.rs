@@ -8,9 +8,11 @@
 //! 2. The replica has a batch of the epoch that follows the damaged range, or this batch is one. Up to there, both logs
 //!    are copies of that epoch's leader. High watermarks would not show this: after an unclean election, replicas know
 //!    different records as committed.
-//! 3. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
+//! 3. The owner vouches for it with [`SAME_HISTORY`].
+//! 4. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
 
 use super::survey::{DamagedRange, Expected};
+use log_types::SAME_HISTORY;
 use records::batch::{BatchView, iter_batches};
 
 /// A request for the part of a damaged range that has not been fetched yet.
@@ -85,7 +87,8 @@ impl RepairFetch {
             return Err("has a different leader epoch");
         }
 
-        let is_certain = highest == Some(epoch) || damaged_range.epoch_after == Some(peer_epoch);
+        let is_certain =
+            highest == Some(epoch) || damaged_range.epoch_after == Some(peer_epoch) || peer_epoch == SAME_HISTORY;
         if is_certain || self.expected.header_checksum_covers(offset) {
             Ok(is_certain)
         } else {
@@ -131,6 +134,7 @@ mod tests {
         let tail = [(10, 15, 3), (15, 20, 3)];
         assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 3), None);
         assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, 4), Some((20, false)));
+        assert_eq!(filled(&damaged_range_between(3, 4, Expected::default()), &tail, SAME_HISTORY), Some((20, false)));
 
         let checkpointed = Expected { header_checksum: Some((30, 0)), ..Expected::default() };
         assert_eq!(filled(&damaged_range_between(3, 4, checkpointed.clone()), &tail, 0), Some((20, true)));

@@ -78,9 +78,10 @@ impl<S: Storage> Partitions<S> {
             partition.update_replication_hold(&mut self.store);
         }
 
-        // Without peers, lost segments cannot be restored.
+        // Without peers or a backup, lost segments cannot be restored.
         if self.store.missing_start(log).is_some()
-            && (!self.has_peers || marks::planted!("follower: ignore missing oldest segments"))
+            && (!(self.has_peers || partition.is_backed_up())
+                || marks::planted!("follower: ignore missing oldest segments"))
         {
             self.store.set_missing_start(log, None);
         }

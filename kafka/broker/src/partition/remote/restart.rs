@@ -77,7 +77,7 @@ impl<S: Storage> Tiering<'_, S> {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         let (position, is_empty) = (partition.log_position(), partition.offsets.is_empty());
         let has_local_records = partition.offsets.local_start() < position.log_end;
-        if partition.status.is_leader() || leader_local_start <= position.log_end {
+        if !partition.may_follow_tier() || leader_local_start <= position.log_end {
             return;
         }
         if !self.bucket.settings.has_bucket {
@@ -124,7 +124,8 @@ impl<S: Storage> Tiering<'_, S> {
             self.bucket.health.handle_missing_manifest(&partition.name, key.index, self.replicas.now_ms);
         }
 
-        let is_current = partition.is_serving() && partition.log_position() == call.position;
+        let is_current =
+            partition.may_follow_tier() && partition.may_restart() && partition.log_position() == call.position;
         let was_empty = partition.offsets.is_empty();
         let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Searching) else { return };
 
@@ -150,12 +151,12 @@ impl<S: Storage> Tiering<'_, S> {
     /// The state file is durable. Truncates the log if a restart was waiting for that.
     pub(super) fn continue_restart(&mut self, key: PartitionKey) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
-        let (position, is_serving) = (partition.log_position(), partition.is_serving());
+        let (position, may_restart) = (partition.log_position(), partition.may_restart());
         let Some(remote) = partition.remote.as_deref_mut() else { return };
         let (Restart::Saving(began_at), Some(point)) = (remote.restart, &remote.file.restart) else { return };
 
         let offset = point.producers.offset;
-        if is_serving
+        if may_restart
             && began_at == position
             && let Ok(producers) = snapshot::decode(&point.producers.snapshot)
             && self.replicas.store.truncate_fully_and_start_at(partition.log, offset.0).is_ok()
@@ -262,6 +263,15 @@ impl<C> Partition<C> {
             self.save_remote_state(store);
         }
         Ok(())
+    }
+
+    /// Whether the replica takes its records from another log: a leader's, or the bucket's after an unclean election.
+    fn may_follow_tier(&self) -> bool {
+        !self.status.is_leader() || self.status.is_catching_up()
+    }
+
+    fn may_restart(&self) -> bool {
+        self.is_serving() || (self.status.is_catching_up() && !self.status.is_truncating())
     }
 
     fn log_position(&self) -> LogPosition {

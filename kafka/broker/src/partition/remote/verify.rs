@@ -247,7 +247,8 @@ impl<S: Storage> Tiering<'_, S> {
     fn handle_gap(&mut self, key: PartitionKey, peers_start: Option<Offset>) {
         let Some(partition) = self.replicas.table.get_mut(&key).filter(|it| it.tiered().is_some()) else { return };
         let gap = partition.remote_end()..partition.offsets.local_start();
-        let has_peers = self.replicas.has_peers && partition.metadata.is_replicated();
+        // The backup's journal is a peer too.
+        let has_peers = (self.replicas.has_peers && partition.metadata.is_replicated()) || partition.is_backed_up();
         match decide_gap(&gap, has_peers, peers_start) {
             Some(GapAction::Repair) if partition.offsets.lost_segments_start() != Some(gap.start) => {
                 self.replicas.store.set_missing_start(partition.log, Some(gap.start.0));

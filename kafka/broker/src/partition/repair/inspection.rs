@@ -7,11 +7,13 @@
 //! that none of them could read, so no data loss epoch is needed.
 
 use super::Repairs;
+use super::bucket::Reader;
+use crate::io::Offset;
 use crate::partition::PartitionKey;
 use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::store::{KnownTransactions, RepairError, Storage};
-use protocol::damage::Damage;
+use protocol::damage::{Damage, InBucket};
 use std::ops::Range;
 
 /// The number of passes that may fail. A peer may be busy with its own repair.
@@ -52,7 +54,11 @@ impl<S: Storage> Repairs<'_, S> {
     /// Starts giving up the unreadable records at the `accepted` offsets.
     pub(crate) fn start_skip_corrupt(&mut self, key: PartitionKey, accepted: Vec<Range<i64>>) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        // Missing oldest segments leave no gap to fill, so the log start offset passes them.
+        let missing = partition.missing_start().and_then(|it| accepted.iter().find(|range| range.contains(&it.start)));
+        let log_start = missing.map(|range| Offset(range.end));
         partition.repair.inspection = Some(Box::new(Inspection { accepted: Some(accepted), ..Inspection::default() }));
+        log_start.into_iter().for_each(|offset| self.replicas.advance_lost_segments_start(key, offset));
         self.start_inspection_passes(key);
     }
 
@@ -77,6 +83,23 @@ impl<S: Storage> Repairs<'_, S> {
             None => damage.error = Some("the replica was opened again meanwhile".to_owned()),
         }
         Some(damage)
+    }
+
+    /// What the bucket has of the partition, for a dry run. The first call starts a search, whose result is returned once.
+    pub(crate) fn poll_bucket_offsets(&mut self, key: PartitionKey) -> Option<InBucket> {
+        let mut found = InBucket::default();
+        found.is_used = self.replicas.table.get(&key)?.has_bucket_replica();
+        if found.is_used {
+            match self.state.bucket.poll_replica(key, Reader::Operator) {
+                Ok(None) => found.is_busy = true,
+                Ok(Some(replica)) => found.offsets = replica.stored(),
+                Err(error) => found.error = Some(error),
+            }
+        }
+        if !found.is_busy {
+            self.state.bucket.forget(key, Reader::Operator);
+        }
+        Some(found)
     }
 
     /// Ends the inspection or retries it. Call it after the repair has handled the end of a pass.
@@ -106,7 +129,8 @@ impl<S: Storage> Repairs<'_, S> {
         let mut damage = Damage::default();
         damage.is_damaged = self.replicas.store.needs_repair(partition.log);
         damage.offsets = partition.offsets.local_start().0..partition.offsets.log_end().0;
-        damage.unreadable = self.replicas.store.damaged_offsets(partition.log).unwrap_or_default();
+        damage.unreadable.extend(partition.missing_start());
+        damage.unreadable.extend(self.replicas.store.damaged_offsets(partition.log).unwrap_or_default());
         damage
     }
 
@@ -142,6 +166,16 @@ impl<C> Partition<C> {
             known.upto = self.offsets.log_end().0;
         }
         Some((known, accepted))
+    }
+
+    pub(super) fn is_skipping(&self) -> bool {
+        self.offsets_to_skip().is_some()
+    }
+
+    /// The offsets of missing oldest segments. In a tiered log they are not the operator's to give up: the manifest decides.
+    fn missing_start(&self) -> Option<Range<i64>> {
+        let start = self.offsets.lost_segments_start().filter(|_| self.tiered().is_none())?;
+        Some(start.0..self.offsets.local_start().0)
     }
 
     fn offsets_to_skip(&self) -> Option<&[Range<i64>]> {

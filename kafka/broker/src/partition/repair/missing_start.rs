@@ -3,7 +3,8 @@
 //!
 //! Followers take their log start offset from the leader, so such a replica would make all others delete the same records. Instead it
 //! sends followers the old log start offset, and repairs the missing range. It gives records up only when its leader has deleted them,
-//! or when all other replicas have responded that they do not have them. For a tiered log, the manifest decides that
+//! or when all other replicas and the backup have responded that they do not have them. So
+//! missing files never raise the backup's log start offset. For a tiered log, the manifest decides that
 //! (`remote/verify.rs`).
 
 use crate::io::Offset;
@@ -19,7 +20,7 @@ impl<C> Partition<C> {
         marks::reached!("follower: a log lacked its oldest segments");
         tracing::warn!(
             "{}-{index}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
-             broker has them",
+             broker or the backup has them",
             self.name,
             self.offsets.local_start().0 - 1
         );
@@ -33,7 +34,7 @@ impl<C> Partition<C> {
             && self.repair.status().is_some_and(|status| match status {
                 Status::Active | Status::Stalled | Status::Blocked => true,
                 // Kafka and older releases never supply the segments, even if they have them.
-                Status::Failed => self.metadata.supports_replica_reports(),
+                Status::Failed => self.metadata.is_replicated() && self.metadata.supports_replica_reports(),
                 Status::Lost => false,
             })
     }

@@ -1,4 +1,5 @@
-//! Repairs a shard's damaged replicas in place, by fetching the unreadable ranges from any other replica that has them.
+//! Repairs a shard's damaged replicas in place, by fetching the unreadable ranges from any other replica that has them, or
+//! from the [bucket](bucket_peer).
 //!
 //! A [`Repair`] runs in [`passes`], which are retried until no damage is left. Its status decides how the replica behaves meanwhile:
 //!
@@ -16,8 +17,12 @@
 //!   expected back, so clients may skip them.
 //!
 //! [`salvage`] and [`inspection`] give up records that no replica can supply. [`source_check`], [`reassignment`] and
-//! [`peer_compaction`] keep the records that a later repair may need.
+//! [`peer_compaction`] keep the records that a later repair may need. After an unclean election, [`catch_up`] takes the end of
+//! the log from the bucket.
 
+mod bucket;
+mod bucket_peer;
+mod catch_up;
 mod inspection;
 mod missing_start;
 mod passes;
@@ -27,16 +32,21 @@ mod salvage;
 mod source_check;
 mod status;
 
+pub(crate) use bucket::BucketCall;
 pub(crate) use status::RepairStatus;
 
 use super::PartitionKey;
+use super::remote::BucketLink;
 use super::replica::Partition;
 use super::replica::status::Health;
 use super::replicas::{Change, Replicas};
-use crate::io::Timer;
+use crate::io::{LeaderEpoch, Now, Timer};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::replication::repair::{Repair, Status};
 use crate::store::Storage;
+use bucket::{BucketReads, Reader};
+use bucket_peer::BucketPeer;
+use catch_up::CatchUps;
 use inspection::Inspection;
 use peer_compaction::PendingCompaction;
 use protocol::messages::fetch::PartitionData;
@@ -74,6 +84,10 @@ pub(crate) struct RepairState {
     inspection: Option<Box<Inspection>>,
     source_check: Option<Box<SourceCheck>>,
     salvage: Salvage,
+    /// Present from a pass's first fetch from the bucket until the end of the pass.
+    bucket_peer: Option<Box<BucketPeer>>,
+    /// The last leader epoch that began with a [`catch_up`].
+    catch_up_epoch: Option<LeaderEpoch>,
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
     /// This log has records that its leader lacks, and is about to be set aside with this reason.
@@ -141,9 +155,19 @@ pub(super) struct ShardRepairs {
     fetch_id: u64,
     source_checks: SourceCheckQueue,
     pending_compactions: Vec<PendingCompaction>,
+    bucket: BucketReads,
+    catch_ups: CatchUps,
+    /// The repaired partitions whose coordinators could not load them.
+    to_reload: Vec<PartitionKey>,
 }
 
 impl ShardRepairs {
+    /// Whether [`Repairs::drive`] is due.
+    #[inline]
+    pub(super) fn has_work(&self) -> bool {
+        self.bucket.has_news || self.has_unsent_fetches()
+    }
+
     pub(super) fn was_replaced(&self, key: PartitionKey) -> bool {
         self.replaced.contains(&key)
     }
@@ -159,12 +183,13 @@ impl ShardRepairs {
 /// returns `None`, then [`Repairs::drive`]. Each fetch that it returns gets one [`Repairs::handle_response`].
 pub(crate) struct Repairs<'a, S: Storage> {
     state: &'a mut ShardRepairs,
+    bucket: &'a mut BucketLink,
     replicas: Replicas<'a, S>,
 }
 
 impl<'a, S: Storage> Repairs<'a, S> {
-    pub(super) fn new(state: &'a mut ShardRepairs, replicas: Replicas<'a, S>) -> Self {
-        Repairs { state, replicas }
+    pub(super) fn new(state: &'a mut ShardRepairs, bucket: &'a mut BucketLink, replicas: Replicas<'a, S>) -> Self {
+        Repairs { state, bucket, replicas }
     }
 
     /// Reacts to a change of one replica.
@@ -172,9 +197,14 @@ impl<'a, S: Storage> Repairs<'a, S> {
         match change {
             Change::Opened { health: Health::Healthy, .. } => {}
             Change::Opened { .. } | Change::Unwritable => _ = self.state.unusable.insert(key),
-            Change::RoleChanged(state) if state.isr.contains(&self.replicas.settings.node_id) => {
-                self.state.recopying.remove(&key);
+            Change::RoleChanged(state) => {
+                if state.isr.contains(&self.replicas.settings.node_id) {
+                    self.state.recopying.remove(&key);
+                }
+                self.update_catch_up(key, state);
             }
+            // The backup may have just begun to run.
+            Change::Reconfigured { .. } if !self.replicas.has_peers => self.handle_damage(key),
             Change::MayBeDamaged => self.handle_damage(key),
             Change::CompactionDue => self.handle_compaction_due(key),
             Change::Replaced(Health::NeedsMoveToStray) => _ = self.state.recopying.insert(key),
@@ -182,17 +212,28 @@ impl<'a, S: Storage> Repairs<'a, S> {
             Change::Closed { .. } => {
                 self.state.scheduled.remove(&key);
                 self.state.unusable.remove(&key);
+                self.state.bucket.forget(key, Reader::Pass);
+                self.forget_catch_up(key);
             }
             _ => {}
         }
     }
 
     /// Starts the passes and checks that are due. Returns the fetches to send.
-    pub(super) fn drive(&mut self, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
+    pub(super) fn drive(&mut self, now: Now, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
+        self.state.bucket.has_news = false;
         let mut fetches = self.start_passes(image, timer);
+        self.drive_bucket_fetches();
+        self.drive_catch_ups(now.wall_ms, timer);
+        self.drive_bucket_reads(timer);
         fetches.append(&mut self.poll_peer_compaction(image));
         fetches.extend(std::iter::from_fn(|| self.poll_source_check()));
         fetches
+    }
+
+    /// The next internal partition whose coordinator should try again to load it.
+    pub(crate) fn poll_reload(&mut self) -> Option<PartitionKey> {
+        self.state.to_reload.pop()
     }
 
     /// Schedules a repair of each log in which storage has met an unreadable batch.
@@ -211,9 +252,9 @@ impl<'a, S: Storage> Repairs<'a, S> {
         }
     }
 
-    /// The log may be damaged. Schedules a repair if it is, and if there may be a peer to repair it from.
+    /// The log may be damaged. Schedules a repair if it is, and if there may be a peer or a bucket to repair it from.
     fn handle_damage(&mut self, key: PartitionKey) {
-        if self.replicas.has_peers {
+        if self.replicas.has_peers || self.replicas.table.get(&key).is_some_and(Partition::has_bucket_replica) {
             self.schedule_repair(key);
         }
     }
@@ -236,7 +277,7 @@ impl<'a, S: Storage> Repairs<'a, S> {
 impl<C> Partition<C> {
     /// Whether a repair is expected to succeed soon.
     pub(super) fn is_repairing(&self) -> bool {
-        self.metadata.is_replicated() && self.repair.status() == Some(Status::Active)
+        self.repair.status() == Some(Status::Active) && (self.metadata.is_replicated() || self.has_bucket_replica())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs repair passes. In a pass, storage scans the damaged segments and requests each unreadable range. This module fetches the range
 //! from a peer, checks that the batches are safe to use, and supplies them to storage.
 
+use super::bucket::Reader;
 use super::{FetchPurpose, RepairFetch, Repairs, isr_can_spare};
 use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::limits::REPAIRS_AT_ONCE;
@@ -13,7 +14,7 @@ use crate::partition::replica::purgatory::Waiter;
 use crate::partition::replica::status::Health;
 use crate::partition::replicas::{Change, FollowUp};
 use crate::partition::request::FetchHint;
-use crate::replication::repair::{MissingRange, PeerFailure, Repair, Status};
+use crate::replication::repair::{BUCKET, MissingRange, PeerFailure, Repair, Status};
 use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
@@ -51,11 +52,17 @@ impl<S: Storage> Repairs<'_, S> {
             }
 
             // Find a peer for the range that storage waits for, or report that there is none.
-            let Some(repair) = &mut partition.repair.progress else { continue };
-            while let Some(range) = repair.range_to_fetch() {
+            while let Some(range) = partition.repair.progress.as_ref().and_then(|repair| repair.range_to_fetch()) {
+                let mut peers = peers_by_preference(state, me);
+                peers.extend(partition.repairs_from_bucket(&range).then_some(BUCKET));
+                let Some(repair) = &mut partition.repair.progress else { break };
+
                 self.state.fetch_id += 1;
-                match repair.next_peer(&peers_by_preference(state, me), self.state.fetch_id) {
+                match repair.next_peer(&peers, self.state.fetch_id) {
                     None => self.replicas.store.report_batches_unavailable(partition.log),
+                    Some(BUCKET) => {
+                        partition.repair.bucket_peer.get_or_insert_default().fetch_id = Some(self.state.fetch_id);
+                    }
                     Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
                     Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
                     Some(peer) => {
@@ -136,7 +143,7 @@ impl<S: Storage> Repairs<'_, S> {
         } else if would_expose_aborted(partition, response, forgotten_end) {
             Err("they include an aborted transaction that this replica has no record of".to_owned())
         } else {
-            self.replicas.store.supply_batches(partition.log, records, response.diverging_epoch.epoch)
+            self.replicas.store.supply_batches(partition.log, records, response.diverging_epoch.epoch.max(-1))
         };
         result.map_err(|reason| {
             let RepairFetch { key, peer, .. } = fetch;
@@ -152,6 +159,8 @@ impl<S: Storage> Repairs<'_, S> {
     fn handle_pass_ended(&mut self, key: PartitionKey, leader: Option<i32>, result: &Result<(), RepairError>) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         partition.count_failed_salvage(result);
+        partition.repair.bucket_peer = None;
+        self.state.bucket.forget(key, Reader::Pass);
         let is_salvage = partition.is_salvage_enabled();
         let is_tiered = partition.tiered().is_some();
         let Some(repair) = &mut partition.repair.progress else { return };
@@ -207,6 +216,8 @@ impl<S: Storage> Repairs<'_, S> {
                 partition.disk.clear_read_failure();
                 partition.repair.source_check = None;
                 self.replicas.counters.repairs_completed += u64::from(result.is_ok());
+                let needs_reload = partition.status.wants_handover() && partition.has_bucket_replica();
+                self.state.to_reload.extend(needs_reload.then_some(key));
             }
         }
 

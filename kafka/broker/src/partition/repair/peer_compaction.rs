@@ -27,7 +27,7 @@ pub(super) struct PendingCompaction {
 
 impl ShardRepairs {
     /// Whether [`Repairs::poll_peer_compaction`] has work.
-    pub(in crate::partition) fn has_unsent_fetches(&self) -> bool {
+    pub(super) fn has_unsent_fetches(&self) -> bool {
         self.pending_compactions.iter().any(|pending| pending.in_flight == 0)
     }
 }

@@ -4,6 +4,8 @@
 //!
 //! ```text
 //! Follower <--- new leader epoch ---> Leader --- storage dropped replicated records ---> SteppingDown
+//!                                       ^
+//!                                       +--- after an unclean election ---> CatchingUp
 //! ```
 //!
 //! **[`Health`]** only gets worse, in the order of its variants, except through a repair. `LoadFailed` is set only when the replica opens.
@@ -18,7 +20,7 @@
 //!
 //! **[`Completeness`]** becomes `Confirmed` when the replica is in the ISR, and `Unconfirmed` whenever its log is recovered from disk.
 //!
-//! A replica [serves](ReplicaStatus::is_serving) unless it is stepping down, truncating, or at least `Unwritable`.
+//! A replica [serves](ReplicaStatus::is_serving) unless it is catching up, stepping down, truncating, or at least `Unwritable`.
 //! For a partition's only replica, `is_serving` ignores the health. If that is `LoadFailed`, requests still get KAFKA_STORAGE_ERROR.
 //!
 //! Transient disk conditions are in [`DiskState`](super::disk::DiskState). Other fields of [`Partition`](super::Partition) hold the
@@ -41,6 +43,8 @@ pub(crate) enum Role {
     /// leader epoch would make the logs diverge undetectably, so it serves nothing until the controller starts a new
     /// epoch.
     SteppingDown(Leader),
+    /// A leader that was elected uncleanly, and first copies the records that only the bucket has (`repair/catch_up`).
+    CatchingUp(Leader),
 }
 
 /// The condition of the replica's log, from best to worst.
@@ -136,7 +140,7 @@ impl ReplicaStatus {
     #[inline]
     pub(crate) fn is_serving(&self, metadata: &PartitionMetadata) -> bool {
         !self.is_truncating()
-            && !self.is_stepping_down()
+            && matches!(self.role, Role::Leader(_) | Role::Follower(_))
             && (self.health < Health::Unwritable || !metadata.is_replicated())
     }
 
@@ -156,17 +160,21 @@ impl ReplicaStatus {
         matches!(self.role, Role::SteppingDown(_))
     }
 
+    pub(crate) fn is_catching_up(&self) -> bool {
+        matches!(self.role, Role::CatchingUp(_))
+    }
+
     #[inline]
     pub(crate) fn as_leader(&self) -> Option<&Leader> {
         match &self.role {
-            Role::Leader(leader) | Role::SteppingDown(leader) => Some(leader),
+            Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => Some(leader),
             Role::Follower(_) => None,
         }
     }
 
     pub(crate) fn as_leader_mut(&mut self) -> Option<&mut Leader> {
         match &mut self.role {
-            Role::Leader(leader) | Role::SteppingDown(leader) => Some(leader),
+            Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => Some(leader),
             Role::Follower(_) => None,
         }
     }
@@ -174,7 +182,7 @@ impl ReplicaStatus {
     pub(crate) fn as_follower_mut(&mut self) -> Option<&mut Follower> {
         match &mut self.role {
             Role::Follower(follower) => Some(follower),
-            Role::Leader(_) | Role::SteppingDown(_) => None,
+            Role::Leader(_) | Role::SteppingDown(_) | Role::CatchingUp(_) => None,
         }
     }
 
@@ -229,8 +237,23 @@ impl ReplicaStatus {
 
     /// Stops a leader from serving for the rest of its epoch.
     pub(crate) fn step_down(&mut self) {
-        if let Role::Leader(leader) = &mut self.role {
+        if let Role::Leader(leader) | Role::CatchingUp(leader) = &mut self.role {
             self.role = Role::SteppingDown(std::mem::take(leader));
+        }
+    }
+
+    /// Stops a new leader from serving until [`ReplicaStatus::finish_catch_up`].
+    pub(crate) fn begin_catch_up(&mut self) {
+        if let Role::Leader(leader) = &mut self.role {
+            self.role = Role::CatchingUp(std::mem::take(leader));
+        }
+    }
+
+    /// The leader's own epoch begins at `log_end`.
+    pub(crate) fn finish_catch_up(&mut self, log_end: Offset) {
+        if let Role::CatchingUp(leader) = &mut self.role {
+            leader.handle_truncation(log_end);
+            self.role = Role::Leader(std::mem::take(leader));
         }
     }
 
@@ -258,7 +281,9 @@ impl ReplicaStatus {
     pub(crate) fn finish_truncation(&mut self, log_end: Offset) {
         self.truncation = TruncationState::Idle;
         match &mut self.role {
-            Role::Leader(leader) | Role::SteppingDown(leader) => leader.handle_truncation(log_end),
+            Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => {
+                leader.handle_truncation(log_end)
+            }
             Role::Follower(follower) => follower.handle_truncation(log_end),
         }
     }

@@ -28,7 +28,7 @@ impl<S: Storage> Replicas<'_, S> {
         let Some(partition) = self.table.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
         let durable = partition.offsets.durable();
         let committed = match partition.status.role() {
-            Role::Leader(leader) | Role::SteppingDown(leader) => {
+            Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => {
                 // DeleteRecords waits until no replica in the ISR can fall back to a lower log start offset, even after a crash.
                 if partition.purgatory.has_delete_records() {
                     let checkpointed = partition.checkpointed_log_start(self.store);

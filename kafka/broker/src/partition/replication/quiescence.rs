@@ -89,7 +89,7 @@ impl<S: Storage> Partitions<S> {
         let high_watermark = partition.offsets.high_watermark();
         let is_idle = |id| partition.purgatory.idle_watches().iter().any(|watch| watch.follower() == Some(id));
         let is_caught_up = match partition.status.role() {
-            Role::Leader(leader) | Role::SteppingDown(leader) => {
+            Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => {
                 leader.is_quiescent(is_idle, self.now_ms)
                     && high_watermark == partition.offsets.log_end()
                     && partition.producers.transactions.open().next().is_none()

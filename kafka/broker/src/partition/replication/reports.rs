@@ -190,7 +190,9 @@ fn requests_handover_if_unreachable<C>(
         _ => {
             // Once replication works again, under this leader or the next, the rate limit is reset for the next fault.
             let is_replicating = match partition.status.role() {
-                Role::Leader(leader) | Role::SteppingDown(leader) => leader.has_isr_fetched(),
+                Role::Leader(leader) | Role::SteppingDown(leader) | Role::CatchingUp(leader) => {
+                    leader.has_isr_fetched()
+                }
                 Role::Follower(follower) => follower.has_reached_leader() && state.isr.contains(&me),
             };
             if is_replicating && !partition.repair.is_failing_locally() {

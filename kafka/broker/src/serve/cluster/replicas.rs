@@ -82,6 +82,9 @@ impl<S: Storage> Broker<S> {
         for fetch in self.partitions.drive_repairs(self.now, &self.image, timer) {
             repair::send(context!(self), &mut self.partitions, fetch);
         }
+        while let Some(key) = self.partitions.with_repairs(|repairs| repairs.poll_reload()) {
+            self.reload_coordinator(&self.image.topic_name(key.topic), key);
+        }
     }
 
     /// Sets the replica aside and copies it again, once its leader is known to be a good source.

@@ -264,7 +264,9 @@ impl<C> Partition<C> {
     fn follower(&self) -> Option<&Follower> {
         match self.status.role() {
             Role::Follower(follower) => Some(follower),
-            Role::Leader(_) | Role::SteppingDown(_) => self.region.observer().map(|observer| observer.follower()),
+            Role::Leader(_) | Role::SteppingDown(_) | Role::CatchingUp(_) => {
+                self.region.observer().map(|observer| observer.follower())
+            }
         }
     }
 

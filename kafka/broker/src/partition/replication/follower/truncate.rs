@@ -9,6 +9,7 @@ use crate::io::{LeaderEpoch, Offset};
 use crate::partition::producers::Producers;
 use crate::partition::replica::Partition;
 use crate::partition::replica::snapshots::ProducerSnapshots;
+use crate::partition::replicas::Replicas;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
 use protocol::messages::fetch::FetchPartition;
@@ -185,6 +186,27 @@ impl<S: Storage> Partitions<S> {
         }
         self.changed_followers.insert(key);
         self.maybe_advance_high_watermark(key);
+    }
+}
+
+/// The truncations of a leader that is [catching up](crate::partition::replica::status::Role::CatchingUp), and so follows the bucket.
+impl<S: Storage> Replicas<'_, S> {
+    /// Moves the records from `offset` on to a stray directory.
+    pub(in crate::partition) fn truncate_leader(&mut self, key: PartitionKey, offset: Offset) -> Result<(), String> {
+        let Some(partition) = self.table.get_mut(&key) else { return Ok(()) };
+        let epoch = partition.epoch_at(self.store, offset).ok_or("the leader epoch of its tail is unknown")?;
+        self.store.truncate_by_epoch(partition.log, epoch, offset.0).map_err(|error| error.to_string())?;
+        partition.save_producers_for_truncation(self.store, offset);
+        self.counters.stray_records += keep_truncated_tail(self.store, partition, key.index, offset);
+        partition.status.begin_truncation();
+        partition.snapshots.discard_pending();
+        Ok(())
+    }
+
+    /// Deletes all records, and restarts the log at `offset`.
+    pub(in crate::partition) fn restart_leader(&mut self, key: PartitionKey, offset: Offset) -> Result<(), String> {
+        let Some(partition) = self.table.get_mut(&key) else { return Ok(()) };
+        truncate_fully(self.store, partition, offset, offset).map_err(|error| error.to_string())
     }
 }
 

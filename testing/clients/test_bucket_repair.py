@@ -2,6 +2,7 @@
 import contextlib
 import re
 import shutil
+import signal
 
 import pytest
 import raw
@@ -13,6 +14,7 @@ from test_backup_journal import BACKUP, await_journaled, records
 from test_skip_corrupt import corrupt
 from tiered import EARLIEST, LATEST, TIERED
 from tiers import cases
+from traffic import send
 from watched import commit
 
 pytestmark = pytest.mark.ours
@@ -111,10 +113,13 @@ def test_missing_oldest_segments_wait_for_a_bucket_that_is_down(node, directory_
     remove_segments(node, slice(0, 2))
 
     with directory_bucket.outage():
+        # Otherwise the node would create an empty bucket.
+        directory_bucket.path.touch()
         node.start()
         wait_for(lambda: "t-0 is damaged and not repaired yet" in node.said())
         assert tiered.offset(node.address, "t", EARLIEST) == 0
         assert "the bucket could not be checked" in skip_corrupt(node, "--dry-run").err
+        directory_bucket.path.unlink()
     assert records(node.client, "t") == before
 
 
@@ -205,11 +210,12 @@ def test_a_leader_replaces_its_uncommitted_tail_with_the_backups_records(tmp_pat
     with two_brokers(tmp_path, directory_bucket, BACKUP | {"broker.session.timeout.ms": 20_000}, [2, 3]) as cluster:
         first, second = cluster[2], cluster[3]
         assert cluster.write("t", [b"shared"]) == []
-        with second.paused():
-            # The first of these may complete the follower's waiting fetch.
-            for value in (b"tail-1", b"tail-2"):
-                ours("produce", "t", "--acks", 1, "-b", first.address, stdin=value)
-            first.kill()
+        second.process.send_signal(signal.SIGSTOP)
+        # The first of these may complete the follower's waiting fetch.
+        for value in (b"tail-1", b"tail-2"):
+            assert send({"bootstrap.servers": first.address, "acks": 1}, "t", [{"value": value, "partition": 0}]) == []
+        first.kill()
+        second.process.send_signal(signal.SIGCONT)
         wait_for(lambda: cluster.leader("t") is second)
         assert cluster.write("t", [b"new-1", b"new-2", b"new-3"]) == []
         before = cluster.read("t")[0]

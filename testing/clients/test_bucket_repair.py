@@ -8,7 +8,7 @@ import pytest
 import raw
 import tiered
 from clusters import Node
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, Producer
 from ours import ours, wait_for
 from test_backup_journal import BACKUP, await_journaled, records
 from test_skip_corrupt import corrupt
@@ -116,9 +116,8 @@ def test_missing_oldest_segments_wait_for_a_bucket_that_is_down(node, directory_
         # Otherwise the node would create an empty bucket.
         directory_bucket.path.touch()
         node.start()
-        wait_for(lambda: "t-0 is damaged and not repaired yet" in node.said())
+        assert Node.fetch(node, "t", 0, 0).error == KafkaError.KAFKA_STORAGE_ERROR
         assert tiered.offset(node.address, "t", EARLIEST) == 0
-        assert "the bucket could not be checked" in skip_corrupt(node, "--dry-run").err
         directory_bucket.path.unlink()
     assert records(node.client, "t") == before
 

@@ -10,6 +10,8 @@ use crate::journal::{
     Footer, Index, JournalRequest, NewObject, NewSection, Plan, Progress, Run, StreamId, Survey, Writer,
 };
 use crate::request::{Failure, NewExtent, Operation, Request, Response};
+use crate::restore::BackupRead;
+use crate::summary::EpochStart;
 use records::crc::crc32c;
 use std::ops::Range;
 
@@ -276,4 +278,29 @@ fn a_rewrite_replaces_extents_from_the_front_and_their_objects_are_deleted() {
     rig.trim(0, Some(0), i64::MAX).unwrap();
     assert_eq!((rig.keys(".extent").len(), rig.keys(".page").len()), (2, 0));
     assert_eq!(base_offsets(&rig.read(101).unwrap().batches), [299]);
+}
+
+#[test]
+fn a_replica_is_read_up_to_a_gap_and_shows_its_epochs() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.write(&rig, [2]);
+    let mut second = first.successor(2, 2);
+    second.write(&rig, [4]);
+    drop(second.object(6));
+    second.successor(3, 6).write(&rig, [8]);
+
+    let replica = rig.world.run(rig.service.find_replicas(&[partition()])).unwrap().remove(0).unwrap();
+    assert_eq!((replica.stored(), replica.last_epoch), (vec![0..4, 6..8], 3));
+
+    let read = |offset, epoch, start| {
+        let result = rig.world.run(rig.service.read_replica(&replica, offset, Some(EpochStart { epoch, start })));
+        let result = result.unwrap();
+        (
+            if let BackupRead::Batches(batches) = result.read { Some(base_offsets(&batches)) } else { None },
+            result.has_epoch,
+        )
+    };
+    assert_eq!(read(1, 3, 6), (Some(vec![1, 2, 3]), true));
+    assert_eq!(read(4, 2, 2), (None, true));
+    assert_eq!(read(6, 4, 7), (Some(vec![6, 7]), false));
 }

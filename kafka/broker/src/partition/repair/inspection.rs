@@ -107,10 +107,13 @@ impl<S: Storage> Repairs<'_, S> {
         let Some(partition) = self.replicas.table.get(&key).filter(|it| it.repair.inspection.is_some()) else { return };
         let (damage, is_bounded) =
             (self.describe_damage(partition), self.replicas.store.damaged_offsets(partition.log).is_some());
+        // The pass has only given up the oldest missing records, and has not tried the others yet.
+        let has_start_moved = matches!(result, Err(RepairError::NoCopy(offset))
+            if partition.missing_start().is_some_and(|missing| *offset < missing.start));
         let Some(state) = self.replicas.table.get_mut(&key).map(|partition| &mut partition.repair) else { return };
         let Some(inspection) = state.inspection.as_mut().filter(|it| it.stage == Stage::Repairing) else { return };
 
-        let is_stale = std::mem::take(&mut inspection.is_pass_stale);
+        let is_stale = std::mem::take(&mut inspection.is_pass_stale) || has_start_moved;
         let is_done = is_bounded && !is_stale && !damage.overlaps(inspection.accepted.as_deref().unwrap_or_default());
         inspection.failures += u8::from(result.is_err());
         match (&mut state.progress, result) {

@@ -5,7 +5,9 @@ use crate::audit::{Audit, Audited};
 use crate::backup::{Operation, Writer};
 use crate::history::{Renewal, Verdict};
 use crate::past::Window;
-use crate::request::Response;
+use crate::replica::{BucketReplica, ReplicaRead};
+use crate::request::{Failure, RemotePartition, Response};
+use crate::summary::EpochStart;
 use std::sync::Arc;
 
 /// A request to the service. A `directory` is that of the cluster's [history](crate::history).
@@ -16,6 +18,17 @@ pub enum Task {
     Audit(Audit),
     /// Returns [`Reply::History`].
     RenewHistory(Renewal),
+    /// Finds what the bucket has of these partitions of one cluster. Returns [`Reply::Replicas`].
+    FindReplicas(Vec<RemotePartition>),
+    /// Reads the next batches that end above `offset`. Returns [`Reply::ReplicaRead`].
+    ReadReplica {
+        /// The result of [`Task::FindReplicas`].
+        replica: Arc<BucketReplica>,
+        /// The first offset.
+        offset: i64,
+        /// A later batch of the reader's log, for [`ReplicaRead::has_epoch`].
+        next: Option<EpochStart>,
+    },
     /// As [`Request::RestorePoint`](crate::request::Request::RestorePoint), but earlier restore points stay. Returns
     /// [`Reply::Response`].
     RestorePoint {
@@ -50,6 +63,10 @@ pub enum Reply {
     Response(Response),
     /// What an audit has found.
     Audited(Audited),
+    /// One for each partition of the request, in its order.
+    Replicas(Vec<Result<Arc<BucketReplica>, Failure>>),
+    /// The batches, or why there are none.
+    ReplicaRead(ReplicaRead),
     /// Whose history the bucket has.
     History(Verdict),
     /// What is left of the journal.

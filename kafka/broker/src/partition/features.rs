@@ -142,7 +142,7 @@ impl<S: Storage> Partitions<S> {
     }
 
     pub(crate) fn with_repairs<R>(&mut self, call: impl FnOnce(&mut Repairs<'_, S>) -> R) -> R {
-        let result = call(&mut Repairs::new(&mut self.features.repairs, replicas!(self)));
+        let result = call(&mut Repairs::new(&mut self.features.repairs, &mut self.bucket, replicas!(self)));
         self.run_follow_ups();
         result
     }
@@ -184,6 +184,7 @@ impl<S: Storage> Partitions<S> {
                 self.with_tier_reads(|reads| reads.handle_result(call, response(result)));
                 self.with_tier_reads(|reads| reads.send_lookups());
             }
+            RemoteCall::Repair(call) => self.with_repairs(|repairs| repairs.handle_bucket_result(call, result)),
             RemoteCall::Backup(call) => self.with_backup(|backup| backup.handle_result(now, call, result)),
             RemoteCall::Audit(step) => self.with_audits(|audits| audits.handle_result(step, audited(result))),
             RemoteCall::PointAudit => self.bucket.point_audit = Some(audited(result)),
@@ -199,7 +200,7 @@ impl<S: Storage> Partitions<S> {
         while let Some((key, result)) = self.with_repairs(|repairs| repairs.poll_ended_pass(now, image)) {
             self.with_repairs(|repairs| repairs.advance_inspection(key, &result));
         }
-        self.with_repairs(|repairs| repairs.drive(image, timer))
+        self.with_repairs(|repairs| repairs.drive(now, image, timer))
     }
 
     /// The list is taken first, so that a follow-up's own follow-ups run before the next one.

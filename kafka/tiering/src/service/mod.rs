@@ -15,6 +15,7 @@ mod probe;
 mod purge;
 mod queue;
 mod read;
+mod replica;
 mod restore;
 mod restore_journal;
 mod restore_point;
@@ -156,6 +157,14 @@ impl Service {
             Task::Audit(audit) => Box::pin(async move { Service(inner).audit(audit).await.map(Reply::Audited) }),
             Task::RenewHistory(renewal) => {
                 Box::pin(async move { inner.renew_history(&renewal).await.map(Reply::History) })
+            }
+            Task::FindReplicas(partitions) => {
+                Box::pin(async move { Service(inner).find_replicas(&partitions).await.map(Reply::Replicas) })
+            }
+            Task::ReadReplica { replica, offset, next } => {
+                Box::pin(
+                    async move { Service(inner).read_replica(&replica, offset, next).await.map(Reply::ReplicaRead) },
+                )
             }
             Task::RestorePoint { directory, writer, operation, window } => Box::pin(async move {
                 let outcome = inner.write_backup(&directory, writer, operation, Some(window)).await?;

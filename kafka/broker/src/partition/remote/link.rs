@@ -9,6 +9,7 @@ use crate::config::remote::RemoteSettings;
 use crate::metadata::MetadataImage;
 use crate::partition::PartitionKey;
 use crate::partition::audit::AuditStep;
+use crate::partition::repair::BucketCall;
 use std::collections::{BTreeMap, VecDeque};
 use tiering::audit::{Audit, Audited};
 use tiering::backup;
@@ -20,6 +21,7 @@ use tiering::task::{Reply, Task};
 pub(crate) enum RemoteCall {
     Tiering(TieringCall),
     Read(ReadCall),
+    Repair(BucketCall),
     Backup(StreamCall),
     Audit(AuditStep),
     /// Its result goes to [`BucketLink::point_audit`].

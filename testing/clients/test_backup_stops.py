@@ -45,6 +45,7 @@ def test_a_standalone_broker_stops_with_a_restore_point(directory_bucket, tmp_pa
     assert restored_counts(tmp_path, directory_bucket, "orders", 4) == [37] * 4
 
 
+@pytest.mark.full
 def test_a_stop_without_the_bucket_ends_and_says_what_the_backup_lacks(directory_bucket):
     with tiered.single_node(directory_bucket, BACKUP) as broker:
         create(broker.address, ["orders"])
@@ -90,6 +91,7 @@ def test_commands_work_through_every_broker_and_nodes_that_stop_together_take_a_
     assert 17 in ends(directory_bucket) and checkpoint(directory_bucket)[1] == {"billing": {0: 4}}
 
 
+@pytest.mark.full
 def test_records_that_are_acknowledged_during_a_stop_reach_the_journal(directory_bucket, tmp_path):
     """The partitions have one replica, so each goes offline with its leader. The last node has no quorum."""
     with tiered.cluster(tmp_path, directory_bucket, BACKUP | {"min.insync.replicas": 1}) as cluster:

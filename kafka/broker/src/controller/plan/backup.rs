@@ -3,7 +3,7 @@
 use super::{Plan, Rejection};
 use crate::config::Values;
 use crate::config::alter::{Operation, Step};
-use crate::config::backup::{BackupSettings, ENABLE};
+use crate::config::backup::ENABLE;
 use crate::config::resource::ResourceType;
 use crate::config::value::boolean;
 use crate::metadata::backup::{self, PROBLEM, REQUEST_DELAY, REQUESTED, SERVED};
@@ -40,7 +40,7 @@ impl Plan {
             return Err(Rejection::new(ErrorCode::InvalidRequest, "Only the controller changes the backup's state."));
         };
 
-        if !BackupSettings::resolve(self.image.layers()).is_enabled {
+        if !self.image.is_backup_enabled() {
             let message = format!("The backup is off. Enable it with {ENABLE}=true.");
             return Err(Rejection::new(ErrorCode::InvalidConfig, message));
         }

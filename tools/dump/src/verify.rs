@@ -216,7 +216,8 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
         eprintln!(
             "ringlog: the bucket was not checked, because this command has no bucket settings. With a backup or tiered \
              storage, start the broker instead, which repairs the partition from the bucket. `ringlog skip-corrupt {name} \
-             --dry-run` then says what remains, and which of it the bucket has"
+             --dry-run` then says what remains, and which of it the bucket has. If the whole directory is missing, run \
+             `ringlog restore --topic {topic} --as NAME` first"
         );
     }
     check_result(data, vec![folder.clone()], mode)

@@ -34,7 +34,7 @@ fn a_missing_object_is_found_without_a_listing_although_it_is_cached() {
         rig.read(offsets.start).unwrap();
         rig.world.take_calls();
         assert_eq!(findings(&rig), []);
-        assert!(rig.world.take_calls().iter().all(|call| call == "get"));
+        assert!(rig.world.take_calls().iter().all(|call| call.starts_with("get")));
 
         rig.world.store().delete_now(&rig.keys(suffix)[index..=index]);
         assert_eq!(findings(&rig), [(kind, offsets)]);

@@ -128,6 +128,8 @@ fn ten_thousand_active_partitions_on_24_shards_take_at_most_250_000_requests_per
 
     run(&mut shard, INTERVALS_PER_DAY * 5 / 3);
     shard.take_operations();
+    let sequence = |shard: &Shard| shard.partitions.table[&KEY].remote.as_ref().unwrap().summary().unwrap().sequence;
+    let first_sequence = sequence(&shard);
     counters.put.requests.store(0, Relaxed);
     counters.list.requests.store(0, Relaxed);
     run(&mut shard, INTERVALS_PER_DAY);
@@ -138,7 +140,8 @@ fn ten_thousand_active_partitions_on_24_shards_take_at_most_250_000_requests_per
     // The shards share the collections. Each writes a marker per stream, and a listing takes a request for every 1,000 keys.
     let operations = shard.take_operations();
     let stream_puts = (operations.matches("journal").count() + operations.matches("task").count()) as u64;
-    let partition_puts = counters.put.requests.load(Relaxed).saturating_sub(stream_puts).next_multiple_of(4);
+    let partition_puts = operations.matches("append").count() as u64 + sequence(&shard) - first_sequence;
+    assert!(partition_puts >= 8 && counters.put.requests.load(Relaxed) <= stream_puts + partition_puts);
     let lists = counters.list.requests.load(Relaxed) * (shard_count * INTERVALS_PER_DAY * 4 / 3).div_ceil(1000);
 
     // Each restore point is a checkpoint, a point and a head. Their sweeps list 9,000 keys, and a history is renewed every 10 s.

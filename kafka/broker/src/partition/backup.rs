@@ -130,7 +130,7 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
                 let overdue_ms = 2 * extent_age_ms(self.bucket.settings.backup_interval_ms);
                 let overdue_before_ms = now.wall_ms.saturating_sub(overdue_ms);
                 if let Some(window_start_ms) = self.bucket.window_start_ms {
-                    let (directory, now_ms) = (cluster_id, now.wall_ms);
+                    let (directory, now_ms) = (cluster_id, self.bucket.removal_time_ms(now.wall_ms));
                     let task = Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms };
                     return self.bucket.send_task(task, RemoteCall::Backup(StreamCall::Collect), self.replicas.now_ms);
                 }

@@ -22,16 +22,29 @@ pub(crate) struct Moment {
 pub(crate) struct Pool {
     /// Each with the epoch of its uploader.
     extents: Vec<(i32, Extent)>,
+    /// The offsets of the pages that cannot be read.
+    unreadable: Vec<Range<i64>>,
 }
 
 impl Pool {
-    pub(crate) fn new(extents: impl IntoIterator<Item = Extent>) -> Pool {
+    pub(crate) fn new(extents: impl IntoIterator<Item = Extent>, unreadable: Vec<Range<i64>>) -> Pool {
         // A cut or a rewrite has narrowed some entries, but their objects still begin where their keys say.
         let whole = |mut extent: Extent| {
             extent.offsets.start = keys::base_offset(&extent.key).unwrap_or(i64::MAX).min(extent.offsets.start);
             (keys::writer_epoch(&extent.key).unwrap_or(-1), extent)
         };
-        Pool { extents: extents.into_iter().map(whole).collect() }
+        Pool { extents: extents.into_iter().map(whole).collect(), unreadable }
+    }
+
+    /// Whether a damaged page may be why no extent has some of `offsets`.
+    pub(crate) fn may_have_had(&self, offsets: &Range<i64>) -> bool {
+        self.unreadable.iter().any(|page| page.start < offsets.end && offsets.start < page.end)
+    }
+
+    /// Whether extents had all of `offsets` at that moment.
+    pub(crate) fn covers(&self, offsets: &Range<i64>, moment: Moment) -> bool {
+        let count: i64 = self.choose(offsets, moment).iter().map(|it| it.offsets.end - it.offsets.start).sum();
+        count >= offsets.end.saturating_sub(offsets.start)
     }
 
     /// The extents that had `offsets` at that moment, in order and without overlaps.

@@ -95,6 +95,8 @@ pub(crate) struct Bounds {
     pub(crate) log_start: Option<i64>,
     pub(crate) high_watermark: i64,
     pub(crate) is_waived: bool,
+    /// When the point was written. The bucket had the log up to its high watermark by then.
+    pub(crate) written_ms: i64,
     /// The high watermark at the next point, if that has the same leader. Later records are later than the time.
     pub(crate) end_max: Option<i64>,
 }
@@ -108,7 +110,11 @@ impl PastBackup {
         // A topic that was deleted in between has no high watermark there.
         let is_comparable =
             |next: &Bounds| next.leader_epoch == own.leader_epoch && !next.is_waived && next.high_watermark > 0;
-        Bounds { end_max: next.filter(is_comparable).map(|next| next.high_watermark), ..own }
+        Bounds {
+            written_ms: self.backup.head.writer.now_ms,
+            end_max: next.filter(is_comparable).map(|next| next.high_watermark),
+            ..own
+        }
     }
 }
 
@@ -124,6 +130,7 @@ impl Bounds {
             log_start: position.map_or(Some(0), |it| (it.log_start >= 0).then_some(it.log_start)),
             high_watermark: partition.map_or(0, |it| it.high_watermark),
             is_waived: partition.is_some_and(|it| it.is_waived),
+            written_ms: i64::MAX,
             end_max: None,
         }
     }

@@ -45,6 +45,8 @@ struct Timeline {
 struct Entry {
     progress: Progress,
     written_ms: i64,
+    /// Its writer began after the restore point. A single node may restart without a new leader epoch.
+    is_later: bool,
 }
 
 /// The log, as far as the footers were followed.
@@ -91,7 +93,7 @@ impl PastIndex {
     pub(crate) fn add(&mut self, key: &str, mut footer: Footer) {
         for progress in std::mem::take(&mut footer.progress) {
             if let Some(timeline) = self.timelines.get_mut(&progress.partition) {
-                timeline.add(Entry { progress, written_ms: footer.written_ms }, self.at_ms);
+                timeline.add(progress, footer.written_ms, self.at_ms);
             }
         }
         footer.sections.retain(|section| self.timelines.contains_key(&section.partition));
@@ -101,7 +103,7 @@ impl PastIndex {
     /// `None` for a partition that the index was not read for.
     pub(crate) fn resolve(&self, partition: &RemotePartition, pool: &Pool) -> Option<Resolved> {
         let timeline = self.timelines.get(partition)?;
-        let (view, bounds) = (timeline.follow(self.at_ms), timeline.bounds);
+        let (view, bounds) = (timeline.follow(self.at_ms, pool), timeline.bounds);
         let start = view.offsets.start;
         let mut plan = Plan { offsets: start..start, extents: start..start, pieces: Vec::new(), missing: Vec::new() };
         let (mut extents, mut deleted) = (Vec::new(), Vec::new());
@@ -127,6 +129,9 @@ impl PastIndex {
             plan.offsets.end = offsets.end;
         }
 
+        plan.missing.extend(deleted.extract_if(.., |gap| pool.may_have_had(gap)));
+        plan.missing.sort_by_key(|gap| gap.start);
+
         // The log begins with the first record that the bucket has.
         if let Some(first) = deleted.first().filter(|first| first.start == start) {
             (plan.offsets.start, plan.extents.start) = (first.end, first.end);
@@ -139,9 +144,11 @@ impl PastIndex {
 }
 
 impl Timeline {
-    fn add(&mut self, entry: Entry, at_ms: i64) {
-        let (bounds, entries) = (self.bounds, self.entries.entry(entry.progress.writer).or_default());
-        if bounds.includes(&entry.progress) {
+    fn add(&mut self, progress: Progress, written_ms: i64, at_ms: i64) {
+        let (bounds, entries) = (self.bounds, self.entries.entry(progress.writer).or_default());
+        let begins_later = progress.writer.leader_epoch > bounds.leader_epoch || written_ms > bounds.written_ms;
+        let entry = Entry { progress, written_ms, is_later: entries.first().map_or(begins_later, |it| it.is_later) };
+        if bounds.includes(&entry) {
             entries.clear();
         } else if let Some(last) = entries.last() {
             let (old, new) = (&last.progress, &entry.progress);
@@ -152,17 +159,18 @@ impl Timeline {
         entries.push(entry);
     }
 
-    fn follow(&self, at_ms: i64) -> View {
+    fn follow(&self, at_ms: i64, pool: &Pool) -> View {
         let (bounds, entries) = (self.bounds, Vec::from_iter(self.entries.values().flatten()));
-        let base = entries.iter().rposition(|entry| bounds.includes(&entry.progress)).unwrap_or(0);
+        let base = entries.iter().rposition(|entry| bounds.includes(entry)).unwrap_or(0);
+        let at_point = Moment { first_epoch: -1, leader_epoch: bounds.leader_epoch, time_ms: at_ms };
 
         let mut view = View::empty(bounds.log_start.unwrap_or(0));
         for entry in &entries[base..] {
             let progress = &entry.progress;
             if !view.is_continued_by(progress) {
                 // An election has replaced the log. That counts only if the restore point has seen it.
-                let is_later = progress.writer.leader_epoch > bounds.leader_epoch;
-                if is_later && view.writer.is_some() && view.offsets.end >= bounds.high_watermark {
+                let (is_later, rest) = (entry.is_later, view.offsets.end..bounds.high_watermark);
+                if is_later && view.writer.is_some() && pool.covers(&rest, at_point) {
                     break;
                 }
                 let start = bounds.log_start.unwrap_or(progress.log_start);
@@ -179,8 +187,7 @@ impl Timeline {
 
         // The checkpoint may have been reached by an extent that no footer shows.
         if !bounds.is_waived {
-            let moment = Moment { first_epoch: -1, leader_epoch: bounds.leader_epoch, time_ms: at_ms };
-            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, moment));
+            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, at_point));
         }
         view
     }
@@ -189,14 +196,14 @@ impl Timeline {
 impl Entry {
     /// Whether later entries of its writer have only records after the time.
     fn is_far_enough(&self, bounds: Bounds, at_ms: i64) -> bool {
-        !bounds.includes(&self.progress) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
+        !bounds.includes(self) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
     }
 }
 
 impl Bounds {
     /// Whether the restore point is at or beyond this state of the log.
-    fn includes(self, progress: &Progress) -> bool {
-        progress.writer.leader_epoch <= self.leader_epoch
+    fn includes(self, Entry { progress, is_later, .. }: &Entry) -> bool {
+        !is_later
             && progress.end() <= self.high_watermark
             && self.log_start.is_none_or(|start| progress.log_start <= start)
     }

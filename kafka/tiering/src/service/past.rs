@@ -96,13 +96,16 @@ impl Service {
     /// restore point that is known to be later. A purged topic is [`Failure::Fenced`].
     pub async fn find_past_log(&self, index: &PastIndex, partition: RemotePartition) -> Result<PastLog, Failure> {
         let stored = self.0.fetch_manifest(&partition).await?;
-        let (current, mut extents) = (stored.live()?, Vec::new());
+        let (current, mut extents, mut unreadable) = (stored.live()?, Vec::new(), Vec::new());
         let garbage = current.garbage.iter().map(|garbage| &garbage.entry);
         for entry in current.entries.iter().chain(&current.set_aside).chain(garbage) {
-            extents.extend(unless_lost(self.0.extents(entry).await)?.unwrap_or_default());
+            match unless_lost(self.0.extents(entry).await)? {
+                Some(listed) => extents.extend(listed),
+                None => unreadable.push(entry.offsets().clone()),
+            }
         }
 
-        let resolved = index.resolve(&partition, &Pool::new(extents)).ok_or(Failure::NotCovered(0..0))?;
+        let resolved = index.resolve(&partition, &Pool::new(extents, unreadable)).ok_or(Failure::NotCovered(0..0))?;
         let manifest = Manifest {
             sequence: current.sequence,
             offsets: resolved.plan.offsets.clone(),

@@ -111,13 +111,12 @@ impl Inner {
         }
         self.put_head(cluster_id, &head, version.map_or(Condition::Absent, Condition::Unchanged)).await?;
 
+        // Success lets the brokers delete what the expired points have needed, so none of them may stay listed.
+        if let Some(start_ms) = window_start_ms {
+            self.expire_points(cluster_id, &head, start_ms).await?;
+        }
         // The next sweep deletes whatever this one leaves.
-        let swept = match window_start_ms {
-            Some(start_ms) => self.expire_points(cluster_id, &head, start_ms).await,
-            None if replaces_objects => self.sweep_points(cluster_id, &head).await.map_err(Failure::from),
-            None => Ok(()),
-        };
-        if let Err(error) = swept {
+        if replaces_objects && let Err(error) = self.sweep_points(cluster_id, &head).await {
             tracing::debug!(%error, "old restore points were not deleted");
         }
         if !is_beginning {

@@ -3,7 +3,7 @@
 use super::journal::Leader;
 use super::restore_points::{Password, WRITER};
 use super::rig::{Rig, extent, partition, summary};
-use crate::backup::{Checkpoint, NewPoint, Operation as HeadOperation, PartitionCheckpoint, Snapshot, Topic};
+use crate::backup::{Checkpoint, NewPoint, Operation as HeadOperation, PartitionCheckpoint, Snapshot, Topic, Writer};
 use crate::journal::Downloaded;
 use crate::past::{LogPosition, PastLog, Window};
 use crate::request::{NewExtent, Operation, Request};
@@ -23,7 +23,10 @@ fn topic() -> Topic {
 
 impl Rig {
     fn write_head(&self, operation: HeadOperation, window: Window) {
-        let task = Task::RestorePoint { directory: "cluster".into(), writer: WRITER, operation, window };
+        // The point is written just after the footers so far.
+        let names = self.keys(".journal").into_iter().filter_map(|key| crate::keys::journal_name("cluster", &key));
+        let writer = Writer { now_ms: names.map(|(_, sequence)| sequence as i64).max().unwrap_or(0), ..WRITER };
+        let task = Task::RestorePoint { directory: "cluster".into(), writer, operation, window };
         self.world.run(self.service.handle_task(task)).unwrap();
     }
 
@@ -153,6 +156,34 @@ fn the_log_of_an_offline_partition_is_that_of_its_last_leader() {
     rig.take_point(10, 2, 0..5, None);
     first.successor(3, 2).write(&rig, [7]);
     assert_eq!(rig.restore_at(LATE_MS), batches(0..5, 1));
+}
+
+#[test]
+fn a_restart_without_a_new_epoch_replaces_no_records_of_an_earlier_point() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.write(&rig, [5]);
+    rig.take_point(10, 1, 0..5, None);
+
+    let mut second = first.successor(1, 2);
+    (second.progress.writer.stream.number, second.sequence) = (2, 20);
+    second.write(&rig, [3, 7]);
+    let pieces = rig.past_log(15).log.plan.pieces;
+    assert!(matches!(&pieces[..], [only] if only.offsets == (0..5)), "{pieces:?}");
+}
+
+#[test]
+fn a_damaged_page_of_deleted_records_is_a_loss() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(0));
+    leader.write(&rig, [2]);
+    rig.fill(150);
+    rig.take_point(10, 0, 0..290, None);
+    rig.trim(0, Some(300), 0).unwrap();
+    leader.progress.cover(300, 300);
+    leader.write(&rig, [0]);
+
+    rig.world.store().delete_now(&rig.keys(".page"));
+    let past = rig.other_broker().past_log(10);
+    assert_eq!((past.log.plan.missing, past.deleted), (Vec::from_iter(Some(2..256)), Vec::new()));
 }
 
 #[test]

@@ -66,7 +66,8 @@ impl<S: Storage> Tiering<'_, S> {
             Box::new(RemoteLog::new(id.clone(), config, StateFile::default()))
         });
         // Stale metadata may have lacked the id, or a new history has begun. Requests under the old one still find their replica.
-        if remote.id != id {
+        let has_moved = remote.id != id;
+        if has_moved {
             self.bucket.by_remote_id.remove(&remote.id);
             self.bucket.by_remote_id.insert(id.clone(), key);
             (remote.id, remote.confirmed_end) = (id, Offset(0));
@@ -75,6 +76,10 @@ impl<S: Storage> Tiering<'_, S> {
         }
         let old = std::mem::replace(&mut remote.config, config);
         partition.record_tiered_at(image.version());
+        if has_moved && was_enabled && config.is_enabled {
+            // That lowers the upload hold, until the new manifest has been read.
+            partition.save_remote_state(self.replicas.store);
+        }
         match (was_enabled, config.is_enabled) {
             (false, true) => partition.enable_tiering(self.replicas.store),
             (true, false) => partition.disable_tiering(self.replicas.store),

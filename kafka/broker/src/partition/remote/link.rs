@@ -7,6 +7,7 @@ use super::read::ReadCall;
 use crate::backup::stream::StreamCall;
 use crate::config::remote::RemoteSettings;
 use crate::metadata::MetadataImage;
+use crate::metadata::backup::WINDOW_CLOCK_MS;
 use crate::partition::PartitionKey;
 use crate::partition::audit::AuditStep;
 use crate::partition::repair::BucketCall;
@@ -99,6 +100,8 @@ pub(crate) struct BucketLink {
     pub(crate) renewal: Option<Result<Reply, Failure>>,
     /// See [`MetadataImage::window_start_ms`].
     pub(crate) window_start_ms: Option<i64>,
+    /// See [`WINDOW_CLOCK_MS`].
+    window_clock_ms: Option<i64>,
     pub(crate) gate: Gate,
     /// The result of a [`RemoteCall::PointAudit`], until the broker takes it.
     pub(crate) point_audit: Option<Option<Audited>>,
@@ -171,6 +174,7 @@ impl BucketLink {
         }
 
         self.window_start_ms = image.window_start_ms();
+        self.window_clock_ms = self.window_start_ms.and(image.backup_number(WINDOW_CLOCK_MS));
         self.gate.apply_image(image, now_ms);
         for (ticket, outgoing, since_ms) in std::mem::take(&mut self.held) {
             self.route(ticket, outgoing, since_ms);
@@ -181,6 +185,11 @@ impl BucketLink {
     #[inline]
     pub(in crate::partition) fn is_in_use(&self) -> bool {
         !self.replicas.is_empty() && self.settings.has_bucket
+    }
+
+    /// The time at which an object leaves the latest state. A clock that is behind must not shorten its window.
+    pub(in crate::partition) fn removal_time_ms(&self, wall_ms: i64) -> i64 {
+        self.window_clock_ms.map_or(wall_ms, |clock_ms| clock_ms.max(wall_ms))
     }
 
     /// The next request for the tiering service, with its ticket.

@@ -148,8 +148,11 @@ impl<S: Storage> Tiering<'_, S> {
                 session.begin_trim(now.mono_ms + interval_ms.min(RECHECK_MS));
                 // Garbage is due by the wall clock, but is deleted only once the start of the window has passed that time.
                 let now_ms = self.window_start_ms().map_or(now.wall_ms, |start_ms| start_ms.min(now.wall_ms));
-                let grace_ms =
-                    self.remote_log(key).config().file_delete_delay_ms.saturating_add(now.wall_ms.abs_diff(now_ms));
+                let grace_ms = self
+                    .remote_log(key)
+                    .config()
+                    .file_delete_delay_ms
+                    .saturating_add(self.bucket.removal_time_ms(now.wall_ms).abs_diff(now_ms));
                 (session.id(), CallKind::Trim, Operation::Trim { leader_epoch, log_start, now_ms, grace_ms })
             }
             (Step::PlanRetention(_) | Step::Trim(_), None) => unreachable!("only a session cleans up"),

@@ -188,6 +188,11 @@ impl<C> Partition<C> {
         self.tiered().is_some_and(|remote| matches!(remote.restart, Restart::Saving(_) | Restart::Truncating))
     }
 
+    /// Whether step 2 is in flight.
+    pub(in crate::partition) fn is_searching_restart_point(&self) -> bool {
+        self.tiered().is_some_and(|remote| remote.restart == Restart::Searching)
+    }
+
     /// Saves the producer state at `offset`, to which storage is about to truncate the log. That may delete all snapshots, and
     /// recovery cannot rebuild the producers of uploaded records from the local log.
     pub(in crate::partition) fn save_producers_for_truncation(&mut self, store: &mut impl Storage, offset: Offset) {

@@ -13,6 +13,7 @@
 //! lost leader. A tiered log does not copy its extents, but restarts at their end.
 
 mod compare;
+mod failures;
 
 use super::Repairs;
 use super::bucket::Reader;
@@ -27,13 +28,12 @@ use crate::partition::replica::status::Health;
 use crate::partition::replicas::{Change, FollowUp};
 use crate::store::{AppendError, FollowerAppendError, Storage};
 use compare::{BucketLog, OwnLog, Scan, Verdict, compare};
+use failures::{Failures, Stage};
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use std::collections::BTreeMap;
 use tiering::replica::BucketReplica;
 use tiering::restore::BackupRead;
 
-/// A catch-up that has only failed for this long is abandoned, so that the bucket cannot keep a partition offline.
-const FAILING_MS_MAX: u64 = 30_000;
 const RETRY_MS: u64 = 500;
 /// How often a catch-up looks at storage while it waits for it.
 const STORAGE_POLL_MS: u64 = 10;
@@ -48,8 +48,9 @@ pub(super) struct CatchUp {
     elected_end: Offset,
     /// The log start offset to apply in the end, because the log has restarted at a batch that begins below it.
     log_start: Option<Offset>,
-    /// Since when every attempt has failed, with the durable offset at that time.
-    failing_since: Option<(u64, Offset)>,
+    failures: Failures,
+    /// The durable offset at the last step.
+    durable: Offset,
     retry_ms: u64,
 }
 
@@ -70,14 +71,18 @@ struct Transfer {
     pending: Vec<u8>,
     /// The log end offset after the last append. A full disk can lower it.
     appended_end: Option<Offset>,
+    /// A restart at the tiered end was requested, and its result has not been seen.
+    awaits_restart: bool,
 }
 
 /// What a catch-up needs next.
 #[derive(Debug)]
 enum Step {
     Continue,
-    AwaitBucket,
+    AwaitBucket(Stage),
     AwaitStorage,
+    /// A search or a read has failed.
+    BucketFailed(String),
     /// It has ended. The text says why the bucket has further records that the log does not get.
     End(Option<String>),
 }
@@ -99,10 +104,15 @@ impl<S: Storage> Repairs<'_, S> {
         let Some(partition) = self.replicas.table.get_mut(&key).filter(|_| begins) else { return };
         partition.repair.catch_up_epoch = epoch;
         partition.status.begin_catch_up();
-        let (phase, elected_end) = (Phase::Comparing(None), partition.offsets.log_end());
-        self.state
-            .catch_ups
-            .insert(key, CatchUp { phase, elected_end, log_start: None, failing_since: None, retry_ms: 0 });
+        let catch_up = CatchUp {
+            phase: Phase::Comparing(None),
+            elected_end: partition.offsets.log_end(),
+            log_start: None,
+            failures: Failures::default(),
+            durable: partition.offsets.durable(),
+            retry_ms: 0,
+        };
+        self.state.catch_ups.insert(key, catch_up);
         self.state.bucket.has_news = true;
     }
 
@@ -149,29 +159,41 @@ impl<S: Storage> Repairs<'_, S> {
         wall_ms: i64,
         timer: &mut Timer,
     ) -> Step {
-        let failure = loop {
+        let durable = self.replicas.table[&key].offsets.durable();
+        if std::mem::replace(&mut catch_up.durable, durable) != durable {
+            catch_up.failures.handle_success(Stage::Log);
+        }
+
+        let (stage, failure) = loop {
             match self.step_catch_up(key, catch_up, downloads_left, wall_ms) {
                 Ok(Step::Continue) => {}
                 Ok(Step::AwaitStorage) => {
                     timer.after(STORAGE_POLL_MS);
                     return Step::AwaitStorage;
                 }
-                Ok(step) => return step,
-                Err(failure) => break failure,
+                Ok(Step::AwaitBucket(stage)) => {
+                    if timer.is_due(catch_up.failures.handle_wait(stage, timer.now_ms)) {
+                        return Step::End(Some("the bucket has not responded in time".to_owned()));
+                    } else if stage == Stage::Log {
+                        // The response goes to tiering.
+                        timer.after(STORAGE_POLL_MS);
+                    }
+                    return Step::AwaitBucket(stage);
+                }
+                Ok(step @ Step::End(_)) => return step,
+                Ok(Step::BucketFailed(failure)) => break (catch_up.failures.bucket_stage(), failure),
+                Err(failure) => break (Stage::Log, failure),
             }
         };
 
-        let durable = self.replicas.table[&key].offsets.durable();
-        catch_up.failing_since.take_if(|(_, earlier)| *earlier != durable);
-        let (since_ms, _) = *catch_up.failing_since.get_or_insert((timer.now_ms, durable));
-        if timer.now_ms >= since_ms + FAILING_MS_MAX {
+        if catch_up.failures.handle_failure(stage, timer.now_ms) {
             return Step::End(Some(failure));
         }
         catch_up.retry_ms = timer.after(RETRY_MS);
-        Step::AwaitBucket
+        Step::AwaitBucket(stage)
     }
 
-    /// An error is retried.
+    /// An error is a failure to change the log, and is retried.
     fn step_catch_up(
         &mut self,
         key: PartitionKey,
@@ -192,10 +214,15 @@ impl<S: Storage> Repairs<'_, S> {
             return Ok(Step::AwaitStorage);
         }
 
-        let found = self.state.bucket.poll_replica(key, Reader::CatchUp);
-        let Some(replica) = found.inspect_err(|_| self.state.bucket.forget(key, Reader::CatchUp))? else {
-            return Ok(Step::AwaitBucket);
+        let replica = match self.state.bucket.poll_replica(key, Reader::CatchUp) {
+            Ok(Some(replica)) => replica,
+            Ok(None) => return Ok(Step::AwaitBucket(Stage::Search)),
+            Err(failure) => {
+                self.state.bucket.forget(key, Reader::CatchUp);
+                return Ok(Step::BucketFailed(failure));
+            }
         };
+        catch_up.failures.handle_success(Stage::Search);
         if downloads_left == 0 && !self.has_download(key, catch_up) {
             return Ok(Step::AwaitStorage);
         }
@@ -204,7 +231,7 @@ impl<S: Storage> Repairs<'_, S> {
                 let scan = *scan;
                 self.compare_with_bucket(key, catch_up, &replica, scan)
             }
-            Phase::Copying(copy) => self.copy_from_bucket(key, copy, &replica, wall_ms),
+            Phase::Copying(copy) => self.copy_from_bucket(key, copy, &mut catch_up.failures, &replica, wall_ms),
         }
     }
 
@@ -226,8 +253,9 @@ impl<S: Storage> Repairs<'_, S> {
         let Some(scan) = scan.or_else(|| Scan::first(&own, &bucket)) else { return Ok(Step::End(None)) };
 
         let Some(result) = self.poll_bucket_read((key, Reader::CatchUp), scan.from, None) else {
-            return Ok(Step::AwaitBucket);
+            return Ok(Step::AwaitBucket(Stage::Read));
         };
+        catch_up.failures.handle_success(Stage::Read);
         let batches = match result.read {
             BackupRead::Batches(batches) => batches,
             BackupRead::End => Vec::new(),
@@ -236,7 +264,13 @@ impl<S: Storage> Repairs<'_, S> {
         let batches =
             iter_batches(&batches).flatten().map(|it| (it.base_offset()..it.next_offset(), it.leader_epoch()));
 
-        let copy = Transfer { end: Offset(bucket.offsets.end), problem: None, pending: Vec::new(), appended_end: None };
+        let copy = Transfer {
+            end: Offset(bucket.offsets.end),
+            problem: None,
+            pending: Vec::new(),
+            appended_end: None,
+            awaits_restart: false,
+        };
         catch_up.phase = match compare(&own, &bucket, scan, batches) {
             Verdict::Keep => return Ok(Step::End(None)),
             Verdict::Diverged => {
@@ -262,6 +296,7 @@ impl<S: Storage> Repairs<'_, S> {
         &mut self,
         key: PartitionKey,
         copy: &mut Transfer,
+        failures: &mut Failures,
         replica: &BucketReplica,
         wall_ms: i64,
     ) -> Result<Step, String> {
@@ -274,8 +309,14 @@ impl<S: Storage> Repairs<'_, S> {
 
         if partition.is_behind_tier(replica) {
             let tiered_end = Offset(replica.log.plan.extents.end);
-            self.replicas.follow_up(FollowUp::Report(key, Change::LeaderStartsAt(tiered_end)));
-            return Err(format!("its log cannot restart at the tiered end, offset {tiered_end}"));
+            if !partition.is_searching_restart_point() {
+                if std::mem::take(&mut copy.awaits_restart) {
+                    return Err(format!("its log cannot restart at the tiered end, offset {tiered_end}"));
+                }
+                copy.awaits_restart = true;
+                self.replicas.follow_up(FollowUp::Report(key, Change::LeaderStartsAt(tiered_end)));
+            }
+            return Ok(Step::AwaitBucket(Stage::Log));
         } else if !copy.pending.is_empty() {
             return partition.append_from_bucket(self.replicas.store, copy, wall_ms);
         } else if log_end >= copy.end {
@@ -283,12 +324,15 @@ impl<S: Storage> Repairs<'_, S> {
             return Ok(if is_durable { Step::End(copy.problem.take()) } else { Step::AwaitStorage });
         }
 
-        match self.poll_bucket_read((key, Reader::CatchUp), log_end.0, None).map(|result| result.read) {
-            None => return Ok(Step::AwaitBucket),
-            Some(BackupRead::Batches(batches)) => (copy.pending, copy.appended_end) = (batches, Some(log_end)),
-            Some(BackupRead::End) => copy.end = log_end,
+        let Some(result) = self.poll_bucket_read((key, Reader::CatchUp), log_end.0, None) else {
+            return Ok(Step::AwaitBucket(Stage::Read));
+        };
+        failures.handle_success(Stage::Read);
+        match result.read {
+            BackupRead::Batches(batches) => (copy.pending, copy.appended_end) = (batches, Some(log_end)),
+            BackupRead::End => copy.end = log_end,
             // Later records are left out too, because the lost ones may have the markers of transactions.
-            Some(BackupRead::Lost { problem, .. }) => (copy.end, copy.problem) = (log_end, Some(problem)),
+            BackupRead::Lost { problem, .. } => (copy.end, copy.problem) = (log_end, Some(problem)),
         }
         Ok(Step::Continue)
     }

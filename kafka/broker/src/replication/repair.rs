@@ -181,6 +181,15 @@ impl Repair {
         self.due_ms = self.due_ms.map(|_| 0);
     }
 
+    /// Counts the bucket as a peer without the range that none supplied, if its batches have been unusable in enough passes.
+    pub(crate) fn disregard_unusable_bucket(&mut self) {
+        for failure in self.unsupplied.iter_mut().flatten() {
+            if *failure == (BUCKET, PeerFailure::Partial) && self.failed_passes >= PASSES_MIN {
+                failure.1 = PeerFailure::EndsBefore;
+            }
+        }
+    }
+
     /// The lowest log start offset of the peers whose logs begin after the start of the range that none supplied.
     /// `None` unless every peer has confirmed that it lacks that start.
     pub(crate) fn oldest_peer_offset(&self) -> Option<i64> {
@@ -222,5 +231,28 @@ mod tests {
         let lost = after([StartsAt(8), EndsBefore], None);
         assert_eq!((lost.status, lost.oldest_peer_offset()), (Status::Lost, Some(8)));
         assert_eq!(after([StartsAt(8), Unusable], None).oldest_peer_offset(), None);
+    }
+
+    /// Fails a pass in which peer 0 starts at offset 8.
+    fn fail_pass(repair: &mut Repair, bucket: PeerFailure) {
+        repair.begin();
+        repair.request_range(MissingRange { offsets: 5..9, next_epoch: 0 });
+        while let Some(peer) = repair.next_peer(&[0, BUCKET], 7) {
+            repair.record_failure(peer, if peer == BUCKET { bucket } else { StartsAt(8) });
+        }
+        repair.end(&Err(RepairError::NoCopy(5)), None, 0);
+    }
+
+    #[test]
+    fn an_unusable_bucket_can_be_disregarded_but_not_an_unavailable_one() {
+        for (failure, expected) in [(Partial, [None, None, Some(8)]), (Unavailable, [None; 3])] {
+            let mut repair = Repair::new();
+            let offsets = [(); 3].map(|()| {
+                fail_pass(&mut repair, failure);
+                repair.disregard_unusable_bucket();
+                repair.oldest_peer_offset()
+            });
+            assert_eq!(offsets, expected);
+        }
     }
 }

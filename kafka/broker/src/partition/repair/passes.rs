@@ -162,7 +162,7 @@ impl<S: Storage> Repairs<'_, S> {
         partition.repair.bucket_peer = None;
         self.state.bucket.forget(key, Reader::Pass);
         let is_salvage = partition.is_salvage_enabled();
-        let is_tiered = partition.tiered().is_some();
+        let (is_tiered, is_backed_up) = (partition.tiered().is_some(), partition.is_backed_up());
         let Some(repair) = &mut partition.repair.progress else { return };
 
         // An unwritable replica does not keep waiting for records that its leader does not have either.
@@ -174,8 +174,16 @@ impl<S: Storage> Repairs<'_, S> {
 
         // If no peer has the oldest missing records, give those up, and start over with the ones that a peer does have.
         let missing_start = partition.offsets.lost_segments_start();
-        let is_start_lost =
-            matches!(result, Err(RepairError::NoCopy(offset)) if Some(Offset(*offset)) == missing_start);
+        let no_copy = if let Err(RepairError::NoCopy(offset)) = result { Some(Offset(*offset)) } else { None };
+        let is_start_lost = match missing_start.zip(no_copy) {
+            // No operator can give up a gap between the tiers, so a backup that cannot fill all of it must not keep it open.
+            Some((start, offset)) if is_tiered && is_backed_up => {
+                repair.disregard_unusable_bucket();
+                (start..partition.offsets.local_start()).contains(&offset)
+            }
+            Some((start, offset)) => offset == start,
+            None => false,
+        };
         if let Some(oldest) = repair.oldest_peer_offset().filter(|_| is_start_lost) {
             if is_tiered {
                 self.replicas.follow_up(FollowUp::Report(key, Change::PeersStartAt(Offset(oldest))));

@@ -1,5 +1,5 @@
 //! A leader that was elected uncleanly first copies the committed records that only the bucket has, as a follower would from
-//! its leader.
+//! its leader. So does an empty one whose remote state file shows that it has lost records.
 //!
 //! ```text
 //!                 the bucket continues the log              durable
@@ -44,6 +44,8 @@ pub(super) type CatchUps = BTreeMap<PartitionKey, CatchUp>;
 #[derive(Debug)]
 pub(super) struct CatchUp {
     phase: Phase,
+    /// Why it began, for the log.
+    cause: &'static str,
     /// The log end offset at the election.
     elected_end: Offset,
     /// The log start offset to apply in the end, because the log has restarted at a batch that begins below it.
@@ -88,11 +90,12 @@ enum Step {
 }
 
 impl<S: Storage> Repairs<'_, S> {
-    /// Begins a catch-up if the replica has just been elected uncleanly, and ends that of an earlier leader epoch.
+    /// Begins a catch-up if the replica has just been elected uncleanly or without its records, and ends that of an earlier leader epoch.
     pub(super) fn update_catch_up(&mut self, key: PartitionKey, state: &PartitionImage) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         let epoch = Some(LeaderEpoch(state.leader_epoch));
-        let begins = state.leader_recovery_state == RECOVERING
+        let is_unclean = state.leader_recovery_state == RECOVERING;
+        let begins = (is_unclean || partition.has_lost_uploaded_records())
             && partition.status.is_leader()
             && partition.repair.catch_up_epoch != epoch
             && partition.has_bucket_replica()
@@ -106,6 +109,7 @@ impl<S: Storage> Repairs<'_, S> {
         partition.status.begin_catch_up();
         let catch_up = CatchUp {
             phase: Phase::Comparing(None),
+            cause: if is_unclean { "was elected uncleanly" } else { "was found empty" },
             elected_end: partition.offsets.log_end(),
             log_start: None,
             failures: Failures::default(),
@@ -341,17 +345,18 @@ impl<S: Storage> Repairs<'_, S> {
         self.state.bucket.forget(key, Reader::CatchUp);
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         let (name, index, log_end) = (&partition.name, key.index, partition.offsets.log_end());
+        let cause = catch_up.cause;
         if log_end > catch_up.elected_end {
             marks::reached!("repair: an unclean leader continued from the bucket");
             tracing::warn!(
-                "{name}-{index} was elected uncleanly with its log up to offset {}, and continues from the bucket up to offset \
+                "{name}-{index} {cause} with its log up to offset {}, and continues from the bucket up to offset \
                  {log_end}",
                 catch_up.elected_end
             );
         }
         if let Some(problem) = problem {
             tracing::error!(
-                "{name}-{index} was elected uncleanly, and continues at offset {log_end} without the later records that the \
+                "{name}-{index} {cause}, and continues at offset {log_end} without the later records that the \
                  bucket may have: {problem}. With a backup, `ringlog restore --topic {name} --as NAME --at TIME` copies them"
             );
         }
@@ -379,6 +384,13 @@ impl<C> Partition<C> {
             fixed_end: offsets.high_watermark().max(offsets.local_start()).max(first_dirty).0,
             epochs: self.leader_epochs(store),
         }
+    }
+
+    /// Whether the log is empty, although its stored summary has later records. Without such evidence a producer never waits for
+    /// the bucket.
+    fn has_lost_uploaded_records(&self) -> bool {
+        let summary = self.tiered().and_then(|remote| remote.summary());
+        self.offsets.is_empty() && summary.is_some_and(|it| it.offsets.end > self.offsets.log_end().0)
     }
 
     /// Whether the log is tiered, and its next records are in extents.

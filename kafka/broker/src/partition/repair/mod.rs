@@ -40,7 +40,7 @@ use super::remote::BucketLink;
 use super::replica::Partition;
 use super::replica::status::Health;
 use super::replicas::{Change, Replicas};
-use crate::io::{LeaderEpoch, Now, Timer};
+use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::replication::repair::{Repair, Status};
 use crate::store::Storage;
@@ -88,6 +88,8 @@ pub(crate) struct RepairState {
     bucket_peer: Option<Box<BucketPeer>>,
     /// The last leader epoch that began with a [`catch_up`].
     catch_up_epoch: Option<LeaderEpoch>,
+    /// The log start offset that a catch-up has found, until the high watermark has reached it.
+    pending_log_start: Option<Offset>,
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
     /// This log has records that its leader lacks, and is about to be set aside with this reason.

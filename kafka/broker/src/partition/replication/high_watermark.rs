@@ -53,8 +53,12 @@ impl<S: Storage> Replicas<'_, S> {
             partition.update_replication_hold(self.store);
         }
 
+        let pending_log_start = partition.poll_pending_log_start();
         for waiter in self.queues.appends.acknowledge_produces(partition.purgatory.drain_committed(high_watermark)) {
             self.follow_up(FollowUp::Complete(key, waiter));
+        }
+        if let Some(log_start) = pending_log_start {
+            self.advance_log_start(key, log_start.0);
         }
         self.wake_delayed_fetches(key);
     }

@@ -48,7 +48,7 @@ pub(super) struct CatchUp {
     cause: &'static str,
     /// The log end offset at the election.
     elected_end: Offset,
-    /// The log start offset to apply in the end, because the log has restarted at a batch that begins below it.
+    /// The log start offset to apply in the end, once the bucket's log is known to continue this one.
     log_start: Option<Offset>,
     failures: Failures,
     /// The durable offset at the last step.
@@ -93,6 +93,10 @@ impl<S: Storage> Repairs<'_, S> {
     /// Begins a catch-up if the replica has just been elected uncleanly or without its records, and ends that of an earlier leader epoch.
     pub(super) fn update_catch_up(&mut self, key: PartitionKey, state: &PartitionImage) {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        if !partition.status.is_leader() {
+            partition.repair.pending_log_start = None;
+        }
+
         let epoch = Some(LeaderEpoch(state.leader_epoch));
         let is_unclean = state.leader_recovery_state == RECOVERING;
         let begins = (is_unclean || partition.has_lost_uploaded_records())
@@ -106,6 +110,7 @@ impl<S: Storage> Repairs<'_, S> {
 
         let Some(partition) = self.replicas.table.get_mut(&key).filter(|_| begins) else { return };
         partition.repair.catch_up_epoch = epoch;
+        partition.repair.pending_log_start = None;
         partition.status.begin_catch_up();
         let catch_up = CatchUp {
             phase: Phase::Comparing(None),
@@ -288,11 +293,13 @@ impl<S: Storage> Repairs<'_, S> {
             }
             Verdict::RestartAt(offset) if !is_tier_ahead => {
                 self.replicas.restart_leader(key, Offset(offset))?;
-                catch_up.log_start = Some(Offset(bucket.offsets.start.max(own.offsets.start)));
                 Phase::Copying(copy)
             }
             Verdict::Continues | Verdict::RestartAt(_) => Phase::Copying(copy),
         };
+        if matches!(catch_up.phase, Phase::Copying(_)) {
+            catch_up.log_start = Some(Offset(bucket.offsets.start.max(own.offsets.start)));
+        }
         Ok(Step::Continue)
     }
 
@@ -362,13 +369,14 @@ impl<S: Storage> Repairs<'_, S> {
         }
 
         partition.status.finish_catch_up(log_end);
+        let log_start = catch_up.log_start.map(|offset| offset.min(log_end));
+        partition.repair.pending_log_start = log_start.filter(|offset| *offset > partition.offsets.log_start());
         for owner in partition.purgatory.take_replays() {
             self.replicas.follow_up(FollowUp::Complete(key, Waiter::Replay(owner)));
         }
         self.replicas.maybe_advance_high_watermark(key);
-        let high_watermark = self.replicas.table[&key].offsets.high_watermark();
-        if let Some(log_start) = catch_up.log_start {
-            self.replicas.advance_log_start(key, log_start.min(high_watermark).0);
+        if let Some(log_start) = self.replicas.table.get_mut(&key).and_then(Partition::poll_pending_log_start) {
+            self.replicas.advance_log_start(key, log_start.0);
         }
         // The next ISR proposal reports the leader as recovered.
         self.replicas.request_replica_check();
@@ -376,6 +384,14 @@ impl<S: Storage> Repairs<'_, S> {
 }
 
 impl<C> Partition<C> {
+    /// The bucket's log start offset, as far as the high watermark allows it now. Under min ISR that takes until a follower joins.
+    #[inline]
+    pub(in crate::partition) fn poll_pending_log_start(&mut self) -> Option<Offset> {
+        let log_start = self.repair.pending_log_start?.min(self.offsets.high_watermark());
+        self.repair.pending_log_start.take_if(|pending| *pending == log_start);
+        Some(log_start)
+    }
+
     fn own_log(&self, store: &impl Storage) -> OwnLog {
         let offsets = &self.offsets;
         let first_dirty = Offset(store.first_dirty_offset(self.log));

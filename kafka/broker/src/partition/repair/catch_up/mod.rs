@@ -26,6 +26,7 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::purgatory::Waiter;
 use crate::partition::replica::status::Health;
 use crate::partition::replicas::{Change, FollowUp};
+use crate::partition::replication::follower::may_have_missed_deletion;
 use crate::store::{AppendError, FollowerAppendError, Storage};
 use compare::{BucketLog, OwnLog, Scan, Verdict, compare};
 use failures::{Failures, Stage};
@@ -75,6 +76,8 @@ struct Transfer {
     appended_end: Option<Offset>,
     /// A restart at the tiered end was requested, and its result has not been seen.
     awaits_restart: bool,
+    /// All local records are from this transfer, so no compaction gap can affect them.
+    is_fresh: bool,
 }
 
 /// What a catch-up needs next.
@@ -83,6 +86,8 @@ enum Step {
     Continue,
     AwaitBucket(Stage),
     AwaitStorage,
+    /// The bucket may have compacted away a tombstone or a marker that the log needs.
+    Outdated,
     /// A search or a read has failed.
     BucketFailed(String),
     /// It has ended. The text says why the bucket has further records that the log does not get.
@@ -189,7 +194,7 @@ impl<S: Storage> Repairs<'_, S> {
                     }
                     return Step::AwaitBucket(stage);
                 }
-                Ok(step @ Step::End(_)) => return step,
+                Ok(step @ (Step::End(_) | Step::Outdated)) => return step,
                 Ok(Step::BucketFailed(failure)) => break (catch_up.failures.bucket_stage(), failure),
                 Err(failure) => break (Stage::Log, failure),
             }
@@ -240,8 +245,31 @@ impl<S: Storage> Repairs<'_, S> {
                 let scan = *scan;
                 self.compare_with_bucket(key, catch_up, &replica, scan)
             }
-            Phase::Copying(copy) => self.copy_from_bucket(key, copy, &mut catch_up.failures, &replica, wall_ms),
+            Phase::Copying(copy) => {
+                match self.copy_from_bucket(key, copy, &mut catch_up.failures, &replica, wall_ms)? {
+                    Step::Outdated => self.recopy_from_bucket(key, catch_up, &replica),
+                    step => Ok(step),
+                }
+            }
         }
+    }
+
+    /// Replaces an outdated log, as a follower would, unless that would lose records.
+    fn recopy_from_bucket(
+        &mut self,
+        key: PartitionKey,
+        catch_up: &mut CatchUp,
+        replica: &BucketReplica,
+    ) -> Result<Step, String> {
+        let offsets = self.replicas.table[&key].offsets;
+        if replica.log.plan.missing.iter().any(|gap| gap.start < offsets.log_end().0) {
+            return Ok(Step::End(Some(
+                "they may lack tombstones or markers, and some older ones are missing".to_owned(),
+            )));
+        }
+        self.replicas.recopy_leader(key, offsets.log_start().max(Offset(replica.offsets().start)))?;
+        catch_up.phase = Phase::Comparing(None);
+        Ok(Step::Continue)
     }
 
     fn compare_with_bucket(
@@ -279,6 +307,7 @@ impl<S: Storage> Repairs<'_, S> {
             pending: Vec::new(),
             appended_end: None,
             awaits_restart: false,
+            is_fresh: false,
         };
         catch_up.phase = match compare(&own, &bucket, scan, batches) {
             Verdict::Keep => return Ok(Step::End(None)),
@@ -416,12 +445,13 @@ impl<C> Partition<C> {
     }
 
     /// Appends pending batches until storage is busy.
-    fn append_from_bucket(
+    fn append_from_bucket<S: Storage<Chunk = C>>(
         &mut self,
-        store: &mut impl Storage,
+        store: &mut S,
         copy: &mut Transfer,
         wall_ms: i64,
     ) -> Result<Step, String> {
+        copy.is_fresh |= self.offsets.is_locally_empty();
         let pending = std::mem::take(&mut copy.pending);
         let mut rest = &pending[..];
         while !rest.is_empty() {
@@ -430,6 +460,8 @@ impl<C> Partition<C> {
                 copy.end = self.offsets.log_end();
                 copy.problem = Some("they are from a later leader epoch than the metadata".to_owned());
                 return Ok(Step::Continue);
+            } else if !copy.is_fresh && may_have_missed_deletion(store, self, &batch, wall_ms) {
+                return Ok(Step::Outdated);
             }
             match store.append_as_follower(self.log, &batch) {
                 Ok(()) => self.offsets.advance_log_end(Offset(batch.next_offset())),

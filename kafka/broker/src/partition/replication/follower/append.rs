@@ -92,7 +92,7 @@ fn compare_with_log<S: Storage>(
     // Nothing is compacted during a restore.
     let is_live_mirror = partition.rules.is_mirrored && partition.offsets.log_end().0 >= response.high_watermark;
     let is_gap_harmless = batch.is_log_fresh || is_live_mirror || partition.region.is_restoring();
-    let gap = if is_gap_harmless { None } else { find_gap(store, partition, last_epoch, &batch.view, now) };
+    let gap = if is_gap_harmless { None } else { find_gap(store, partition, last_epoch, &batch.view, now.wall_ms) };
 
     IncomingBatch {
         source,
@@ -203,13 +203,23 @@ fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
     partition.offsets.is_locally_empty() || last_append_ms.is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
 }
 
+/// Whether the log that `batch` comes from may have compacted away a tombstone or a marker that this one needs.
+pub(in crate::partition) fn may_have_missed_deletion<S: Storage>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    batch: &BatchView<'_>,
+    wall_ms: i64,
+) -> bool {
+    find_gap(store, partition, partition.last_epoch(store), batch, wall_ms).is_some_and(|gap| gap.may_hide_deletion())
+}
+
 /// Detects offsets without records, as compaction leaves them, between the log end offset and the end of `batch`.
 fn find_gap<S: Storage>(
     store: &S,
     partition: &Partition<S::Chunk>,
     last_epoch: LeaderEpoch,
     batch: &BatchView<'_>,
-    now: Now,
+    wall_ms: i64,
 ) -> Option<CompactionGap> {
     if i64::from(batch.record_count()) >= batch.next_offset().saturating_sub(partition.offsets.log_end().0) {
         return None;
@@ -221,7 +231,7 @@ fn find_gap<S: Storage>(
     Some(CompactionGap {
         may_hide_failover_abort: region::generation_of(batch.leader_epoch()) > region::generation_of(last_epoch.0)
             && partition.producers.has_transactions(),
-        log_age_ms: store.max_timestamp(partition.log).map(|(newest_ms, _)| now.wall_ms.saturating_sub(newest_ms)),
+        log_age_ms: store.max_timestamp(partition.log).map(|(newest_ms, _)| wall_ms.saturating_sub(newest_ms)),
         safe_ages_ms: -skew_ms..rules.delete_retention_ms.saturating_sub(skew_ms),
     })
 }

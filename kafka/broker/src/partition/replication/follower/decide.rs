@@ -173,7 +173,7 @@ impl CompactionGap {
     /// missing records were written after everything in this log, and were kept for `delete.retention.ms`, so a log
     /// that is young enough is safe. Only committed records are compacted, so a replica that meets a gap could not have
     /// been elected anyway.
-    fn may_hide_deletion(&self) -> bool {
+    pub(super) fn may_hide_deletion(&self) -> bool {
         // A promoted region's first batches are its failover aborts. Its settings at the time of their compaction are unknown.
         self.may_hide_failover_abort
             || (!self.log_age_ms.is_some_and(|age_ms| self.safe_ages_ms.contains(&age_ms))

@@ -19,6 +19,7 @@ mod decide;
 mod state;
 mod truncate;
 
+pub(in crate::partition) use append::may_have_missed_deletion;
 pub(crate) use state::Follower;
 
 use crate::io::{LeaderEpoch, Now, Offset, Timer};

@@ -211,6 +211,24 @@ impl<S: Storage> Replicas<'_, S> {
         let Some(partition) = self.table.get_mut(&key) else { return Ok(()) };
         truncate_fully(self.store, partition, offset, offset).map_err(|error| error.to_string())
     }
+
+    /// Moves all records to a stray directory, and restarts the log at `offset`.
+    pub(in crate::partition) fn recopy_leader(&mut self, key: PartitionKey, offset: Offset) -> Result<(), String> {
+        let Some(partition) = self.table.get_mut(&key) else { return Ok(()) };
+        let reason = partition.stray_reason(self.store, Cause::Replaced, Offset(0));
+        let log_end = partition.offsets.log_end();
+        truncate_fully(self.store, partition, offset, offset).map_err(|error| error.to_string())?;
+
+        self.store.set_stray_reason(partition.log, reason);
+        let directory = self.store.keep_truncated(partition.log).unwrap_or_default();
+        tracing::warn!(
+            "{}-{} is copied from the bucket again: it ends at offset {log_end}, and after that tombstones or markers may have \
+             been compacted away (delete.retention.ms). The old log is set aside in {directory}",
+            partition.name,
+            key.index
+        );
+        Ok(())
+    }
 }
 
 fn describe_divergence<S: Storage>(

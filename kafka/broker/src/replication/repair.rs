@@ -87,6 +87,12 @@ impl Repair {
         self.due_ms
     }
 
+    /// Whether the next pass searches the bucket anew. A search is expensive, so the number of passes that share one doubles,
+    /// until [`Repair::retry_now`].
+    pub(crate) fn is_search_due(&self) -> bool {
+        self.failed_passes <= PASSES_MIN || self.failed_passes.is_power_of_two()
+    }
+
     pub(crate) fn begin(&mut self) {
         assert!(self.due_ms.is_some(), "a replica has one repair pass at a time");
         (self.due_ms, self.unsupplied) = (None, None);
@@ -241,6 +247,19 @@ mod tests {
             repair.record_failure(peer, if peer == BUCKET { bucket } else { StartsAt(8) });
         }
         repair.end(&Err(RepairError::NoCopy(5)), None, 0);
+    }
+
+    #[test]
+    fn a_repair_that_keeps_failing_searches_the_bucket_ever_less_often() {
+        let (mut repair, mut searches) = (Repair::new(), Vec::new());
+        for pass in 0..100 {
+            searches.extend(repair.is_search_due().then_some(pass));
+            fail_pass(&mut repair, Partial);
+        }
+        assert_eq!(searches, [0, 1, 2, 3, 4, 8, 16, 32, 64]);
+
+        repair.retry_now();
+        assert!(repair.is_search_due());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! results, so a late response or a timeout needs no handling there.
 //!
 //! ```text
-//! Queued ---> Finding ---> Found <---> Reading ---> Read ---> Found          (any failure ---> Failed)
+//! Queued ---> Finding ---> Found <---> Reading ---> Read ---> Found          (any failure ---> Failed or ReadFailed)
 //! ```
 
 use super::Repairs;
@@ -24,7 +24,7 @@ const READ_TIMEOUT_MS: u64 = 60_000;
 /// An operator's command polls far more often, unless it has been interrupted.
 const OPERATOR_RESULT_EXPIRY_MS: u64 = 30_000;
 
-/// Who reads. Each has its own view of the bucket, which is no older than its first poll.
+/// Who reads. Each has its own view of the bucket, which is no older than its first poll after [`BucketReads::forget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reader {
     Pass,
@@ -62,12 +62,28 @@ enum State {
     Reading(BucketCall, Arc<BucketReplica>, i64),
     Read(Arc<BucketReplica>, i64, ReplicaRead),
     Failed(String),
+    /// A read has failed for a cause that does not outdate the search.
+    ReadFailed(Arc<BucketReplica>, String),
 }
 
 impl BucketReads {
     /// The reader's next poll begins anew. A failure is returned until then.
     pub(super) fn forget(&mut self, key: PartitionKey, reader: Reader) {
         self.by_reader.remove(&(key, reader));
+    }
+
+    /// Drops the reader's failure or download. Its next poll searches only if the last result is of no use.
+    pub(super) fn retry(&mut self, key: PartitionKey, reader: Reader) {
+        let Some(Entry { state, .. }) = self.by_reader.remove(&(key, reader)) else { return };
+        match state {
+            State::Found(replica)
+            | State::Reading(_, replica, _)
+            | State::Read(replica, ..)
+            | State::ReadFailed(replica, _) => {
+                self.by_reader.insert((key, reader), Entry { state: State::Found(replica), deadline_ms: u64::MAX });
+            }
+            State::Queued | State::Finding(..) | State::Failed(_) => {}
+        }
     }
 
     /// Whether the reader has a download in flight, or one that it has not taken.
@@ -90,7 +106,7 @@ impl BucketReads {
             State::Found(replica) | State::Reading(_, replica, _) | State::Read(replica, ..) => {
                 Ok(Some(Arc::clone(replica)))
             }
-            State::Failed(reason) => Err(reason.clone()),
+            State::Failed(reason) | State::ReadFailed(_, reason) => Err(reason.clone()),
         }
     }
 
@@ -133,6 +149,7 @@ impl<S: Storage> Repairs<'_, S> {
     pub(in crate::partition) fn handle_bucket_result(&mut self, call: BucketCall, result: Result<Reply, Failure>) {
         let (mut found, mut read, mut failure) =
             (Vec::new(), None, "the response does not match the request".to_owned());
+        let is_transient = matches!(result, Err(Failure::Unavailable(_) | Failure::Refused(_)));
         match result {
             Ok(Reply::Replicas(replicas)) => found = replicas,
             Ok(Reply::ReplicaRead(it)) => read = Some(it),
@@ -146,6 +163,9 @@ impl<S: Storage> Repairs<'_, S> {
                     Ok(replica) => State::Found(Arc::clone(replica)),
                     Err(failure) => State::Failed(failure.to_string()),
                 }),
+                State::Reading(own, replica, _) if *own == call && is_transient => {
+                    Some(State::ReadFailed(Arc::clone(replica), failure.clone()))
+                }
                 State::Reading(own, replica, offset) if *own == call => {
                     read.take().map(|read| State::Read(Arc::clone(replica), *offset, read))
                 }
@@ -164,7 +184,12 @@ impl<S: Storage> Repairs<'_, S> {
                 return true;
             }
             let is_in_flight = matches!(entry.state, State::Finding(..) | State::Reading(..));
-            entry.complete(State::Failed("the bucket has not responded in time".to_owned()), *reader, now_ms);
+            let reason = "the bucket has not responded in time".to_owned();
+            let state = match &entry.state {
+                State::Reading(_, replica, _) => State::ReadFailed(Arc::clone(replica), reason),
+                _ => State::Failed(reason),
+            };
+            entry.complete(state, *reader, now_ms);
             reads.has_news = true;
             is_in_flight
         });

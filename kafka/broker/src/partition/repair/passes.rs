@@ -46,6 +46,9 @@ impl<S: Storage> Repairs<'_, S> {
                 && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
                 && repair.due_ms().is_some_and(|ms| timer.is_due(ms))
             {
+                if repair.is_search_due() {
+                    self.state.bucket.forget(key, Reader::Pass);
+                }
                 let may_replace = isr_can_spare(state, me) && !self.state.was_replaced(key);
                 start_pass(self.replicas.store, partition, may_replace);
                 running += 1;
@@ -160,7 +163,7 @@ impl<S: Storage> Repairs<'_, S> {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         partition.count_failed_salvage(result);
         partition.repair.bucket_peer = None;
-        self.state.bucket.forget(key, Reader::Pass);
+        self.state.bucket.retry(key, Reader::Pass);
         let is_salvage = partition.is_salvage_enabled();
         let (is_tiered, is_backed_up) = (partition.tiered().is_some(), partition.is_backed_up());
         let Some(repair) = &mut partition.repair.progress else { return };
@@ -218,6 +221,7 @@ impl<S: Storage> Repairs<'_, S> {
         if !self.replicas.store.needs_repair(partition.log) {
             partition.repair.progress = None;
             self.state.scheduled.remove(&key);
+            self.state.bucket.forget(key, Reader::Pass);
             if partition.status.health() == Health::Damaged {
                 tracing::info!("{}-{} is repaired", partition.name, key.index);
                 partition.status.finish_repair();

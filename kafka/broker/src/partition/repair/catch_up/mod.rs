@@ -232,7 +232,7 @@ impl<S: Storage> Repairs<'_, S> {
             Ok(Some(replica)) => replica,
             Ok(None) => return Ok(Step::AwaitBucket(Stage::Search)),
             Err(failure) => {
-                self.state.bucket.forget(key, Reader::CatchUp);
+                self.state.bucket.retry(key, Reader::CatchUp);
                 return Ok(Step::BucketFailed(failure));
             }
         };

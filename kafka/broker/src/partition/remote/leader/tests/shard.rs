@@ -2,6 +2,7 @@
 
 mod alarms;
 mod backup;
+mod catch_up;
 
 use super::store::SegmentedStore;
 use crate::config::remote::{ENABLE, EVER_TIERED, URL};
@@ -170,6 +171,7 @@ impl Shard {
                 Request::Partition(_, Operation::Rewrite { .. }) => "rewrite",
                 Request::Partition(_, Operation::PlanRetention(_)) => "plan",
                 Request::Partition(_, Operation::Trim { .. }) => "trim",
+                Request::Partition(_, Operation::FindFollowerStart { .. }) => "find",
                 Request::Journal(JournalRequest::Survey(_)) => "survey",
                 Request::Journal(JournalRequest::Write(..)) => "journal",
                 Request::Journal(JournalRequest::Collect { .. }) => "collect",

@@ -86,6 +86,13 @@ impl LogStorage for SegmentedStore {
         <Memory as LogStorage>::append(&mut self.memory, id, batch)
     }
 
+    fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError> {
+        let (base_offset, last_offset) = (batch.base_offset(), batch.last_offset());
+        let (leader_epoch, max_timestamp) = (batch.leader_epoch(), batch.max_timestamp());
+        let metadata = BatchMetadata { base_offset, last_offset, leader_epoch, max_timestamp };
+        self.append(id, metadata.with_bytes(batch.bytes())).map_err(FollowerAppendError::Refused)
+    }
+
     fn read(&mut self, _: LogId, _: ReadRange) -> StoreRead<MemoryChunk> {
         StoreRead::Disk
     }
@@ -144,7 +151,6 @@ impl LogStorage for SegmentedStore {
         mark_replicated(log: LogId);
         delete(log: LogId);
         append_chunk(log: LogId, records: &mut MemoryChunk, batch: BatchMetadata) -> Result<(), AppendError>;
-        append_as_follower(log: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError>;
         write_snapshot(log: LogId, upto: i64, state: Vec<u8>);
         track_converted(bytes: Vec<u8>) -> MemoryChunk;
         truncate_by_epoch(log: LogId, epoch: i32, end: i64) -> Result<(), AppendError>;

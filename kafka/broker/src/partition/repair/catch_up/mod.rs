@@ -434,7 +434,8 @@ impl<C> Partition<C> {
     /// Whether the log is empty, although its stored summary has later records. Without such evidence a producer never waits for
     /// the bucket.
     fn has_lost_uploaded_records(&self) -> bool {
-        let summary = self.tiered().and_then(|remote| remote.summary());
+        // The offsets of an unwritable log show nothing, and it accepts no producer.
+        let summary = self.tiered().filter(|_| self.status.health() < Health::Unwritable).and_then(|it| it.summary());
         self.offsets.is_empty() && summary.is_some_and(|it| it.offsets.end > self.offsets.log_end().0)
     }
 

@@ -42,16 +42,31 @@ pub(crate) fn features(statics: &Values) -> impl Iterator<Item = String> {
 
 impl MetadataImage {
     /// Whether this node, as the active controller, is to back the cluster up. A running backup ends only on an explicit
-    /// `false`: a cluster-wide one, or one in this node's file that no other voter's contradicts.
+    /// `false`: a cluster-wide one, or one in this node's file that no other voter's contradicts. Below
+    /// [`HISTORY_SINCE`] a missing setting counts as `false` in the file, as in release 0.4.
     pub(crate) fn is_backup_enabled(&self) -> bool {
         let Some((value, source)) = self.layers().broker_value(ENABLE) else { return false };
         let is_running = self.backup_value(PHASE).is_some();
         boolean(value.trim()) == Some(true)
             || match source {
-                Source::Default => is_running,
-                Source::Static => is_running && self.backup_nodes().iter().any(|node| node.wants_backup_besides(self)),
+                Source::Default if self.has_histories() => is_running,
+                Source::Default | Source::Static => {
+                    is_running && self.backup_nodes().iter().any(|node| node.wants_backup_besides(self))
+                }
                 _ => false,
             }
+    }
+
+    /// Whether this controller may replace the backup's password without knowing it. Release 0.4 allows that, so it works
+    /// below [`HISTORY_SINCE`], once no other voter has the present one.
+    pub(crate) fn may_replace_backup_password(&self) -> bool {
+        let has_present = |node: &Node<'_>| {
+            node.is_voter
+                && node.id != self.settings().node_id
+                && node.values.contains_key(PASSWORD)
+                && !node.has_wrong_password
+        };
+        !self.has_histories() && !self.backup_nodes().iter().any(has_present)
     }
 
     /// How the nodes' settings differ, if the backup is enabled or a voter would enable it.
@@ -179,27 +194,47 @@ mod tests {
         }
     }
 
+    /// The image of node 1 at this level, where the voter 2 has registered `names`.
+    fn image(own: &[(&str, &str)], names: impl Iterator<Item = String>, level: i16) -> MetadataImage {
+        let mut image = cluster_image(own);
+        *image.quorum_mut() = QuorumState::alone(2, Uuid([2; 16]), "CONTROLLER", "localhost", 9093);
+        let features = Vec::from_iter(names.map(|name| ControllerFeature { name: name.into(), ..Default::default() }));
+        image.apply(&RegisterControllerRecord { controller_id: 2, features, ..Default::default() }.into()).unwrap();
+        image.apply(&record::feature(RINGLOG_VERSION, level)).unwrap();
+        image
+    }
+
     #[test]
     fn a_running_backup_ends_only_on_an_explicit_false() {
-        for (own, other, dynamic, is_running, expected) in [
-            (&[][..], OFF, None, true, true),
-            (&[], ON, None, false, false),
-            (&[OFF], ON, None, true, true),
-            (&[OFF], OFF, None, true, false),
-            (&[ON], ON, Some("false"), true, false),
+        for (own, other, dynamic, is_running, level, expected) in [
+            (&[][..], OFF, None, true, 3, true),
+            (&[], ON, None, false, 3, false),
+            (&[OFF], ON, None, true, 3, true),
+            (&[OFF], OFF, None, true, 3, false),
+            (&[ON], ON, Some("false"), true, 3, false),
+            (&[], SECRET, None, true, 3, true),
+            // Release 0.4 ends it when the dynamic setting is deleted, but one file must not decide.
+            (&[], SECRET, None, true, 2, false),
+            (&[], ON, None, true, 2, true),
         ] {
-            let mut image = cluster_image(own);
-            *image.quorum_mut() = QuorumState::alone(2, Uuid([2; 16]), "CONTROLLER", "localhost", 9093);
-            let feature = |name: String| ControllerFeature { name: name.into(), ..Default::default() };
-            let features = Vec::from_iter(features(&values(&[other])).map(feature));
+            let mut image = image(own, features(&values(&[other])), level);
             for record in [
-                RegisterControllerRecord { controller_id: 2, features, ..Default::default() }.into(),
                 record::config(ResourceType::Broker, "", ENABLE, dynamic),
                 record::config(ResourceType::Broker, RESOURCE, PHASE, is_running.then_some(RUNNING)),
             ] {
                 image.apply(&record).unwrap();
             }
-            assert_eq!(image.is_backup_enabled(), expected, "{own:?} {other:?} {dynamic:?} {is_running}");
+            assert_eq!(image.is_backup_enabled(), expected, "{own:?} {other:?} {dynamic:?} {is_running} {level}");
+        }
+    }
+
+    #[test]
+    fn below_level_3_the_password_changes_once_no_voter_has_the_present_one() {
+        for (is_other_wrong, level, expected) in [(true, 2, true), (false, 2, false), (true, 3, false)] {
+            let statics = values(&[ON, SECRET]);
+            let names = features(&statics).chain(is_other_wrong.then(|| WRONG_PASSWORD.to_owned()));
+            let image = image(&[ON, SECRET], names, level);
+            assert_eq!(image.may_replace_backup_password(), expected, "{is_other_wrong} {level}");
         }
     }
 }

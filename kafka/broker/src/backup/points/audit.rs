@@ -44,10 +44,20 @@ impl PointAudit {
         self.is_password_wrong
     }
 
+    /// Whether the password is wrong, and must not become the backup's.
+    pub(super) fn is_locked_out(&self, image: &MetadataImage) -> bool {
+        self.is_password_wrong && !image.may_replace_backup_password()
+    }
+
+    /// This controller has written a restore point, whose snapshot therefore has its password.
+    pub(super) fn handle_point_written(&mut self) {
+        self.is_password_wrong = false;
+    }
+
     /// Whether the active controller may write a snapshot. The first one after the backup was enabled sets the key.
     pub(super) fn permits_snapshot(&self, image: &MetadataImage, epoch: LeaderEpoch) -> bool {
         let is_checked = self.is_answered && self.sent.is_some_and(|(_, sent_in)| sent_in == Some(epoch));
-        image.backup_value(TAKEN_MS).is_none() || (is_checked && !self.is_password_wrong)
+        image.backup_value(TAKEN_MS).is_none() || (is_checked && !self.is_locked_out(image))
     }
 
     /// `epoch` is `None` on a standby.
@@ -68,9 +78,9 @@ impl PointAudit {
 
         let is_new_term = self.sent.is_none_or(|(_, sent_in)| epoch.is_some() && sent_in != epoch);
         let intervals = match epoch {
-            _ if !self.is_answered => 1,
-            None if !self.is_password_wrong => STANDBY_INTERVALS,
-            _ => INTERVALS,
+            _ if !self.is_answered || self.is_password_wrong => 1,
+            None => STANDBY_INTERVALS,
+            Some(_) => INTERVALS,
         };
         let due_ms = self.sent.map_or(0, |(sent_ms, _)| sent_ms + intervals * settings.interval_ms);
         if !(is_new_term || timer.is_due(due_ms)) || !has_bucket(&image.settings().statics) {

@@ -81,7 +81,7 @@ struct Running {
     previous: Arc<Checkpoint>,
     /// This controller's last restore point, unless a write has failed since.
     written: Option<Point>,
-    /// An object of the restore point is lost, so the next one uploads all its objects.
+    /// An object of the restore point is lost or has another password, so the next one uploads all its objects.
     is_damaged: bool,
     /// The restore point that is being written, or is to be.
     next: Option<Point>,
@@ -140,6 +140,7 @@ impl RestorePoints {
     pub(crate) fn handle_audit(&mut self, cx: &mut Context<'_>, state: Option<PointState>) {
         self.audit.handle_result(state.as_ref());
         let Some(running) = self.term.as_mut().and_then(|term| term.running.as_mut()) else { return };
+        running.is_damaged |= state == Some(PointState::WrongPassword);
         if let Some(PointState::Damaged(cause)) = state {
             running.is_damaged = true;
             let problem = format!("{cause}. It is uploaded again; check that no lifecycle rule deletes objects");
@@ -213,12 +214,18 @@ impl RestorePoints {
                 });
                 handle_begun(cx);
             }
-            Ok(bucket::Outcome::Written) if self.audit.is_password_wrong() => {
+            Ok(bucket::Outcome::Written) if self.audit.is_locked_out(cx.image) => {
                 term.running.iter_mut().for_each(|running| (running.written, running.next) = (None, None));
                 let problem = wrong_password(cx.image.settings().node_id);
                 change(cx, |plan| plan.set_backup_problem(Some(&problem)));
             }
-            Ok(bucket::Outcome::Written) => term.running.iter_mut().for_each(|it| it.handle_written(cx, settings)),
+            Ok(bucket::Outcome::Written) => {
+                let Some(running) = &mut term.running else { return };
+                if running.next.is_some() {
+                    self.audit.handle_point_written();
+                }
+                running.handle_written(cx, settings);
+            }
             Ok(bucket::Outcome::Denied(denial)) => {
                 // Beginning again would put an empty head in the place of a missing one, and hide the loss of the records.
                 term.running.take_if(|_| denial != Denial::Missing);

@@ -14,10 +14,19 @@ const INTERVALS_MAX: u64 = 10;
 pub(super) struct Damaged(BTreeMap<PartitionKey, (i64, u64)>);
 
 impl Damaged {
-    /// Takes a listing of backed-up ends, in which the leaders have marked the partitions in `marked`.
-    pub(super) fn observe(&mut self, ends: &Offsets, marked: &BTreeSet<PartitionKey>, now_ms: u64) {
-        self.0.retain(|key, (end, _)| marked.contains(key) && ends.get(key).is_none_or(|listed| listed == end));
-        for (key, end) in ends.iter().filter(|(key, _)| marked.contains(key)) {
+    /// Takes a listing of backed-up ends, in which the leaders have marked the partitions in `marked`. Time counts only for
+    /// those that are still `behind`, because an idle partition does not advance either.
+    pub(super) fn observe(
+        &mut self,
+        ends: &Offsets,
+        marked: &BTreeSet<PartitionKey>,
+        behind: &BTreeSet<PartitionKey>,
+        now_ms: u64,
+    ) {
+        self.0.retain(|key, (end, _)| {
+            marked.contains(key) && ends.get(key).is_none_or(|listed| listed == end && behind.contains(key))
+        });
+        for (key, end) in ends.iter().filter(|(key, _)| marked.contains(key) && behind.contains(key)) {
             self.0.entry(*key).or_insert((*end, now_ms));
         }
     }
@@ -45,7 +54,26 @@ mod tests {
             (20, 6, false, None),
             (99, 6, false, None),
         ] {
-            damaged.observe(&[(key, end)].into(), &is_marked.then_some(key).into_iter().collect(), now_ms);
+            let marked = is_marked.then_some(key).into_iter().collect();
+            damaged.observe(&[(key, end)].into(), &marked, &[key].into(), now_ms);
+            assert_eq!(damaged.waived_end(key, now_ms, 1), expected, "{now_ms}");
+        }
+    }
+
+    #[test]
+    fn time_counts_only_while_the_backup_is_behind() {
+        let key = PartitionKey { topic: protocol::Uuid::ZERO, index: 0 };
+        let mut damaged = Damaged::default();
+        for (now_ms, end, is_behind, expected) in [
+            (0, Some(5), false, None),
+            (50, Some(5), true, None),
+            (60, Some(5), true, Some(5)),
+            // It is waived, and so no longer listed for this sample.
+            (61, None, false, Some(5)),
+            (62, Some(5), false, None),
+        ] {
+            let ends = Offsets::from_iter(end.map(|end| (key, end)));
+            damaged.observe(&ends, &[key].into(), &is_behind.then_some(key).into_iter().collect(), now_ms);
             assert_eq!(damaged.waived_end(key, now_ms, 1), expected, "{now_ms}");
         }
     }

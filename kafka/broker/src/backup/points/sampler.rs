@@ -225,7 +225,7 @@ impl Sampler {
                 }
                 Stage::BackedUpEnds(mut awaited) => {
                     awaited.handle_backed_up_ends(cx.image, &listed);
-                    self.damaged.observe(&listed, self.calls.damaged(), now_ms);
+                    self.damaged.observe(&listed, self.calls.damaged(), &awaited.behind, now_ms);
                     awaited.waive_damaged(cx.image, |key| self.damaged.waived_end(key, now_ms, interval_ms));
                     self.calls.list(cx, Listing::HighWatermark, &|key| awaited.behind.contains(&key));
                     Stage::Truncations(awaited)

@@ -105,16 +105,14 @@ pub(super) fn next_rewrite(view: &LogView, summary: &Summary, from: Option<i64>)
     Some(ExtentPlan { start, read_start, segment, log_start: 0 })
 }
 
-/// The extent that replaces a lost one with these offsets, if the log still has them all.
+/// The extent that replaces a lost one with these offsets, if the local log has all that are not deleted.
 pub(super) fn reupload(view: &LogView, summary: &Summary, offsets: Range<i64>) -> Option<ExtentPlan> {
     let start = offsets.start.max(summary.offsets.start);
-    let segment = merge_segments(view, start..offsets.end.min(summary.offsets.end))?;
-    (start >= view.local_start.max(view.log_start)).then_some(ExtentPlan {
-        start,
-        read_start: start,
-        segment,
-        log_start: 0,
-    })
+    // A tiered log's manifest follows the log start offset at once, but that of a copy only by whole extents.
+    let read_start = if view.config.is_backup_only() { start.max(view.log_start) } else { start };
+    let segment = merge_segments(view, read_start..offsets.end.min(summary.offsets.end))?;
+    let is_local = read_start >= view.local_start.max(view.log_start);
+    is_local.then_some(ExtentPlan { start, read_start, segment, log_start: 0 })
 }
 
 /// Whether compaction may have removed a tombstone that no extent has, as while the backup was off. The deleted record would
@@ -219,6 +217,20 @@ mod tests {
             let plan = next_rewrite(&view, &Summary { size_bytes, ..summary }, from);
             let found = plan.map(|plan| (plan.start, plan.read_start, plan.segment.end));
             assert_eq!(found, expected, "{size_bytes}, {from:?}, {log_start}");
+        }
+    }
+
+    #[test]
+    fn a_copy_replaces_a_lost_extent_that_begins_below_the_log_start() {
+        for (is_tiered, log_start, expected) in
+            [(false, 0, Some((0, 0, 100))), (false, 50, Some((0, 50, 100))), (false, 100, None), (true, 50, None)]
+        {
+            let mut view = view(400, 0, 0);
+            (view.config.is_enabled, view.config.is_backed_up) = (is_tiered, true);
+            view.raise_log_start(log_start);
+            let plan = reupload(&view, &example_summary(0..300), 0..100);
+            let found = plan.map(|plan| (plan.start, plan.read_start, plan.segment.end));
+            assert_eq!(found, expected, "{is_tiered}, {log_start}");
         }
     }
 

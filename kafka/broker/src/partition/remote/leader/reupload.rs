@@ -13,6 +13,9 @@ impl<S: Storage> Tiering<'_, S> {
             return;
         };
 
+        // A copy needs no deleted records, but it must keep those that the log has only lost.
+        let needed_start =
+            if remote.config().is_backup_only() { partition.offsets.log_start_before_loss().0 } else { 0 };
         match (loss, led.leader.session_mut()) {
             // A new session finds no manifest, and uploads the log from its start. A tiered log needs the old manifest.
             (BucketLoss::Manifest, _) if remote.config().is_backup_only() => return self.reset_leader(key),
@@ -20,7 +23,9 @@ impl<S: Storage> Tiering<'_, S> {
             (BucketLoss::Journal, _) => led.leader.schedule_mut().make_due(),
             // A tombstone must not leave the bucket before the records that it deletes, so all extents are replaced.
             (BucketLoss::Extent { .. }, Some(session)) if partition.rules.is_compacted() => session.require_rewrite(),
-            (BucketLoss::Extent { start, .. }, _) if start < partition.offsets.local_start().0 => return,
+            (BucketLoss::Extent { start, .. }, _) if start.max(needed_start) < partition.offsets.local_start().0 => {
+                return;
+            }
             (BucketLoss::Extent { start, end }, Some(session)) => session.require_reupload(start..end),
             (BucketLoss::Extent { .. }, None) => led.leader.require_session(),
         }

@@ -198,6 +198,7 @@ impl<S: Storage> Tiering<'_, S> {
     fn continue_extent(&mut self, now: Now, key: PartitionKey, session: &mut Session, timer: &mut Timer) {
         let partition = &self.replicas.table[&key];
         let (log, leader_epoch) = (partition.log, partition.metadata.leader_epoch().0);
+        session.follow_local_start(partition.offsets.local_start().0);
         match session.poll_extent(&partition.producers) {
             None => {}
             Some(Progress::Read(range)) => {

@@ -61,6 +61,19 @@ impl ExtentBuilder {
         }
     }
 
+    /// The first offset that is read.
+    pub(super) fn read_start(&self) -> i64 {
+        self.plan.read_start
+    }
+
+    /// Takes `producers`, the state at `offset`, if the complete extent ends there.
+    pub(super) fn adopt_state_at(&mut self, offset: i64, producers: &Producers) {
+        // A session that began at a lost extent has no state, and that of the extent's own producers is better.
+        if self.end_offset == offset && producers.active().next().is_some() {
+            self.producers = producers.clone();
+        }
+    }
+
     /// The next read, or `None` if the extent is complete.
     pub(super) fn next_read(&self) -> Option<ReadRange> {
         let (from, upto) = (self.next_offset, self.end_offset);

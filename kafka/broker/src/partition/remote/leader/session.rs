@@ -244,9 +244,18 @@ impl Session {
         self.reading = Reading::Ready(ExtentBuilder::new(plan, size_bytes_max, producers, wall_ms, permit));
     }
 
+    /// Drops the replacement of a lost extent if the local log no longer has its start, because the replica has then forgotten
+    /// those aborted transactions. Call it before [`Session::poll_extent`].
+    pub(super) fn follow_local_start(&mut self, local_start: i64) {
+        let is_overtaken = matches!(&self.reading, Reading::Ready(builder) if builder.read_start() < local_start);
+        if is_overtaken && self.reupload_end.take().is_some() {
+            self.reading = Reading::Idle;
+        }
+    }
+
     /// Advances the extent that is being read. `live` is the producer state at the log end.
     pub(super) fn poll_extent(&mut self, live: &Producers) -> Option<Progress> {
-        let builder = match std::mem::replace(&mut self.reading, Reading::Idle) {
+        let mut builder = match std::mem::replace(&mut self.reading, Reading::Idle) {
             Reading::Ready(builder) => builder,
             other => {
                 self.reading = other;
@@ -258,6 +267,8 @@ impl Session {
             return Some(Progress::Read(range));
         }
 
+        // The next leader continues from the state in the last extent, also if that is a replacement.
+        builder.adopt_state_at(self.submitted_end, &self.producers);
         let (built, producers) = builder.finish(live);
         self.append_count += 1;
         self.read_backoff = Backoff::default();

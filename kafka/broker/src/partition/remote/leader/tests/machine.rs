@@ -7,8 +7,9 @@ use super::super::session::{Progress, Session, SessionId};
 use super::super::upload::Upload;
 use super::super::view::{LogView, example_summary};
 use crate::io::Timer;
-use crate::partition::producers::Producers;
+use crate::partition::producers::{Producers, snapshot};
 use crate::store::ReadFault;
+use protocol::batch::{Marker, ProducerBatch, iter_batches};
 use std::ops::Range;
 use tiering::request::Failure;
 use tiering::summary::Summary;
@@ -81,6 +82,15 @@ impl Script {
         self.session().handle_read(Ok(&[][..])).unwrap();
         let Some(Progress::Append(built)) = self.session().poll_extent(&Producers::default()) else { panic!() };
         built.extent.offsets
+    }
+
+    /// Reads the replacement of a lost extent, up to its last read.
+    fn read_again(&mut self, offsets: Range<i64>) {
+        self.session().require_reupload(offsets);
+        let Upload::Rewrite(plan) = self.work().upload else { panic!("{:?}", self.work()) };
+        self.session().begin_extent(plan, 0, 0, Scheduler::default().permit(Turn::Extent(0), 0));
+        assert!(matches!(self.session().poll_extent(&Producers::default()), Some(Progress::Read(_))));
+        self.session().handle_read(Ok(&[][..])).unwrap();
     }
 
     fn upload(&mut self) -> Range<i64> {
@@ -219,4 +229,29 @@ fn disabling_clears_the_bucket_once_no_replica_offers_its_records() {
     assert_eq!(script.work().step, Some(Step::Trim(None)));
     script.view.permits_expiry = false;
     assert_eq!(script.work(), Work::NONE);
+}
+
+#[test]
+fn a_replacement_is_dropped_if_the_local_log_loses_its_start() {
+    for (local_start, is_sent) in [(100, true), (101, false)] {
+        let mut script = Script::resumed(0..300);
+        script.read_again(100..200);
+        script.session().follow_local_start(local_start);
+        assert_eq!(script.session().poll_extent(&Producers::default()).is_some(), is_sent, "{local_start}");
+    }
+}
+
+#[test]
+fn the_replacement_of_the_last_extent_keeps_the_state_of_earlier_producers() {
+    let marker = Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, 0);
+    let mut live = Producers::default();
+    iter_batches(&marker).for_each(|it| live.apply_batch(&ProducerBatch::of(&it.unwrap()).unwrap(), 0));
+
+    for (offsets, producer_count) in [(200..300, 1), (100..200, 0)] {
+        let mut script = Script::resumed(0..300);
+        *script.session() = Session::new(SessionId(1), example_summary(0..300), live.clone());
+        script.read_again(offsets);
+        let Some(Progress::Rewrite(built)) = script.session().poll_extent(&live) else { panic!() };
+        assert_eq!(snapshot::decode(&built.extent.producers).unwrap().active().count(), producer_count);
+    }
 }

@@ -98,4 +98,6 @@ pub enum DamageKind {
     Page,
     /// An extent is missing or corrupt.
     Extent,
+    /// The store refuses to serve a page or an extent, such as an archived one. It may be intact.
+    Refused,
 }

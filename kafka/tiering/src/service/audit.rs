@@ -81,7 +81,10 @@ impl Inner {
                     Ok(extents) => page = extents,
                     Err(error) => {
                         end = entry.offsets().end;
-                        found.push((entry.key(), damage(DamageKind::Page, entry.offsets(), end - 1, error)?));
+                        found.push((
+                            entry.key(),
+                            damage(DamageKind::Page, entry.key(), entry.offsets(), end - 1, error)?,
+                        ));
                         continue;
                     }
                 }
@@ -92,7 +95,7 @@ impl Inner {
             let offsets = extent.offsets.start.max(manifest.offsets.start)..end;
             let suspect = suspects.iter().copied().find(|offset| offsets.contains(offset));
             if let Err((offset, error)) = self.sample_extent(partition, extent, &offsets, round, suspect).await {
-                found.push((entry.key(), damage(DamageKind::Extent, &offsets, offset, error)?));
+                found.push((entry.key(), damage(DamageKind::Extent, &extent.key, &offsets, offset, error)?));
             }
         }
 
@@ -159,7 +162,12 @@ impl Inner {
                 if unseen.keys().all(|(_, writer)| writer.stream != stream) {
                     break;
                 }
-                let Loaded::Footer(footer) = self.load_footer(object).await? else { continue };
+                let footer = match self.load_footer(object).await {
+                    Ok(Loaded::Footer(footer)) => footer,
+                    // The listing has succeeded, so a refusal concerns this object.
+                    Ok(_) | Err(Failure::Refused(_)) => continue,
+                    Err(failure) => return Err(failure),
+                };
                 let sampled = self.calls.random() % footer.sections.len().max(1) as u64;
                 for (index, section) in (0..).zip(footer.sections) {
                     let id = (section.partition, Writer { leader_epoch: section.leader_epoch, stream });
@@ -189,17 +197,20 @@ impl Inner {
 
     async fn is_intact(&self, key: &str, span: format::Span) -> Result<bool, Failure> {
         match self.get_span(key, span).await.map_err(Failure::from) {
-            Err(Failure::Corrupt(_)) => Ok(false),
+            Err(Failure::Corrupt(_) | Failure::Refused(_)) => Ok(false),
             result => result.map(|_| true),
         }
     }
 }
 
-/// Fails if the error is the bucket's, not the object's.
-fn damage(kind: DamageKind, offsets: &Range<i64>, offset: i64, error: ReadError) -> Result<Damage, Failure> {
-    let cause = match error {
-        ReadError::Missing(key) => format!("object {key} is missing from the bucket"),
-        ReadError::Failed(Failure::Corrupt(cause)) => cause,
+/// Fails if the error is the bucket's, not the object's. The manifest was just read, so a refusal is the object's.
+fn damage(kind: DamageKind, key: &str, offsets: &Range<i64>, offset: i64, error: ReadError) -> Result<Damage, Failure> {
+    let (kind, cause) = match error {
+        ReadError::Missing(key) => (kind, format!("object {key} is missing from the bucket")),
+        ReadError::Failed(Failure::Corrupt(cause)) => (kind, cause),
+        ReadError::Failed(Failure::Refused(cause)) => {
+            (DamageKind::Refused, format!("object {key} cannot be read: {cause}"))
+        }
         ReadError::Failed(failure) => return Err(failure),
     };
     Ok(Damage { kind, offsets: offsets.clone(), offset: offset.min(offsets.end - 1), cause })

@@ -1,6 +1,7 @@
 //! What an audit finds among a partition's objects, and the upload that replaces a damaged extent.
 
 use super::rig::{Rig, THIRD_OF_BLOCK, append, base_offsets, extent, partition};
+use super::world::Fault;
 use crate::audit::{Audit, Audited, Damage, DamageKind};
 use crate::bucket::Condition;
 use crate::request::Operation;
@@ -39,6 +40,15 @@ fn a_missing_object_is_found_without_a_listing_although_it_is_cached() {
         rig.world.store().delete_now(&rig.keys(suffix)[index..=index]);
         assert_eq!(findings(&rig), [(kind, offsets)]);
     }
+}
+
+#[test]
+fn a_refused_object_is_a_finding_and_the_audit_continues() {
+    let rig = Rig::new();
+    rig.fill(6);
+    rig.world.store().delete_now(&rig.keys(".extent")[5..]);
+    rig.world.inject("get extent", &[Fault::Refuse]);
+    assert_eq!(findings(&rig), [(DamageKind::Refused, 0..2), (DamageKind::Extent, 10..12)]);
 }
 
 #[test]

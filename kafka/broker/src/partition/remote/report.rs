@@ -69,6 +69,11 @@ impl<S: Storage> TieringStatus<'_, S> {
         }
     }
 
+    /// Whether the bucket belongs to another history, so that nothing is uploaded until an operator acts.
+    pub(crate) fn is_shut_out(&self) -> bool {
+        self.bucket.gate.failure().is_some()
+    }
+
     /// The acknowledged offsets that are not known to be in the backup, of the partitions that this shard leads, or has
     /// led until its controlled shutdown.
     pub(crate) fn backup_gaps(&self) -> impl Iterator<Item = (PartitionKey, Range<i64>)> {

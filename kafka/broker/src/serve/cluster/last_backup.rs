@@ -12,13 +12,14 @@ use crate::{Broker, Storage};
 const GAPS_LOGGED_MAX: usize = 10;
 
 impl<S: Storage> Broker<S> {
-    /// Whether the backup has all records that this shard has acknowledged, or is off. A shutdown waits for that.
+    /// Whether the backup has all records that this shard has acknowledged, or is off or shut out. A shutdown waits for that.
     #[doc(hidden)]
     pub fn is_backed_up(&self) -> bool {
-        self.partitions.tiering_status().backup_gaps().next().is_none()
+        let status = self.partitions.tiering_status();
+        status.is_shut_out() || status.backup_gaps().next().is_none()
     }
 
-    /// Logs the records that keep [`Broker::is_backed_up`] false, if there are any.
+    /// Logs the acknowledged records that the backup may lack, if there are any.
     #[doc(hidden)]
     pub fn log_backup_gaps(&self) {
         let status = self.partitions.tiering_status();

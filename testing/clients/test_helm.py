@@ -313,7 +313,7 @@ def test_a_release_is_restored_twice_with_the_pods_own_settings(tmp_path):
             pod.stop(), pod.update(render(tmp_path, values)).start().ready()
 
         for count in (1, 2):
-            pods[0].admin("kafka-features upgrade --feature ringlog.version=2")
+            pods[0].admin("kafka-features upgrade --feature ringlog.version=3")
             produce(pods[0], f"{count}\n")
             await_restore_point(pods[0])
 

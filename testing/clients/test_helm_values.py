@@ -53,6 +53,12 @@ def test_bad_values_are_refused(tmp_path, values, message):
     assert rendered.returncode != 0 and message in rendered.stderr
 
 
+@pytest.mark.parametrize(("config", "value"), [({}, "false"), ({"remote.log.backup.enable": True}, "true")])
+def test_the_backup_is_off_unless_config_enables_it_as_in_release_0_4(tmp_path, config, value):
+    lines = settings(render(tmp_path, BUCKET | {"config": config})).splitlines()
+    assert [it for it in lines if it.startswith("remote.log.backup.enable=")] == [f"remote.log.backup.enable={value}"]
+
+
 def test_a_setting_restarts_the_pods_and_scaling_does_not(tmp_path):
     before, scaled, changed = (render(tmp_path, SECURED | it) for it in ({}, {"replicas": 5}, {"config": {"num.partitions": 2}}))
     templates = [it["StatefulSet", "ringlog"]["spec"]["template"] for it in (before, scaled, changed)]

@@ -51,7 +51,7 @@ remote.log.storage.credentials.file=/mnt/bucket/credentials.json
 {{- end }}
 {{- if (.Values.backup).enabled }}
 remote.log.backup.enable=true
-{{- else }}
+{{- else if not (hasKey (default dict .Values.config) "remote.log.backup.enable") }}
 remote.log.backup.enable=false
 {{- end }}
 {{- end }}

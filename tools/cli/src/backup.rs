@@ -21,8 +21,9 @@ const AFTER_HELP: &str = "Examples:
   ringlog backup                                 before a planned move, or a risky change
   ringlog backup -b host1:9092 --timeout 10m
 
-Exits with 0 once the restore point is in the bucket; 1 if the backup is off, the timeout has passed, or the restore
-point is incomplete; 3 if no broker is reachable; 4 without the ALTER permission on the cluster.";
+Exits with 0 once the restore point is in the bucket; 1 if the backup is off, the timeout has passed, the restore point
+is incomplete, or the nodes' backup settings differ; 3 if no broker is reachable; 4 without the ALTER permission on the
+cluster.";
 
 /// `ringlog backup`.
 #[derive(Clone, Debug, Args)]

@@ -10,6 +10,9 @@ use std::ops::Range;
 
 const MAGIC: [u8; 4] = *b"RLEX";
 
+/// The size of an object's last part: the footer's span, and the magic.
+pub(crate) const TRAILER_BYTES: u64 = 24;
+
 /// The part of a footer that describes one partition's batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Section {
@@ -92,6 +95,41 @@ pub(crate) fn encode(
         is_cut: false,
     };
     Ok(Encoded { object, extent, epochs })
+}
+
+/// The footer's span.
+pub(crate) fn decode_trailer(mut trailer: &[u8]) -> Result<Span, FormatError> {
+    let footer = Span::read(&mut trailer)?;
+    require(trailer == MAGIC, "it has no trailer")?;
+    Ok(footer)
+}
+
+/// Describes an extent that no manifest lists, from the verified `bytes` of its footer. Its upload time is unknown.
+pub(crate) fn describe(
+    partition: &RemotePartition,
+    key: &str,
+    footer: Span,
+    bytes: &[u8],
+) -> Result<Extent, FormatError> {
+    let sections: Vec<Section> = codec::decode(MAGIC, bytes)?;
+    let owner = (partition.topic.id, partition.index);
+    let section = sections.into_iter().find(|section| (section.topic_id, section.partition_index) == owner);
+    let section = section.ok_or(FormatError::Invalid("its footer has no section for this partition"))?;
+    require(!section.offsets.is_empty(), "it covers no offsets")?;
+
+    Ok(Extent {
+        store: String::new(),
+        key: key.to_owned(),
+        format_version: VERSION,
+        size_bytes: section.bytes.end.saturating_sub(section.bytes.start),
+        bytes: section.bytes,
+        footer,
+        offsets: section.offsets,
+        block_count: section.blocks.len() as u32,
+        max_timestamp: section.blocks.iter().map(|block| block.max_timestamp).fold(NO_TIMESTAMP, i64::max),
+        uploaded_ms: 0,
+        is_cut: false,
+    })
 }
 
 /// Divides batches into blocks, and collects their leader epochs.

@@ -54,6 +54,10 @@ impl Inner {
                 continue;
             }
 
+            if base.manifest.sequence == 0 {
+                self.adopt_extents(ticket, &mut next).await?;
+            }
+
             // After a leader's first write, no earlier leader can commit anything. Epoch 0 has no predecessor.
             if base.manifest.leader_epoch < leader_epoch && leader_epoch > 0 {
                 self.schedule_sweep(partition, []);

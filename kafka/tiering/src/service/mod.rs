@@ -1,5 +1,6 @@
 //! The service that carries out requests against a bucket. Each module adds one job to `Inner`.
 
+mod adopt;
 mod audit;
 mod cache;
 mod calls;

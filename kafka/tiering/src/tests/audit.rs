@@ -1,9 +1,10 @@
 //! What an audit finds among a partition's objects, and the upload that replaces a damaged extent.
 
-use super::rig::{Rig, THIRD_OF_BLOCK, append, base_offsets, extent, partition};
+use super::rig::{GRACE_MS, Rig, THIRD_OF_BLOCK, append, base_offsets, extent, partition};
 use super::world::Fault;
 use crate::audit::{Audit, Audited, Damage, DamageKind};
 use crate::bucket::Condition;
+use crate::manifest::{Entry, Extent, Manifest};
 use crate::request::Operation;
 use std::ops::Range;
 
@@ -74,5 +75,30 @@ fn a_rewrite_replaces_an_extent_anywhere_in_a_page() {
         rig.run(Operation::Rewrite { leader_epoch: 3, now_ms: 9, extent: extent(start..start + 2, 0, 1) }).unwrap();
         assert_eq!(crate::keys::writer_epoch(&rig.keys(".extent")[index]), Some(0), "earlier restore points need it");
         assert_eq!((findings(&rig), base_offsets(&rig.read(start).unwrap().batches)), (vec![], vec![start, start + 1]));
+    }
+}
+
+#[test]
+fn the_extents_of_a_lost_manifest_become_garbage_of_the_new_one() {
+    for leader_epoch in [0, 1] {
+        let old = Rig::new();
+        old.fill(3);
+        let key = crate::keys::manifest(&partition());
+        let manifest = || Manifest::decode(&old.world.store().object(&key).unwrap(), &partition()).unwrap();
+        let undated = |entry: &Entry| Extent { uploaded_ms: 0, ..entry.as_extent().unwrap().clone() };
+        let lost = Vec::from_iter(manifest().entries.iter().map(undated));
+        old.world.store().delete_now(std::slice::from_ref(&key));
+
+        // Neither this leader's sweep nor its successor's deletes them.
+        let new = old.other_broker();
+        new.run(Operation::Append { leader_epoch, log_start: 5, now_ms: 0, extent: extent(5..7, 0, 1) }).unwrap();
+        new.append(2, 7..9).unwrap();
+        assert_eq!(Vec::from_iter(manifest().garbage.iter().map(|it| undated(&it.entry))), lost);
+        assert_eq!(new.keys(".extent").len(), 5);
+
+        for (now_ms, extent_count) in [(0, 5), (GRACE_MS as i64, 2)] {
+            new.trim(2, Some(5), now_ms).unwrap();
+            assert_eq!(new.keys(".extent").len(), extent_count);
+        }
     }
 }

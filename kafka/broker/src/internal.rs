@@ -79,3 +79,22 @@ pub fn unfinished_recovery_batches(replay: &Replay, recovery: &Recovery, end: ra
 pub fn encode_snapshot_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8> {
     metadata::snapshot::encode_with_origin(image, origin)
 }
+
+/// What the metadata says of a cluster's history in its bucket.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct History {
+    /// The first part of its keys; empty while the cluster has no id.
+    pub directory: String,
+    /// The last token that is known to be in the bucket.
+    pub written: Option<tiering::history::Token>,
+    /// Why the cluster leaves the bucket alone.
+    pub problem: Option<String>,
+}
+
+impl History {
+    pub fn of(image: &MetadataImage) -> History {
+        let directory = image.bucket_directory().unwrap_or_default().to_owned();
+        History { directory, written: image.written_token(), problem: image.history_problem() }
+    }
+}

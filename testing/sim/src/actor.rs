@@ -45,6 +45,8 @@ pub(crate) struct Actor {
     pub(crate) rng: Rng,
     /// It comes to the listener that asks for a login.
     pub(crate) is_guest: bool,
+    /// Of the connections that it opens from now on.
+    pub(crate) client_id: &'static str,
     /// How long it waits for a response.
     pub(crate) request_ms: u64,
     /// When the last request was sent, all shards of its node had the newest metadata.
@@ -71,6 +73,7 @@ impl Actor {
             scene: Rc::clone(scene),
             rng: scene.plan.rng(name),
             is_guest: false,
+            client_id: "sim",
             request_ms: if scene.plan.is_single() { LONG_REQUEST_MS } else { REQUEST_MS },
             name: name.to_owned(),
             was_current: false,
@@ -238,7 +241,7 @@ impl Actor {
         if !self.is_connected_to(to) {
             self.hang_up();
             self.starts = self.scene.node(to).starts;
-            self.link = self.connect(to).map(|peer| (to, Link::new(peer)));
+            self.link = self.connect(to).map(|peer| (to, Link::new(peer, self.client_id)));
         }
         self.was_current = self.scene.node(to).version() >= self.scene.image().version();
 

@@ -40,6 +40,8 @@ pub(crate) enum Step {
 
 pub(crate) struct Node {
     pub(crate) id: i32,
+    /// What the bucket and the trace call it: its id, unless it belongs to a second cluster.
+    pub(crate) host_id: i32,
     pub(crate) machine: SimWorld,
     pub(crate) dns: Rc<Dns>,
     pub(crate) process: Option<Process>,
@@ -77,6 +79,7 @@ impl Node {
         machine.faults(|faults| faults.disk_latency_ns = latency_ns);
         let mut node = Node {
             id,
+            host_id: id,
             machine,
             dns: Rc::default(),
             process: None,
@@ -152,7 +155,7 @@ impl Node {
         self.is_troubled = self.disk_faults > 0;
         let mut process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
         process.tiering =
-            self.bucket.as_ref().map(|bucket| ServiceHost::new(bucket, self.id, Rng::new(self.rng.next_u64())));
+            self.bucket.as_ref().map(|bucket| ServiceHost::new(bucket, self.host_id, Rng::new(self.rng.next_u64())));
         self.process.insert(process).resolver = Some(Rc::clone(&self.dns).resolver());
     }
 

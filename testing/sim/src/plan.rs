@@ -91,20 +91,20 @@ impl Plan {
     /// The same run with tiered topics, and with the faults of the bucket that the seed selects.
     pub fn with_tiering(mut self) -> Plan {
         self.features.extend(feature::draw_for_tiering(self.seed));
-        if self.has(Feature::Backup) {
-            self.features.retain(|feature| feature.suits_backup());
-        }
         // Its segments are small, and each is an upload.
         Plan { seconds: self.seconds.min(40), ..self }
     }
 
-    /// The plan of a seed for two regions. Its faults are those that need nobody's care afterwards.
+    /// The plan of a seed for two regions. Of the faults that need an operator, it has only those of `regions::mishaps`.
     pub fn of_regions(seed: u64) -> Plan {
         use Feature::*;
         let (mut plan, mut rng) = (Plan::draw(seed), stream(seed, "regions"));
         plan.features
             .retain(|it| [Resharding, Kill, PowerCut, Blackout, Restart, Pause, Resets, SlowDisk].contains(it));
         (plan.voters, plan.far_nodes) = pick(&mut rng, &[(1, 1), (1, 3), (3, 1), (3, 3)]);
+        if feature::has_tiered_regions(seed) {
+            plan.features.extend(feature::draw_for_tiered_regions(seed));
+        }
         Plan {
             nodes: plan.voters + plan.far_nodes,
             links: pick(&mut rng, &[Links::Quic, Links::Quic, Links::Tcp]),

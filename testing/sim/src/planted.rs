@@ -5,7 +5,7 @@
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{directories, groups, recovery, restore, retention, tiering, transactions};
+use crate::scenarios::{directories, groups, histories, recovery, restore, retention, tiering, transactions};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -245,6 +245,8 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (tiering::producer_state_spans_both_tiers, &["tiering: store the producer state of the log end"]),
     (tiering::trim_waits_for_in_sync_followers, &["tiering: trim before the log start offset is replicated"]),
     (tiering::deposed_leader_leaves_the_manifest_alone, &["tiering: ignore a higher epoch"]),
+    (histories::rollback_leaves_the_bucket_alone, &["tiering: take over another history"]),
+    (histories::losses_stay_restorable, &["tiering: the backup follows a loss"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
 ];

@@ -67,6 +67,7 @@ pub const MARKS: &[&str] = &[
     "access: an ACL was deleted",
     "access: a request arrived on an expired SASL session",
     "tiering: a call timed out",
+    "tiering: a cluster found another history",
     "tiering: a corrupt read was repeated",
     "tiering: a fetch crossed a gap into the local log",
     "tiering: a fetch met a failed download",

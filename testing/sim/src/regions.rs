@@ -1,8 +1,12 @@
 //! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
 //! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
 //! in long runs all of it twice, and last a change of parts with the line whole.
+//!
+//! With tiered storage both regions share one `bucket`. `mishaps` are the faults that need an operator.
 
+mod bucket;
 mod job;
+mod mishaps;
 mod pipeline;
 mod refusal;
 pub(crate) mod scripts;
@@ -10,8 +14,10 @@ pub(crate) mod scripts;
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::offsets::fetch_one;
+use crate::clients::tiering::HEAD_START_MS;
 use crate::cluster::process::PORT;
-use crate::faults::nemesis;
+use crate::faults::{copies, nemesis};
+use crate::plan::Feature;
 use crate::scene::Scene;
 use broker::metadata::MetadataImage;
 use broker::metadata::region::{CUT, PEER, ROLE, RegionRole, generation_of};
@@ -59,9 +65,10 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
         me.sleep(200).await;
         let replication_factor = ids(&scene, 0).len() as i16;
         let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+        let tiered = bucket::draw_configs(&mut me);
         let topics = [
-            (TOPIC, PARTITIONS, &[][..]),
-            (pipeline::STREAM, pipeline::STREAM_PARTITIONS, &[]),
+            (TOPIC, PARTITIONS, &tiered[..]),
+            (pipeline::STREAM, pipeline::STREAM_PARTITIONS, &tiered),
             (pipeline::STATE, 1, &compacted),
         ];
         let topics = topics
@@ -78,7 +85,12 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
     for job in pipeline::JOBS.into_iter().filter(|_| scene.plan.seconds >= 10) {
         Actor::spawn(&scene, &format!("job {}", job.id), |me| pipeline::run(me, job, Rc::clone(&shared)));
     }
+    if scene.plan.has(Feature::Tiered) {
+        me.sleep(HEAD_START_MS).await;
+    }
+    let rollback = copies::strike(&mut me).await?;
     Actor::spawn(&scene, "the nemesis", nemesis::strike);
+    crate::faults::bucket::spawn(&scene);
     me.sleep_about(1_000).await;
     set(&mut me, 1, &[(ROLE, "follower"), (PEER, &addresses(&scene, 0))], RegionRole::follows).await?;
     for first in [0, 1].repeat(if scene.plan.seconds >= 25 { 2 } else { 1 }) {
@@ -87,6 +99,9 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
     }
     hand_over(&mut me, &shared).await?;
     scene.is_ending.set(true);
+    if let Some(copy) = rollback {
+        copy.roll_back(&me).await?;
+    }
     Ok(())
 }
 
@@ -104,7 +119,8 @@ async fn hand_over(me: &mut Actor, shared: &Shared) -> Checked {
     me.sleep_about(2_000).await;
     rest(me, shared).await;
     let log = level(me).await?;
-    has_all(&log, shared, 0).and(has_all(&log, shared, 1))
+    has_all(&log, shared, 0).and(has_all(&log, shared, 1))?;
+    bucket::audit_backup(me, 1, &log).await
 }
 
 fn addresses(scene: &Scene, side: usize) -> String {
@@ -118,7 +134,9 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     shared.job_side.set(Some(first));
     shared.pipeline_side.set(Some(first));
     change_retention(me, first).await?;
+    mishaps::strike(me).await?;
     me.sleep(scene.plan.seconds * 100).await;
+    bucket::restore_running(me, first)?;
     line(&scene, |link| link.is_cut = true);
     let outage_ms = me.pick(&[100, 2_000, 12_000]);
     change_retention(me, first).await?;
@@ -128,6 +146,7 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     rest(me, shared).await;
     let log = level(me).await?;
     has_all(&log, shared, first)?;
+    bucket::audit_backup(me, first, &log).await?;
     me.until(PATIENCE_MS, |scene| {
         let retention = [0, 1].map(|side| Some(image(scene, side)?.topic(TOPIC)?.settings.retention_ms));
         ensure!(retention[0] == retention[1], "settings differ: retention.ms is {retention:?}");
@@ -485,9 +504,8 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
         let mut fetch_offset = 0;
         loop {
             let Some(to) = leader(&me.scene, side, (TOPIC, partition)) else { return Ok(None) };
-            let Some(answer) = me.ask(to, 12, &requests::fetch(TOPIC, partition, fetch_offset)).await? else {
-                return Ok(None);
-            };
+            let request = bucket::waiting(&me.scene, requests::fetch(TOPIC, partition, fetch_offset));
+            let Some(answer) = me.ask(to, 12, &request).await? else { return Ok(None) };
             let part = &answer.read().responses[0].partitions[0];
             if part.error_code != 0 {
                 return Ok(None);

@@ -2,6 +2,7 @@
 
 use crate::actor::{Actor, Task};
 use crate::checks::{Checked, Violation, ensure, key_of};
+use crate::cluster::process::NEVER;
 use crate::faults::single_node;
 use crate::node::{Ended, Step};
 use crate::plan::{Feature, Links, Plan, pick};
@@ -110,25 +111,62 @@ pub(crate) fn step_ns(plan: &Plan) -> u64 {
 }
 
 pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
-    let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
-    let step_ns = step_ns(&scene.plan);
-    let is_busy = scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
-    let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
-    let end = scene.plan.is_garbled.then(|| Mono(0).plus_millis(scene.plan.seconds * 1_000));
-    while !tasks.is_empty() && end.is_none_or(|end| scene.world.now() < end) {
+    let end = if scene.plan.is_garbled { Mono(0).plus_millis(scene.plan.seconds * 1_000) } else { NEVER };
+    Loop::new(scene).play_until(scene, end, tell)
+}
+
+/// The state of one scene's loop. A script can advance a second scene with its own.
+pub(crate) struct Loop {
+    tasks: Vec<Task>,
+    inspect_at: Mono,
+    /// The end of the current second, and the turns of each node before it.
+    second: (Mono, Vec<u64>),
+}
+
+impl Loop {
+    /// Takes the scripts that have been spawned.
+    pub(crate) fn new(scene: &Scene) -> Loop {
+        Loop { tasks: scene.spawned.take(), inspect_at: Mono(0), second: (Mono(0), vec![0; scene.plan.nodes]) }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Returns at `end`, or once all scripts have ended.
+    pub(crate) fn play_until(&mut self, scene: &Scene, end: Mono, tell: &mut dyn FnMut(&str)) -> Checked {
+        let step_ns = step_ns(&scene.plan);
+        while !self.has_ended() && scene.world.now() < end {
+            let now = scene.world.now();
+            observe_bucket(scene)?;
+            let ran = self.step_nodes(scene, tell)? | resume(scene, &mut self.tasks)?;
+
+            if now >= self.inspect_at && !scene.plan.is_garbled {
+                self.inspect_at = now.plus_millis(INSPECT_MS);
+                scene.image().partitions().try_for_each(|it| scene.inspect(key_of(it)))?;
+            }
+            if !ran {
+                let nodes = scene.nodes.borrow();
+                let due = self.tasks.iter().map(|task| task.wait.get().0).chain(nodes.iter().map(|node| node.due(now)));
+                let next = due.chain(scene.world.next_time()).fold(scene.gateways.due(), Mono::min);
+                scene.world.advance_to(next.max(Mono(now.0 + step_ns)).min(end));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives each node a turn; true if one had something to do.
+    fn step_nodes(&mut self, scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked<bool> {
+        let is_busy =
+            scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
+        let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
         let (now, mut ran, mut last_end) = (scene.world.now(), false, None);
-        if now >= second.0 {
-            second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
+        if now >= self.second.0 {
+            self.second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
         }
-        while let Some(event) = scene.bucket.poll_event() {
-            ACTING.set((now, 0));
-            promised(
-                scene,
-                scene.truth.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow()),
-            )?;
-        }
-        for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&second.1) {
-            ACTING.set((now, node.id));
+
+        for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&self.second.1) {
+            ACTING.set((now, node.host_id));
             node.is_troubled |= scene.plan.is_garbled;
             match node.step(now)? {
                 Step::Idle => continue,
@@ -152,21 +190,23 @@ pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
             }
             ensure!(node.turns - before < turns_max, "spinning: node {}", node.id);
         }
+
         ACTING.set((now, 0));
         if let Some(ended) = last_end.filter(|_| scene.plan.is_single()) {
             single_node::while_down(scene, ended)?;
         }
-        ran |= resume(scene, &mut tasks)?;
-        if now >= inspect_at && !scene.plan.is_garbled {
-            inspect_at = now.plus_millis(INSPECT_MS);
-            scene.image().partitions().try_for_each(|it| scene.inspect(key_of(it)))?;
-        }
-        if !ran {
-            let nodes = scene.nodes.borrow();
-            let due = tasks.iter().map(|task| task.wait.get().0).chain(nodes.iter().map(|node| node.due(now)));
-            let next = due.chain(scene.world.next_time()).fold(scene.gateways.due(), Mono::min);
-            scene.world.advance_to(next.max(Mono(now.0 + step_ns)));
-        }
+        Ok(ran)
+    }
+}
+
+/// Executes the calls that are due. Those of a copy are executed by the loop of its original.
+fn observe_bucket(scene: &Scene) -> Checked {
+    while !scene.is_copy
+        && let Some(event) = scene.bucket.poll_event()
+    {
+        ACTING.set((scene.world.now(), 0));
+        let checked = scene.truth.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow());
+        promised(scene, checked)?;
     }
     Ok(())
 }

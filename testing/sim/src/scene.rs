@@ -3,6 +3,7 @@
 use crate::actor::Task;
 use crate::bucket::SimBucket;
 use crate::checks::{Checked, Group, Log, SharePartition, Tier, Truth, ensure, key_of};
+use crate::clients::backup::PASSWORD;
 use crate::clients::ledger::{Attempt, LEDGER_TOPIC};
 use crate::cluster::process::Phase;
 use crate::net::gateways::Gateways;
@@ -10,6 +11,7 @@ use crate::node::Node;
 use crate::plan::{Plan, pick};
 use crate::run::Summary;
 use broker::PartitionKey;
+use broker::internal::SnapshotCipher;
 use broker::metadata::Coordinated;
 use broker::metadata::MetadataImage;
 use broker::partition::ReplicaState;
@@ -46,11 +48,20 @@ pub(crate) struct Scene {
     pub(crate) stall: Cell<Option<(Mono, Mono)>>,
     pub(crate) gateways: Gateways,
     pub(crate) bucket: Rc<SimBucket>,
+    /// Reads backups. It keeps the derived key.
+    pub(crate) cipher: SnapshotCipher,
+    /// It has started from copies of another scene's disks, and shares that scene's bucket.
+    pub(crate) is_copy: bool,
     pub(crate) summary: RefCell<Summary>,
 }
 
 impl Scene {
     pub(crate) fn new(plan: &Plan) -> Scene {
+        Scene::with_bucket(plan, None)
+    }
+
+    /// Each scene has a network of its own, with the same addresses. A copy has the `shared` bucket of its original.
+    pub(crate) fn with_bucket(plan: &Plan, shared: Option<&Rc<SimBucket>>) -> Scene {
         let mut rng = plan.rng("world");
         let world = SimWorld::new(rng.next_u64());
         world.take_the_clock();
@@ -60,7 +71,7 @@ impl Scene {
             from.link(to, |link| link.latency_ns = pick(&mut rng, &[50_000..250_000, 200_000..5_000_000]));
         }
         let addresses: Vec<_> = machines.iter().map(SimWorld::address).collect();
-        let bucket = SimBucket::new(plan, &world);
+        let bucket = shared.map_or_else(|| SimBucket::new(plan, &world), Rc::clone);
         let nodes =
             (1..).zip(machines).map(|(id, machine)| Node::new(plan, id, machine, &addresses, &bucket)).collect();
         Scene {
@@ -68,6 +79,8 @@ impl Scene {
             gateways: Gateways::new(plan, &world),
             world,
             bucket,
+            cipher: SnapshotCipher::new(PASSWORD),
+            is_copy: shared.is_some(),
             nodes: RefCell::new(nodes),
             truth: RefCell::new(Truth::new(plan)),
             attempts: RefCell::default(),
@@ -80,6 +93,13 @@ impl Scene {
             calm_since: Cell::default(),
             stall: Cell::default(),
             summary: RefCell::default(),
+        }
+    }
+
+    /// Sets the wall clocks of all machines.
+    pub(crate) fn set_clocks(&self, wall_ms: i64) {
+        for node in self.nodes.borrow().iter() {
+            node.machine.jump_wall(wall_ms - node.machine.wall_ms());
         }
     }
 

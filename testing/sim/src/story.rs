@@ -9,10 +9,12 @@ use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, t
 use crate::cluster::process::NEVER;
 use crate::faults::mistakes::{self, Mistake};
 use crate::faults::{
-    bucket, clocks, disasters, growth, last_copy, metadata_loss, nemesis, recovery, sickness, single_node, slowness,
+    bucket, clocks, copies, disasters, growth, last_copy, metadata_loss, nemesis, recovery, sickness, single_node,
+    slowness,
 };
 use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
+use crate::scenarios::tiered_loss;
 use crate::scene::Scene;
 use broker::cluster::health::DirHealth;
 use std::path::Path;
@@ -34,7 +36,8 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
     } else if me.scene.plan.has(Feature::Growth) && !me.scene.plan.is_garbled {
         growth::grow_from_one_node(&mut me).await?;
     }
-    run_workload(&mut me).await
+    run_workload(&mut me).await?;
+    tiered_loss::run_drawn(&me.scene)
 }
 
 async fn run_workload(me: &mut Actor) -> Checked {
@@ -48,11 +51,10 @@ async fn run_workload(me: &mut Actor) -> Checked {
     if plan.has(Feature::Tiered) {
         me.sleep(tiering::HEAD_START_MS).await;
     }
+    let rollback = copies::strike(me).await?;
     let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
     (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
-    for fault in [Feature::FlakyBucket, Feature::BucketOutage].into_iter().filter(|it| plan.has(*it)) {
-        Actor::spawn(&scene, &fault.to_string(), |me| bucket::strike(me, fault));
-    }
+    bucket::spawn(&scene);
     if plan.is_garbled {
         return garble(me).await;
     } else if plan.is_single() {
@@ -70,7 +72,11 @@ async fn run_workload(me: &mut Actor) -> Checked {
     }
     me.sleep(act_ms).await;
     scene.is_ending.set(true);
-    finish(me).await
+    finish(me).await?;
+    if let Some(copy) = rollback {
+        copy.roll_back(me).await?;
+    }
+    Ok(())
 }
 
 /// Each second another node sends nonsense, to itself too.
@@ -247,7 +253,7 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
         Feature::UnlinkedMetadata => metadata_loss::delete_while_running(me).await?,
         Feature::LostQuorum => recovery::lose_quorum(me).await?,
-        Feature::WrongClock => clocks::set_one_wrong(me).await?,
+        Feature::WrongClock => clocks::set_one_wrong(me, me.scene.ids()).await?,
         Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
         _ => sickness::check_progress(me).await?,
     }
@@ -307,6 +313,7 @@ fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: u64) -
 /// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
 async fn finish(me: &mut Actor) -> Checked {
     heal(me).await?;
+    copies::await_clone(me).await?;
     if me.scene.plan.has(Feature::Balancer) {
         clients::balancing::rebalance(me).await?;
         attend(me, clients::balancing::check_done).await?;

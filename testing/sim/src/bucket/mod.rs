@@ -16,7 +16,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::rc::Rc;
 use tiering::bucket::BucketError;
+use tiering::keys;
 use tiering::memory::MemoryBucket;
+
+/// Added to the id of a node that has started from a copy of another cluster's disks.
+pub(crate) const COPY_HOST_IDS: i32 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Method {
@@ -63,7 +67,11 @@ struct State {
     sent: VecDeque<Call>,
     /// By the time of their execution, and their number.
     in_flight: BTreeMap<(Mono, u64), (Call, Effect)>,
+    call_count: u64,
     last_call: Option<Call>,
+    /// The key prefix of a copy's new history.
+    copy_directory: Option<String>,
+    foreign_write: Option<Call>,
     fault_counts: BTreeMap<Fault, u64>,
     trace: u64,
 }
@@ -81,7 +89,10 @@ impl SimBucket {
                 episodes: Vec::new(),
                 sent: VecDeque::new(),
                 in_flight: BTreeMap::new(),
+                call_count: 0,
                 last_call: None,
+                copy_directory: None,
+                foreign_write: None,
                 fault_counts: BTreeMap::new(),
                 trace: 0,
             }),
@@ -107,17 +118,37 @@ impl SimBucket {
         state.in_flight.clear();
     }
 
+    /// The calls of a copy are executed without an event.
     pub(crate) fn poll_event(&self) -> Option<Event> {
         let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
         if let Some(call) = state.sent.pop_front() {
             return Some(Event::Sent(call));
         }
-        let (call, effect) = state.in_flight.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
-        Some(Event::Executed(call, effect(&state.objects, &mut state.rng)))
+        loop {
+            let (call, effect) = state.in_flight.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+            let outcome = effect(&state.objects, &mut state.rng);
+            if !call.is_of_copy() {
+                return Some(Event::Executed(call, outcome));
+            }
+            if outcome.is_ok() && call.changes_outside(state.copy_directory.as_deref()) {
+                state.foreign_write.get_or_insert(call);
+            }
+        }
     }
 
+    /// The last one that was not a renewal of the history, which even an idle cluster makes.
     pub(crate) fn last_call(&self) -> Option<Call> {
         self.state.borrow().last_call.clone()
+    }
+
+    /// The first call by which a copy has changed an object of its original.
+    pub(crate) fn foreign_write(&self) -> Option<Call> {
+        self.state.borrow().foreign_write.clone()
+    }
+
+    /// A copy begins a new history in this directory.
+    pub(crate) fn permit_copy(&self, directory: &str) {
+        self.state.borrow_mut().copy_directory = Some(format!("{directory}/"));
     }
 
     /// Whether any call has met a fault.
@@ -151,7 +182,8 @@ impl SimBucket {
             None => normal,
         };
 
-        let number = state.last_call.as_ref().map_or(1, |call| call.number + 1);
+        state.call_count += 1;
+        let number = state.call_count;
         let call = Call { number, node, method, keys, fault: struck.map(|(fault, _)| fault) };
         let mut hasher = DefaultHasher::new();
         (state.trace, now.0, node, method, &call.keys).hash(&mut hasher);
@@ -160,9 +192,23 @@ impl SimBucket {
         if let Some(at) = fate.executed_at {
             state.in_flight.insert((at, number), (call.clone(), effect(call.fault)));
         }
-        state.sent.push_back(call.clone());
-        state.last_call = Some(call);
+        if !call.is_of_copy() && !call.keys.iter().all(|key| keys::is_history(key)) {
+            state.sent.push_back(call.clone());
+            state.last_call = Some(call);
+        }
         fate
+    }
+}
+
+impl Call {
+    fn is_of_copy(&self) -> bool {
+        self.node > COPY_HOST_IDS
+    }
+
+    /// Whether it writes or deletes an object that is neither in `directory` or its backup, nor a probe's.
+    fn changes_outside(&self, directory: Option<&str>) -> bool {
+        let is_own = |key: &String| key.contains("/probe-") || directory.is_some_and(|it| key.contains(it));
+        matches!(self.method, Method::Put | Method::Delete) && !self.keys.iter().all(is_own)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Keys {
     /// `delete.retention.ms` is short enough for tombstones to expire during a run.
     pub(super) drops_tombstones: bool,

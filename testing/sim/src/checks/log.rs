@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Log {
     pub(crate) topic: String,
     index: i32,
@@ -68,6 +68,7 @@ enum Tiering {
     Revocable,
 }
 
+#[derive(Clone)]
 struct Sent {
     count: u32,
     value_bytes: usize,
@@ -76,6 +77,7 @@ struct Sent {
     is_acknowledged: bool,
 }
 
+#[derive(Clone)]
 struct Stored {
     batch: BatchKey,
     end: i64,
@@ -420,6 +422,31 @@ impl Log {
         let lost = offsets.clone().find(|offset| !restored.contains_key(offset) && self.has_always_had(*offset));
         ensure!(lost.is_none(), "restore short: {} lacks the newest value of a key, at {lost:?}", self.name);
         Ok(())
+    }
+
+    /// They lack a record of a compacted log at `offsets` only if they have a later one with its key.
+    pub(crate) fn check_restored_values(&self, offsets: &Range<i64>, batches: &[u8]) -> Checked {
+        // A tombstone that has expired leaves no trace of its key.
+        if !self.compacts || self.keys.drops_tombstones {
+            return Ok(());
+        }
+        let key_of = |batch, index| RecordId { batch, index }.keyed().0;
+        let restored = self.restored_ids(batches)?;
+        let newest = BTreeMap::from_iter(restored.iter().map(|(offset, id)| (key_of(id.0, id.1), *offset)));
+
+        for (&base, stored) in self.stored.range(offsets.clone()) {
+            for offset in base..stored.end.min(offsets.end) {
+                let key = key_of(stored.batch, (offset - base) as u32);
+                let found = newest.get(&key);
+                ensure!(found >= Some(&offset), "past lost: {} has key {key} at {found:?}, not at {offset}", self.name);
+            }
+        }
+        Ok(())
+    }
+
+    /// The highest log start offset that a replica has been seen with, even if a restart has undone it.
+    pub(crate) fn highest_start(&self) -> i64 {
+        self.start.max(self.undone_start)
     }
 
     /// The batch and the index of the record at each offset.

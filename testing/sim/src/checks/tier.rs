@@ -22,7 +22,7 @@ const FAULTS_PER_SECOND_MAX: u64 = 400;
 /// The calls that a segment, a new log start offset, a leader epoch, a restart or a fault may cause on all replicas together.
 const CALLS_PER_CAUSE_MAX: u64 = 10;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Tier {
     /// The key prefix; empty until the first call.
     directory: String,

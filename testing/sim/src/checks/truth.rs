@@ -33,6 +33,8 @@ pub(crate) struct Truth {
     pub(crate) catalog: Catalog,
     /// Numbers the sessions of producers and share consumers.
     pub(crate) session_count: u32,
+    /// It does not know all writes to the logs or to the bucket, so replicas and manifests are not checked.
+    pub(crate) has_foreign_logs: bool,
     is_single: bool,
     has_clock_faults: bool,
     has_backup: bool,
@@ -52,6 +54,21 @@ impl Truth {
             is_single: plan.is_single(),
             has_clock_faults: plan.has_clock_faults(),
             has_backup: plan.has(Feature::Backup),
+            ..Truth::default()
+        }
+    }
+
+    /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the original's.
+    pub(crate) fn fork(&self) -> Truth {
+        Truth {
+            newest: Arc::clone(&self.newest),
+            controllers: self.controllers.clone(),
+            logs: self.logs.clone(),
+            tiers: self.tiers.clone(),
+            session_count: self.session_count + (1 << 20),
+            is_single: self.is_single,
+            has_clock_faults: self.has_clock_faults,
+            has_backup: self.has_backup,
             ..Truth::default()
         }
     }
@@ -97,7 +114,7 @@ impl Truth {
         let Some((key, log)) = partition_of(call).and_then(|(key, _)| Some((key, self.logs.get(&key)?))) else {
             return Ok(());
         };
-        if self.has_backup && !log.is_tiered() {
+        if self.has_foreign_logs || (self.has_backup && !log.is_tiered()) {
             return Ok(());
         }
         ensure!(log.is_tiered(), "not tiered: {} has {call}", log.name);
@@ -183,7 +200,7 @@ impl Truth {
 
     /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
     pub(crate) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
-        let Some(state) = self.newest.partition(key) else { return Ok(()) };
+        let Some(state) = self.newest.partition(key).filter(|_| !self.has_foreign_logs) else { return Ok(()) };
         let wall_ms = self.wall_ms(nodes);
         let log = self.logs.entry(key).or_default();
         if log.is_tiered() {

@@ -2,16 +2,25 @@
 //! transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
 //!
 //! The restore is computed from the bucket alone, by the code of `ringlog restore`. It takes no virtual time.
+//! `past` checks restores at earlier times, and `new_cluster` carries some restores out.
+
+mod new_cluster;
+mod past;
+
+pub(crate) use new_cluster::send_steps;
 
 use super::ledger::{BATCHES, LEDGER_TOPIC};
+use super::tiering::HEAD_START_MS;
 use super::transactor::IDS;
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
+use crate::plan::{Plan, pick};
 use crate::scene::Scene;
 use broker::PartitionKey;
-use broker::internal::{BackupCut, CutFinder, SnapshotCipher};
-use broker::metadata::INTERNAL_TOPICS;
+use broker::internal::{BackupCut, CutFinder, History};
+use broker::metadata::{INTERNAL_TOPICS, MetadataImage};
 use futures_util::future::LocalBoxFuture;
+use past::Timeline;
 use protocol::batch::{Limits, Marker, iter_batches};
 use protocol::region::revoked_from;
 use protocol::{Reader, Uuid};
@@ -23,6 +32,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tiering::backup::Backup;
 use tiering::clock::Clock;
+use tiering::past::PastLog;
 use tiering::request::{RemotePartition, RemoteTopic};
 use tiering::restore::{BackupLog, BackupRead};
 use tiering::service::Service;
@@ -31,29 +41,63 @@ pub(crate) const PASSWORD: &str = "simulated";
 
 /// The usual pause between two restores. Each reads the whole backup.
 const PAUSE_MS: u64 = 3_000;
+/// The time between two entries of the timeline.
+const RECORD_MS: u64 = 200;
 /// Longer than the deadline of a listing that hangs, and the longest backoff after it.
 const SETTLE_MS: u64 = 150_000;
 
 /// What a new cluster would get.
-struct Restore {
+pub(crate) struct Restore {
+    /// That of the backup in the bucket.
+    directory: String,
     backup: Backup,
     logs: BTreeMap<PartitionKey, RestoredLog>,
     cut: BackupCut,
 }
 
 struct RestoredLog {
+    source: BackupLog,
+    /// Present in a restore at an earlier time.
+    past: Option<PastLog>,
     topic: String,
     offsets: Range<i64>,
     batches: Vec<u8>,
 }
 
-/// Checks the backup now and then, while the faults last.
+/// When a run restores its backup into a new cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Disaster {
+    Never,
+    DuringFaults,
+    AtEnd,
+}
+
+impl Disaster {
+    fn of(plan: &Plan) -> Disaster {
+        pick(
+            &mut plan.rng("disaster"),
+            &[Disaster::Never, Disaster::DuringFaults, Disaster::DuringFaults, Disaster::AtEnd],
+        )
+    }
+}
+
+/// Checks the backup and its past now and then, while the faults last.
 pub(super) async fn rehearse(mut me: Actor) -> Checked {
-    let cipher = SnapshotCipher::new(PASSWORD);
+    let (plan, mut timeline) = (&me.scene.plan, Timeline::default());
+    let after_ms = HEAD_START_MS + plan.rng("time of the disaster").below(plan.seconds * 1_000 + 1);
+    let mut disaster_at = (Disaster::of(plan) == Disaster::DuringFaults).then(|| me.now().plus_millis(after_ms));
+
     while !me.scene.is_ending.get() {
-        me.sleep_about(PAUSE_MS).await;
-        if let Some(restore) = Restore::compute(&me.scene, &cipher)? {
-            restore.check(&me.scene)?;
+        for _ in 0..=me.rng.below(2 * PAUSE_MS / RECORD_MS) {
+            me.sleep(RECORD_MS).await;
+            timeline.record(&me.scene)?;
+        }
+        let Some(latest) = Restore::latest(&me.scene, &me.scene.image())? else { continue };
+        latest.check(&me.scene)?;
+        let past = timeline.restore_any(&me.scene, &mut me.rng)?;
+
+        if disaster_at.take_if(|at| *at <= me.now()).is_some() {
+            past.filter(|_| me.rng.coin()).unwrap_or(latest).carry_out(&me.scene, new_cluster::audit_ledger)?;
         }
     }
     Ok(())
@@ -61,43 +105,54 @@ pub(super) async fn rehearse(mut me: Actor) -> Checked {
 
 /// Once clients have ended and all was read: the backup catches up, and then a restore loses nothing.
 pub(crate) async fn audit(me: &Actor) -> Checked {
-    let (cipher, deadline) = (SnapshotCipher::new(PASSWORD), me.now().plus_millis(SETTLE_MS));
+    let restore = await_restore(me, &me.scene.image(), |restore| {
+        restore.check(&me.scene)?;
+        Ok(restore.check_complete(&me.scene))
+    })
+    .await?;
+    if Disaster::of(&me.scene.plan) == Disaster::AtEnd {
+        restore.carry_out(&me.scene, new_cluster::audit_ledger)?;
+    }
+    Ok(())
+}
+
+/// Waits until the backup of the cluster that has `image` passes `check`. `Ok(Err(_))` is a violation that time may still fix.
+pub(crate) async fn await_restore(
+    me: &Actor,
+    image: &MetadataImage,
+    check: impl Fn(&Restore) -> Checked<Checked>,
+) -> Checked<Restore> {
+    let deadline = me.now().plus_millis(SETTLE_MS);
     loop {
-        let completeness = match Restore::compute(&me.scene, &cipher)? {
-            Some(restore) => {
-                restore.check(&me.scene)?;
-                restore.check_complete(&me.scene)
-            }
-            None => Err("backup behind: there is no restore point".into()),
+        let missing = match Restore::latest(&me.scene, image)? {
+            Some(restore) => match check(&restore)? {
+                Ok(()) => return Ok(restore),
+                Err(missing) => missing,
+            },
+            None => "backup behind: there is no restore point".into(),
         };
-        if completeness.is_ok() || me.now() >= deadline {
-            return completeness;
-        }
+        ensure!(me.now() < deadline, missing);
         me.sleep(PAUSE_MS).await;
     }
 }
 
 impl Restore {
-    /// `None` before the first restore point.
-    fn compute(scene: &Scene, cipher: &SnapshotCipher) -> Checked<Option<Restore>> {
-        let service = Service::new(Rc::new(scene.bucket.objects()), Rc::new(StoppedClock), Arc::default());
-        let Some(cluster_id) = complete(service.list_backups())?.pop() else { return Ok(None) };
-        let Some(backup) = complete(service.read_backup(&cluster_id, cipher))? else { return Ok(None) };
-        let index = complete(service.read_journal_index(&cluster_id))?;
+    /// Of the cluster that has `image`; `None` before its first restore point.
+    pub(crate) fn latest(scene: &Scene, image: &MetadataImage) -> Checked<Option<Restore>> {
+        let (service, directory) = (service_of(scene), History::of(image).directory);
+        let Some(backup) = complete(service.read_backup(&directory, &scene.cipher))? else { return Ok(None) };
+        let index = complete(service.read_journal_index(&directory))?;
         ensure!(index.damaged().is_empty(), "backup damaged: {:?}", index.damaged());
 
         let mut logs = BTreeMap::new();
-        for topic in &backup.snapshot.topics {
-            let name = topic.name.as_str().into();
-            let remote = RemoteTopic { cluster_id: cluster_id.as_str().into(), name, id: topic.remote_id };
-            for partition_index in 0..topic.partition_count {
-                let partition = RemotePartition { topic: remote.clone(), index: partition_index };
-                let log = complete(service.find_backup_log(&index, partition))?;
-                let key = PartitionKey { topic: Uuid(topic.id), index: partition_index };
-                logs.insert(key, RestoredLog::read(&service, &log)?);
-            }
+        for (key, partition) in partitions_of(&backup, &directory) {
+            let log = complete(service.find_backup_log(&index, partition))?;
+            logs.insert(key, RestoredLog::read(scene, key, &service, log, None)?);
         }
+        Restore::cut(directory, backup, logs).map(Some)
+    }
 
+    fn cut(directory: String, backup: Backup, logs: BTreeMap<PartitionKey, RestoredLog>) -> Checked<Restore> {
         // The finder skips the batches below its baseline by itself.
         let offsets = BTreeMap::from_iter(logs.iter().map(|(key, log)| (*key, log.offsets.clone())));
         let mut finder = CutFinder::new(&backup, &offsets)?;
@@ -105,7 +160,23 @@ impl Restore {
             finder.read(key, &logs[&key].batches)?;
         }
         let cut = finder.finish();
-        Ok(Some(Restore { backup, logs, cut }))
+        Ok(Restore { directory, backup, logs, cut })
+    }
+
+    /// When its restore point was taken.
+    pub(crate) fn taken_ms(&self) -> i64 {
+        self.backup.taken_ms
+    }
+
+    /// The batches of a partition, without revocations.
+    pub(crate) fn batches(&self, topic: &str, index: i32) -> &[u8] {
+        let found = self.logs.iter().find(|(key, log)| log.topic == topic && key.index == index);
+        found.map_or(&[], |(_, log)| &log.batches)
+    }
+
+    /// Whether it promises whole transactions.
+    pub(crate) fn is_consistent(&self) -> bool {
+        self.cut.caveats.is_empty()
     }
 
     /// What holds at every moment.
@@ -129,7 +200,7 @@ impl Restore {
             scene.log(*key).check_restored(&log.offsets, &log.batches)?;
         }
         // A restore that cannot keep transactions whole says so.
-        if self.cut.caveats.is_empty() { self.check_transactions(scene) } else { Ok(()) }
+        if self.is_consistent() { self.check_transactions(scene) } else { Ok(()) }
     }
 
     /// Each partition of the ledger has the transactions that the restored offsets count, once and in order.
@@ -158,19 +229,25 @@ impl Restore {
 
     /// What holds once the backup has caught up.
     fn check_complete(&self, scene: &Scene) -> Checked {
-        ensure!(self.cut.caveats.is_empty(), "backup behind: {:?}", self.cut.caveats);
+        // A partition that stays damaged is waived.
+        let has_damage = scene.truth.borrow().has_damage();
+        ensure!(self.is_consistent() || has_damage, "backup behind: {:?}", self.cut.caveats);
         let ledger = scene.partitions_of(LEDGER_TOPIC);
         for key in scene.partitions().into_iter().chain(ledger.iter().copied()) {
             let truth = scene.log(key);
             let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", truth.name))?;
             let (end, committed) = (log.offsets.end, truth.committed);
-            ensure!(end >= committed, "backup behind: {} ends at {end} instead of {committed}", truth.name);
+            ensure!(
+                end >= committed || truth.is_damaged,
+                "backup behind: {} ends at {end} instead of {committed}",
+                truth.name
+            );
             if log.is_plain() {
                 truth.check_restored_keys(&log.offsets, &log.batches)?;
             }
         }
 
-        let Some(first) = ledger.first() else { return Ok(()) };
+        let Some(first) = ledger.first().filter(|_| self.is_consistent()) else { return Ok(()) };
         for attempt in scene.attempts.borrow().iter().filter(|attempt| attempt.counts) {
             let offset = self.ledger_offset(attempt.id, first.topic);
             ensure!(attempt.number < offset, "backup behind: {attempt:?} is not below the restored offset {offset}");
@@ -186,21 +263,36 @@ impl Restore {
 }
 
 impl RestoredLog {
-    fn read(service: &Service, log: &BackupLog) -> Checked<RestoredLog> {
-        let (topic, index) = (log.partition.topic.name.to_string(), log.partition.index);
-        ensure!(log.plan.missing.is_empty(), "backup damaged: {topic}-{index} lacks {:?}", log.plan.missing);
+    fn read(
+        scene: &Scene,
+        key: PartitionKey,
+        service: &Service,
+        source: BackupLog,
+        past: Option<PastLog>,
+    ) -> Checked<RestoredLog> {
+        let (topic, plan) = (source.partition.topic.name.to_string(), &source.plan);
+        let name = format!("{topic}-{}", key.index);
+        // Records that the cluster has lost before their upload are in no backup.
+        let is_whole = plan.missing.is_empty() || scene.log(key).may_have_lost_records();
+        ensure!(is_whole, "backup damaged: {name} lacks {:?}", plan.missing);
 
-        let (mut offset, mut batches) = (log.plan.offsets.start, Vec::new());
+        let (mut offset, mut batches) = (plan.offsets.start, Vec::new());
         loop {
-            match complete(service.read_backup_log(log, offset))? {
+            let read = match &past {
+                Some(past) => complete(service.read_past_range(past, offset..plan.offsets.end, &Default::default())),
+                None => complete(service.read_backup_log(&source, offset)),
+            };
+            match read? {
                 BackupRead::Batches(read) => {
                     offset = iter_batches(&read).flatten().last().ok_or("a read has no batch")?.next_offset();
                     batches.extend(read);
                 }
                 BackupRead::Lost { offsets, problem } => {
-                    return Err(format!("backup damaged: {topic}-{index} lacks {offsets:?}: {problem}").into());
+                    return Err(format!("backup damaged: {name} lacks {offsets:?}: {problem}").into());
                 }
-                BackupRead::End => return Ok(RestoredLog { topic, offsets: log.plan.offsets.clone(), batches }),
+                BackupRead::End => {
+                    return Ok(RestoredLog { topic, offsets: plan.offsets.clone(), batches, source, past });
+                }
             }
         }
     }
@@ -209,6 +301,19 @@ impl RestoredLog {
     fn is_plain(&self) -> bool {
         self.topic != LEDGER_TOPIC && !INTERNAL_TOPICS.contains(&self.topic.as_str())
     }
+}
+
+/// The partitions of a backup's topics, and their names in the bucket.
+fn partitions_of(backup: &Backup, directory: &str) -> Vec<(PartitionKey, RemotePartition)> {
+    let mut partitions = Vec::new();
+    for topic in &backup.snapshot.topics {
+        let remote =
+            RemoteTopic { cluster_id: directory.into(), name: topic.name.as_str().into(), id: topic.remote_id };
+        partitions.extend((0..topic.partition_count).map(|index| {
+            (PartitionKey { topic: Uuid(topic.id), index }, RemotePartition { topic: remote.clone(), index })
+        }));
+    }
+    partitions
 }
 
 /// The attempt and the number of each batch that a `read_committed` consumer gets from a partition of the ledger.
@@ -246,8 +351,13 @@ fn committed_batches(log: &[u8]) -> Checked<Vec<(usize, i64)>> {
     Ok(committed.into_values().map(|(_, attempt, number)| (attempt, number)).collect())
 }
 
+/// A service that reaches the scene's bucket without latency or faults.
+pub(crate) fn service_of(scene: &Scene) -> Service {
+    Service::new(Rc::new(scene.bucket.objects()), Rc::new(StoppedClock), Arc::default())
+}
+
 /// Runs a call of the service. It never waits, because a bucket in memory responds at once.
-fn complete<T>(call: impl Future<Output = T>) -> T {
+pub(crate) fn complete<T>(call: impl Future<Output = T>) -> T {
     let (mut call, mut context) = (pin!(call), Context::from_waker(Waker::noop()));
     for _ in 0..100_000 {
         if let Poll::Ready(result) = call.as_mut().poll(&mut context) {

@@ -238,8 +238,9 @@ async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64)
             let first = log.times(0).find(|(base, time_ms)| *time_ms >= since_ms && *base < known.end);
             let known = first.map_or(-1, |(base, _)| base);
             let is_right = (known < 0 || (0..=known).contains(&got)) && (got < 0 || time_ms >= since_ms);
+            // The original of a copy may have deleted the record from the bucket.
             ensure!(
-                is_right || log.is_damaged,
+                is_right || log.is_damaged || me.scene.is_copy,
                 Violation::TimePassed { at: log.place(), since_ms, known, got, time_ms }
             );
             Ok(())

@@ -4,9 +4,17 @@ use crate::actor::Actor;
 use crate::bucket::fault::{Episode, Fault, Trouble};
 use crate::checks::Checked;
 use crate::plan::Feature;
+use crate::scene::Scene;
+use std::rc::Rc;
 
-/// `fault` is [`Feature::FlakyBucket`] or [`Feature::BucketOutage`].
-pub(crate) async fn strike(mut me: Actor, fault: Feature) -> Checked {
+/// Starts those of the plan.
+pub(crate) fn spawn(scene: &Rc<Scene>) {
+    for fault in [Feature::FlakyBucket, Feature::BucketOutage].into_iter().filter(|it| scene.plan.has(*it)) {
+        Actor::spawn(scene, &fault.to_string(), |me| strike(me, fault));
+    }
+}
+
+async fn strike(mut me: Actor, fault: Feature) -> Checked {
     let gap_ms = me.pick(&[500, 2_000]) * if fault == Feature::BucketOutage { 2 } else { 1 };
     while !me.scene.is_ending.get() {
         me.sleep_about(gap_ms).await;

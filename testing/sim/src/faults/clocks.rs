@@ -13,9 +13,10 @@ pub(crate) const ERROR_MS: i64 = 172_800_000_000;
 pub(crate) const CHECKED_MS: u64 = 6_000;
 
 /// The clock jumps under a running node, or is wrong when it boots. It is corrected after the node has noticed.
-pub(crate) async fn set_one_wrong(me: &mut Actor) -> Checked {
+pub(crate) async fn set_one_wrong(me: &mut Actor, mut ids: Vec<i32>) -> Checked {
     // The clients read the clock of node 1.
-    let (id, by_ms) = (me.pick(&me.scene.ids()[1..]), me.pick(&[ERROR_MS, ERROR_MS, -ERROR_MS]));
+    ids.retain(|id| *id != 1);
+    let (id, by_ms) = (me.pick(&ids), me.pick(&[ERROR_MS, ERROR_MS, -ERROR_MS]));
     let machine = me.scene.node(id).machine.clone();
     if me.rng.coin() {
         me.crash(id);
@@ -33,10 +34,8 @@ pub(crate) async fn set_one_wrong(me: &mut Actor) -> Checked {
 
 /// The operator sets all clocks by that of node 1.
 pub(crate) fn synchronize(scene: &Scene) {
-    for node in scene.nodes.borrow().iter() {
-        node.machine.drift_wall(0);
-        node.machine.jump_wall(scene.world.wall_ms() - node.machine.wall_ms());
-    }
+    scene.nodes.borrow().iter().for_each(|node| node.machine.drift_wall(0));
+    scene.set_clocks(scene.world.wall_ms());
 }
 
 pub(crate) fn is_skewed(scene: &Scene, id: i32) -> bool {

@@ -3,6 +3,7 @@
 
 pub(crate) mod bucket;
 pub(crate) mod clocks;
+pub(crate) mod copies;
 pub(crate) mod disasters;
 pub(crate) mod growth;
 pub(crate) mod last_copy;

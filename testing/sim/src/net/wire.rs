@@ -17,6 +17,7 @@ pub(crate) fn decode<Q: Api>(asked: &InFlight, frame: Vec<u8>) -> Result<Answer<
 /// One connection of one client.
 pub(crate) struct Link {
     peer: Peer,
+    client_id: &'static str,
     incoming: Incoming,
     /// Answers that have come and were not looked at.
     frames: VecDeque<Vec<u8>>,
@@ -26,8 +27,15 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(peer: Peer) -> Link {
-        Link { peer, incoming: Incoming::default(), frames: VecDeque::new(), next: 0, pending: VecDeque::new() }
+    pub(crate) fn new(peer: Peer, client_id: &'static str) -> Link {
+        Link {
+            peer,
+            client_id,
+            incoming: Incoming::default(),
+            frames: VecDeque::new(),
+            next: 0,
+            pending: VecDeque::new(),
+        }
     }
 
     pub(crate) fn peer(&self) -> &Peer {
@@ -50,7 +58,8 @@ impl Link {
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
         self.next += 1;
         #[expect(clippy::expect_used, reason = "requests of ours are small and valid")]
-        let frame = asked.frame("sim", |w| request.encode(w, version)).expect("a request of ours can be written");
+        let frame =
+            asked.frame(self.client_id, |w| request.encode(w, version)).expect("a request of ours can be written");
         self.peer.write(&frame);
         asked
     }

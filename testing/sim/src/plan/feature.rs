@@ -46,7 +46,7 @@ pub enum Feature {
     FlakyBucket,
     /// No call to the bucket succeeds, from any node or from one.
     BucketOutage,
-    /// Continuous backup, with `tiered`. A restore is computed from the bucket, and checked.
+    /// Continuous backup, with `tiered`. Restores are computed from the bucket, and some are made into a new cluster.
     Backup,
     /// Topics with a weaker durability than `fsync`.
     WeakDurability,
@@ -207,15 +207,6 @@ impl Feature {
         Feature::AddressChanges,
     ];
 
-    /// Whether the checks of a backup hold with it. They do not if committed records or metadata are lost, if the controller
-    /// may not read all topics, if a topic's extents are removed, or if a wrong clock ends a deleted topic's retention early.
-    pub(super) fn suits_backup(self) -> bool {
-        use Feature::*;
-        self < Rot
-            && !matches!(self, Untiering | WeakDurability | DiskDamage | Hands | Growth | Rules)
-            && !matches!(self, Clocks | ClockJumps | ClockDrift)
-    }
-
     /// Whether the checks hold with this feature on so many nodes.
     pub fn applies_to(self, nodes: usize) -> bool {
         use Feature::*;
@@ -247,6 +238,21 @@ pub(super) fn is_tiered(seed: u64) -> bool {
 pub(super) fn draw_for_tiering(seed: u64) -> impl Iterator<Item = Feature> {
     use Feature::*;
     let percents = [(Tiered, 100), (Untiering, 15), (FlakyBucket, 70), (BucketOutage, 50), (Backup, 40)];
+    draw_each(seed, percents)
+}
+
+/// Lower seeds are recorded as regression tests, and keep their plans.
+pub(super) fn has_tiered_regions(seed: u64) -> bool {
+    seed >= 5_000_000 && has_own_draw(seed, "tiered regions", 60)
+}
+
+pub(super) fn draw_for_tiered_regions(seed: u64) -> impl Iterator<Item = Feature> {
+    use Feature::*;
+    let percents = [(Tiered, 100), (FlakyBucket, 50), (BucketOutage, 50), (Backup, 70), (Wipe, 60), (WrongClock, 60)];
+    draw_each(seed, percents)
+}
+
+fn draw_each<const N: usize>(seed: u64, percents: [(Feature, u64); N]) -> impl Iterator<Item = Feature> {
     percents.into_iter().filter(move |(it, percent)| has_own_draw(seed, &format!("{it:?}"), *percent)).map(|(it, _)| it)
 }
 

@@ -29,6 +29,11 @@ impl Plan {
         pick(&mut self.rng("backup settings"), &[100, 500, 2_000])
     }
 
+    /// How far back a restore can go.
+    pub(crate) fn backup_window_ms(&self) -> u64 {
+        pick(&mut self.rng("backup window"), &[2_000, 15_000, 3_600_000])
+    }
+
     /// How the node `id` is started, but for its directory id and its shards.
     pub(crate) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
         let rng = &mut self.rng("settings");
@@ -110,7 +115,7 @@ impl Plan {
                 (broker::internal::BACKUP_ENABLE, "true"),
                 (broker::internal::BACKUP_PASSWORD, crate::clients::backup::PASSWORD),
                 ("remote.log.backup.interval.ms", &self.backup_interval_ms().to_string()),
-                ("remote.log.backup.deleted.retention.ms", "2000"),
+                ("remote.log.backup.deleted.retention.ms", &self.backup_window_ms().to_string()),
             ]));
         }
         if self.has(Feature::Moves) {

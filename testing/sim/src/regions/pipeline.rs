@@ -9,6 +9,7 @@ use super::{Shared, find_coordinator, image, leader, send};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::offsets::fetch_one;
+use crate::plan::Feature;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
 use protocol::messages::{FetchRequest, OffsetFetchRequest, ProduceRequest};
 use requests::Transactional;
@@ -25,6 +26,8 @@ pub(super) const JOBS: [Job; 3] = [
 ];
 /// The state is padded, so that its segments roll and are compacted.
 const STATE_BYTES: usize = 3_000;
+/// For so long a fetch may find nothing because its records are being downloaded.
+const DOWNLOAD_MS: u64 = 500;
 
 #[derive(Clone, Copy)]
 pub(super) struct Job {
@@ -232,13 +235,17 @@ async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>>
 
 /// `None` after an error, or while a transaction is open.
 async fn read_all(me: &mut Actor, side: usize, at: (&str, i32)) -> Checked<Option<Vec<Record>>> {
-    let (mut all, mut offset) = (Vec::new(), 0);
+    let (mut all, mut offset, mut stalled_at) = (Vec::new(), 0, me.now());
     while let Some((records, next, end)) = read(me, side, at, offset).await? {
         all.extend(records);
         if next >= end {
             return Ok(Some(all));
-        } else if std::mem::replace(&mut offset, next) == next {
+        } else if next > offset {
+            (offset, stalled_at) = (next, me.now());
+        } else if !me.scene.plan.has(Feature::Tiered) || me.now() >= stalled_at.plus_millis(DOWNLOAD_MS) {
             break;
+        } else {
+            me.sleep(20).await;
         }
     }
     Ok(None)

@@ -43,7 +43,15 @@ pub(super) fn run_with(
     script: impl AsyncFnOnce(Actor) -> Checked + 'static,
 ) -> Checked {
     let features = features.iter().copied().collect();
-    let scene = Rc::new(Scene::new(&Plan { features, nodes, voters: 3, links: Links::Tcp, ..Plan::draw(1) }));
+    run_plan(&Plan { features, nodes, voters: 3, links: Links::Tcp, ..Plan::draw(1) }, change, script)
+}
+
+pub(super) fn run_plan(
+    plan: &Plan,
+    change: fn(&mut LogLimits),
+    script: impl AsyncFnOnce(Actor) -> Checked + 'static,
+) -> Checked {
+    let scene = Rc::new(Scene::new(plan));
     for node in scene.nodes.borrow_mut().iter_mut() {
         let limits = &mut node.setup.log_limits;
         (limits.segment_bytes_max, limits.scrub_interval_ms) = (8 << 10, 0);

@@ -70,7 +70,7 @@ pub(super) async fn switch(me: &mut Actor) -> Checked {
 }
 
 /// Reads tiered partitions at any replica, from their log start offsets or from anywhere in their history.
-pub(super) async fn read_history(mut me: Actor) -> Checked {
+pub(crate) async fn read_history(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(400).await;
         let key = me.any_partition();

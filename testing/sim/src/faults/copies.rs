@@ -22,6 +22,7 @@ use broker::PartitionKey;
 use broker::internal::{BucketStep, EVER_TIERED, History};
 use broker::metadata::MetadataImage;
 use protocol::messages::IncrementalAlterConfigsRequest;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -236,10 +237,10 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
         let remote = RemoteTopic { cluster_id: old.as_str().into(), name: (*topic.name).into(), id: id.0 };
         for key in topic.partitions.iter().map(key_of) {
             let partition = RemotePartition { topic: remote.clone(), index: key.index };
-            let end = uploaded_end(&me.scene, key);
-            let offsets = complete(service.fork_manifest(&partition, &directory, end))?;
+            let uploaded = uploaded(&me.scene, key);
+            let kept = complete(service.fork_manifest(&partition, &directory, uploaded.clone()))?;
             // The original may have deleted records that the copy had only in the bucket.
-            me.scene.log(key).permit_deletion(if offsets.end < end { end } else { offsets.start.min(end) });
+            me.scene.log(key).permit_deletion(if kept.is_empty() { uploaded.start } else { kept.start });
         }
     }
 
@@ -255,10 +256,10 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
     .await
 }
 
-/// How far the copy's history has uploaded a partition.
-fn uploaded_end(scene: &Scene, key: PartitionKey) -> i64 {
-    let tiered_end = scene.tier(key).tiered_end();
-    scene.nodes.borrow().iter().filter_map(|node| node.local_start(key)).fold(tiered_end, i64::max)
+/// From the highest local log start offset of the copy's replicas to the tiered end of its history.
+fn uploaded(scene: &Scene, key: PartitionKey) -> Range<i64> {
+    let local_start = scene.nodes.borrow().iter().filter_map(|node| node.local_start(key)).max().unwrap_or(0);
+    local_start..scene.tier(key).tiered_end().max(local_start)
 }
 
 async fn send(me: &mut Actor, step: &BucketStep) -> Checked {

@@ -64,14 +64,40 @@ pub(crate) async fn strike(me: &mut Actor) -> Checked<Option<DiskCopy>> {
     let Some(start) = start.filter(|_| me.scene.plan.has(Feature::Tiered) && !me.scene.plan.is_garbled) else {
         return Ok(None);
     };
-    let Some(copy) = DiskCopy::take(me, start != Start::Twin && rng.coin()).await? else { return Ok(None) };
-    me.scene.count_fault(format!("{start:?}"));
-    match start {
-        Start::Twin => copy.run(me, start).await?,
-        Start::Clone => Actor::spawn(&me.scene, CLONE, async |me| copy.run_clone(&me).await),
-        Start::Rollback => return Ok(Some(copy)),
+    if start == Start::Twin {
+        return run_twin(me).await.map(|()| None);
     }
+    let Some(copy) = DiskCopy::take(me, rng.coin()).await? else { return Ok(None) };
+    me.scene.count_fault(format!("{start:?}"));
+    if start == Start::Rollback {
+        return Ok(Some(copy));
+    }
+    Actor::spawn(&me.scene, CLONE, async |me| copy.run_clone(&me).await);
     Ok(None)
+}
+
+/// The original must keep renewing its history meanwhile. If it stopped, the twin would pass for its restart.
+async fn run_twin(me: &Actor) -> Checked {
+    let written = |scene: &Scene| History::of(&newest_image(scene)).written;
+    if written(&me.scene).is_none() {
+        return Ok(());
+    }
+    let was_held = me.scene.is_held.replace(true);
+    me.wait_for(PATIENCE_MS, "a change does not end", |scene| scene.deeds.get() == 0).await?;
+    // The deletion of a topic may have scheduled the end of a single node.
+    me.scene.world.end_not();
+    for _ in 0..2 {
+        let before = written(&me.scene);
+        me.wait_for(SETTLE_MS, "the history is not renewed", |it| written(it).is_some_and(|it| Some(it) != before))
+            .await?;
+    }
+
+    if let Some(copy) = DiskCopy::take(me, false).await? {
+        me.scene.count_fault("Twin".to_owned());
+        copy.run(me, Start::Twin).await?;
+    }
+    me.scene.is_held.set(was_held);
+    Ok(())
 }
 
 /// The faults must have ended, because they may keep the original from renewing its history.

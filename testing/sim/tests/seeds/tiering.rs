@@ -6,7 +6,7 @@ use sim::{Feature, Plan, simulate};
 #[test]
 fn a_tiered_seed_runs_the_same_way_twice() {
     let features = [Feature::Tiered, Feature::FlakyBucket, Feature::Kill].into();
-    let plan = Plan { features, seconds: 2, clients: 2, ..Plan::of_one_node(1) };
+    let plan = Plan { features, seconds: 6, clients: 2, ..Plan::of_one_node(1) };
     let [once, again] = [(); 2].map(|()| simulate(&plan, &mut |_| ()).expect("no finding"));
     assert!(once.read > 0 && once.faults.keys().any(|fault| fault.starts_with("Bucket")), "{once:?}");
     assert_eq!(once, again);

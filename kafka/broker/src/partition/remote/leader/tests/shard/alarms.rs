@@ -14,10 +14,15 @@ impl Shard {
         self.stats().failing.map(|failure| failure.cause).unwrap_or_default()
     }
 
-    /// Deletes the first object with this suffix, and runs until the audit has found that.
-    fn lose(&mut self, suffix: &str) {
+    /// Deletes the first object with this suffix.
+    fn delete_object(&mut self, suffix: &str) {
         let key = self.bucket.keys().into_iter().find(|key| key.ends_with(suffix)).unwrap();
         self.bucket.delete_now(&[key]);
+    }
+
+    /// Also runs until the audit has found that. A leader that has a session replaces the object before that shows.
+    fn lose(&mut self, suffix: &str) {
+        self.delete_object(suffix);
         let is_found = (0..DAY_MS / 1000).any(|_| {
             self.advance(1000);
             self.stats().damaged_objects > 0
@@ -82,8 +87,10 @@ fn a_backup_recovers_from_the_loss_of_any_object() {
         shard.write_segments(2);
         shard.advance(if suffix == ".journal" { 31_000 } else { DAY_MS / 4 + 60_000 });
 
-        shard.lose(suffix);
-        shard.advance(120_000);
-        assert_eq!((shard.stats().damage, shard.restore_plan().offsets), (None, 0..4), "{suffix}");
+        shard.delete_object(suffix);
+        shard.advance(240_000);
+        let plan = shard.restore_plan();
+        assert_eq!((shard.stats().damage, plan.offsets), (None, 0..4), "{suffix}");
+        assert!(plan.extents.is_empty() || shard.read_remote(0).offsets.start == 0, "{suffix}");
     }
 }

@@ -86,8 +86,10 @@ impl HistoryKeeper {
     pub(crate) fn handle_result(&mut self, result: Result<Reply, Failure>, now_ms: u64) {
         let Some(token) = self.writing.take() else { unreachable!("each renewal has one result") };
         self.last = if let Ok(Reply::History(verdict)) = result { Some((token, verdict)) } else { None };
-        if self.last.is_none() {
-            self.due_ms = now_ms + RETRY_MS;
+        match self.last {
+            None => self.due_ms = now_ms + RETRY_MS,
+            Some((_, Verdict::Foreign)) => marks::reached!("tiering: a cluster found another history"),
+            Some((_, Verdict::Renewed)) => {}
         }
     }
 

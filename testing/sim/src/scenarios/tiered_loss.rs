@@ -20,6 +20,8 @@ pub(super) const FIRST: i32 = 2;
 pub(super) const SECOND: i32 = 3;
 /// Longer than a script takes to write its backlog and restart its node.
 const OUTAGE_MS: u64 = 6_000;
+/// Longer than a new process waits for the bucket before it leads without it.
+const CATCH_UP_MS_MAX: u64 = 110_000;
 const SEARCHER_COUNT: usize = 4;
 
 /// The checksums of batches by their offsets.
@@ -28,6 +30,7 @@ pub(super) type Batches = BTreeMap<i64, u32>;
 #[derive(Clone, Copy, Debug)]
 enum Script {
     StaleLeader,
+    StaleLeaderWithoutBucket,
     EmptyLeader,
     MissingSegments,
     SearchesDuringDeletions,
@@ -45,7 +48,8 @@ pub(crate) fn run_drawn(scene: &Scene) -> Checked {
         scene.count_fault(format!("RestoreBefore{loss:?}"));
         return run_loss(loss, rng.next_u64());
     }
-    let script = pick(rng, &[StaleLeader, EmptyLeader, MissingSegments, SearchesDuringDeletions]);
+    let script =
+        pick(rng, &[StaleLeader, StaleLeaderWithoutBucket, EmptyLeader, MissingSegments, SearchesDuringDeletions]);
     scene.count_fault(format!("{script:?}"));
     run(script, rng.next_u64())
 }
@@ -56,7 +60,8 @@ fn run(script: Script, seed: u64) -> Checked {
         &plan_of(seed),
         |_| {},
         async move |mut me| match script {
-            Script::StaleLeader => stale_leader_replaces_the_tail(&mut me).await,
+            Script::StaleLeader => elect_stale_leader(&mut me, true).await,
+            Script::StaleLeaderWithoutBucket => elect_stale_leader(&mut me, false).await,
             Script::EmptyLeader => empty_leader_continues_the_bucket(&mut me).await,
             Script::MissingSegments => consumers_skip_only_missing_segments(&mut me).await,
             Script::SearchesDuringDeletions => searches_follow_their_records(&mut me).await,
@@ -69,19 +74,34 @@ pub(super) fn plan_of(seed: u64) -> Plan {
     Plan { features: [Feature::Tiered].into(), nodes: 3, voters: 1, links: Links::Tcp, ..Plan::draw(seed) }
 }
 
-/// A replica that has missed uploaded records is elected. The old leader returns, and has only later ones on its disk.
-async fn stale_leader_replaces_the_tail(me: &mut Actor) -> Checked {
+/// A replica that has missed uploaded records is elected. It continues after them, or replaces them if it cannot reach the bucket.
+/// The old leader returns, and has only later ones on its disk.
+async fn elect_stale_leader(me: &mut Actor, reaches_bucket: bool) -> Checked {
     let unclean = ("unclean.leader.election.enable", me.pick(&["true", "true", "false"]));
     create(me, &[FIRST, SECOND], &[&TIERED[..], &[unclean]].concat()).await?;
     let mut kept = write(me, FIRST, 1..6).await?;
     me.stop(&[SECOND]).await?;
-    let end = write(me, FIRST, 6..12).await?.into_keys().next().unwrap_or_default();
+    let missed = write(me, FIRST, 6..12).await?;
+    let (key, end) = (me.scene.partitions()[0], missed.keys().next().copied().unwrap_or_default());
     until_exactly(me, |scene| local_start(scene, FIRST) > end).await?;
 
     me.stop(&[FIRST]).await?;
     permit_loss(&me.scene);
+    let outage_end = me.now().plus_millis(CATCH_UP_MS_MAX + OUTAGE_MS);
+    if !reaches_bucket {
+        let trouble = Trouble::Outage(Fault::Unavailable);
+        me.scene.bucket.begin(Episode { until: outage_end, node: Some(SECOND), trouble });
+    }
     restart(me, &[SECOND]).await?;
-    elect_unclean(me, me.scene.partitions()[0]).await?;
+    elect_unclean(me, key).await?;
+    if reaches_bucket {
+        let tiered_end = |scene: &Scene| scene.tier(key).tiered_end();
+        until_exactly(me, |scene| replica(scene, SECOND).is_some_and(|it| it.offsets.end == tiered_end(scene))).await?;
+        kept.extend(missed.range(..tiered_end(&me.scene)));
+        me.sleep(100).await;
+    } else {
+        me.sleep(CATCH_UP_MS_MAX).await;
+    }
     kept.extend(write(me, SECOND, 6..16).await?);
     until_exactly(me, |scene| local_start(scene, SECOND) > end).await?;
 
@@ -225,9 +245,14 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_leader_replaces_the_tail_in_both_tiers() {
+    fn a_stale_leader_continues_after_the_uploaded_records() {
+        check(Script::StaleLeader, &[]);
+    }
+
+    #[test]
+    fn a_stale_leader_that_cannot_reach_the_bucket_replaces_the_tail_in_both_tiers() {
         let marks = ["a manifest diverged from its leader's log", "a follower diverged below its local start"];
-        check(Script::StaleLeader, &marks);
+        check(Script::StaleLeaderWithoutBucket, &marks);
     }
 
     #[test]

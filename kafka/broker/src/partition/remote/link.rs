@@ -252,6 +252,11 @@ impl BucketLink {
         assert!(old.is_none(), "{key:?} has two remote tiers");
     }
 
+    /// Whether the replica is tiered or backed up, or has been. It costs no access to the partition.
+    pub(in crate::partition) fn has_replica(&self, key: PartitionKey) -> bool {
+        self.replicas.contains_key(&key)
+    }
+
     pub(super) fn unregister(&mut self, key: PartitionKey, id: &RemotePartition) {
         self.replicas.remove(&key);
         self.by_remote_id.remove(id);

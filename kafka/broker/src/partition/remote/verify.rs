@@ -117,7 +117,9 @@ impl<S: Storage> Tiering<'_, S> {
 
     /// The replica may have become the leader.
     pub(super) fn check_manifest_after_unclean_election(&mut self, key: PartitionKey) {
-        if self.replicas.table.get(&key).is_some_and(Partition::may_have_missed_deletions) {
+        if self.bucket.has_replica(key)
+            && self.replicas.table.get(&key).is_some_and(Partition::may_have_missed_deletions)
+        {
             self.check_manifest(key);
         }
     }

@@ -256,7 +256,9 @@ impl<'a, S: Storage> Repairs<'a, S> {
 
     /// The log may be damaged. Schedules a repair if it is, and if there may be a peer or a bucket to repair it from.
     fn handle_damage(&mut self, key: PartitionKey) {
-        if self.replicas.has_peers || self.replicas.table.get(&key).is_some_and(Partition::has_bucket_replica) {
+        let has_bucket_replica =
+            || self.bucket.has_replica(key) && self.replicas.table.get(&key).is_some_and(Partition::has_bucket_replica);
+        if self.replicas.has_peers || has_bucket_replica() {
             self.schedule_repair(key);
         }
     }

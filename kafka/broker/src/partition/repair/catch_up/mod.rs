@@ -97,6 +97,9 @@ enum Step {
 impl<S: Storage> Repairs<'_, S> {
     /// Begins a catch-up if the replica has just been elected uncleanly or without its records, and ends that of an earlier leader epoch.
     pub(super) fn update_catch_up(&mut self, key: PartitionKey, state: &PartitionImage) {
+        if !self.bucket.has_replica(key) && !self.state.catch_ups.contains_key(&key) {
+            return;
+        }
         let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         if !partition.status.is_leader() {
             partition.repair.pending_log_start = None;

@@ -210,15 +210,15 @@ def test_a_leader_replaces_its_uncommitted_tail_with_the_backups_records(tmp_pat
         first, second = cluster[2], cluster[3]
         assert cluster.write("t", [b"shared"]) == []
         second.process.send_signal(signal.SIGSTOP)
-        # The first of these may complete the follower's waiting fetch.
-        for value in (b"tail-1", b"tail-2"):
+        # Up to four of these complete fetches that the follower has pipelined.
+        for value in (b"tail-%d" % n for n in range(6)):
             assert send({"bootstrap.servers": first.address, "acks": 1}, "t", [{"value": value, "partition": 0}]) == []
         first.kill()
         second.process.send_signal(signal.SIGCONT)
         wait_for(lambda: cluster.leader("t") is second)
         assert cluster.write("t", [b"new-1", b"new-2", b"new-3"]) == []
         before = cluster.read("t")[0]
-        assert b"tail-2" not in before
+        assert b"tail-5" not in before
         await_journaled(second.address, "t", len(before))
 
         second.kill()

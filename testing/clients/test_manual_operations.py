@@ -11,7 +11,7 @@ import servers
 import test_manual
 from ours import wait_for
 from secured import issue
-from test_manual import FOLLOWED, commands_of, follows, properties, rolling_restart, set_up_cluster, with_orders
+from test_manual import FOLLOWED, Page, commands_of, follows, properties, rolling_restart, set_up_cluster, with_orders
 from workload import Workload
 
 pytestmark = pytest.mark.ours
@@ -337,7 +337,8 @@ def test_a_restored_cluster_is_backed_up_and_restored_again(network, page):
     host = network("host1")
     settings = properties(page.take("remote.log.backup.enable").replace("file:///", f"file://{host.home}/"))
     settings["remote.log.backup.interval.ms"] = 400
-    status, rehearse, restore_topic = page.take("cluster status"), page.take("--dry-run"), page.take("--topic orders")
+    status, rehearse, back_up = page.take("cluster status"), page.take("--dry-run"), page.take("ringlog backup")
+    restore_topic = page.take("--topic orders")
     listing, restore, describe, finish = page.take("--list"), page.take("restore"), page.take("describe orders"), page.take("--finish")
     release, drill = page.take("--release-claim"), page.take("--drill")
     workload = Workload(host)
@@ -394,7 +395,7 @@ def test_a_restored_cluster_is_backed_up_and_restored_again(network, page):
         host.await_healthy()
     workload.change()
 
-    await_backup()
+    host.run(back_up)
     (host.home / "scratch.properties").write_text(f"listeners=PLAINTEXT://localhost:19092\nlog.dirs={host.home}/scratch\nmetrics.listener=\nadmin.listener=\n")
     host.serve("ringlog scratch.properties")
     host.run(drill)

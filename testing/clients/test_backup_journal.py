@@ -33,6 +33,10 @@ def await_journaled(address, topic, end, partition=0):
     wait_for(lambda: tiered.offset(address, topic, JOURNALED, partition) == end, what=f"the backup of {topic} up to {end}")
 
 
+def shorten_window(address):
+    ours("configs", "set", "broker", "default", "remote.log.backup.deleted.retention.ms=1000", "-b", address)
+
+
 def contents(bucket, pattern):
     def read(key):
         try:
@@ -115,7 +119,8 @@ def test_transactions_are_journaled_while_they_are_open(node, directory_bucket):
     assert restored(node.client, directory_bucket, "t") == [(0, 2, None, b"committed")]
 
 
-def test_deleted_records_leave_the_journal(node, directory_bucket):
+def test_deleted_records_leave_the_journal_after_the_window(node, directory_bucket):
+    shorten_window(node.address)
     create(node.address, ["t"])
     for end, value in enumerate((b"obsolete", b"current"), 1):
         produce(node.address, "t", [value])
@@ -138,6 +143,7 @@ def test_a_tiered_topic_continues_in_the_journal(node, directory_bucket):
 
 
 def test_the_copy_of_a_compacted_topic_shrinks_with_it_and_keeps_its_tombstones(node, directory_bucket):
+    shorten_window(node.address)
     configs = {"cleanup.policy": "compact", "segment.bytes": str(1 << 20), "segment.ms": "500", "min.compaction.lag.ms": "3600000",
                "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0", "file.delete.delay.ms": "200"}
     assert raw.create(node.address, [("t", 1, 1, list(configs.items()))]) == [("t", 0, None)]

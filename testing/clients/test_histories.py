@@ -83,6 +83,20 @@ def test_a_rolled_back_node_changes_nothing_until_it_continues_as_a_new_history(
         assert tiered.read(node.client, "history", 55) == list(range(55))
 
 
+def test_each_new_history_and_purge_names_the_earlier_directories(tmp_path, settings, restore):
+    with Watched(settings, data=tmp_path / "node") as node:
+        tiered.fill(node, "history")
+        earlier = []
+        for _ in range(2):
+            said = restore("-b", node.address, "--new-history", "--force")
+            earlier.append(re.search(r"--from (\S+) restores it", said)[1])
+            # Only the first history has uploaded anything.
+            assert re.findall(r"older records from (\S+)/", said) == earlier[:1]
+            await_backup(restore, "--from", re.search(r"new history, in (\S+)/", said)[1])
+            said = restore("-b", node.address, "--purge", "--dry-run")
+            assert sorted(re.findall(r"its own records in (\S+)/ and", said)) == sorted(earlier)
+
+
 def downgrade(node):
     done = ours("kafka-features", "--bootstrap-server", node.address, "downgrade", "--feature", "ringlog.version=2", code=1)
     return done.out.decode() + done.err

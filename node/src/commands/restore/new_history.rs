@@ -17,7 +17,7 @@ use cli::options::signs;
 use cli::progress::{Progress, Signs};
 use client::admin::tiers::Scope;
 use client::{At, Isolation, TopicPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -30,6 +30,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// From each tiered partition's local log start offset to its tiered end. The other history has the same records below that.
 type Ends = BTreeMap<RemotePartition, Range<i64>>;
+
+/// What the new history has of the tiered partitions.
+#[derive(Default)]
+struct Inheritance {
+    /// The directories of the earlier histories and clusters that have its extents.
+    directories: BTreeSet<String>,
+    /// The records that the other history has deleted from the bucket, although this one's logs have them only there.
+    losses: Vec<String>,
+}
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
     let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
@@ -53,27 +62,29 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
 
     let new = keys::fork_directory(cluster_id, RandomState::new().hash_one(&old) as u32);
     running::send(&mut target, &BucketStep::Leave(new.clone()))?;
-    let (mut forked, mut losses) = (None, Vec::new());
+    let (mut forked, mut inheritance) = (None, Inheritance::default());
     loop {
         // An upload that was in flight may end meanwhile.
         let ends = await_ends(&mut target, &old, signs)?;
         if forked.as_ref() == Some(&ends) {
             break;
         }
-        losses = fork(source, &settings, &ends, &new, signs)?;
+        inheritance = fork(source, &settings, &ends, &new, signs)?;
         forked = Some(ends);
     }
     running::send(&mut target, &BucketStep::Continue(new.clone()))?;
 
-    super::report::print_losses(&losses, io)?;
+    super::report::print_losses(&inheritance.losses, io)?;
     writeln!(io.out, "The cluster continues as a new history, in {new}/ of its bucket. Its backup begins anew there.")?;
     writeln!(io.out, "The old history is unchanged, and --from {old} restores it.")?;
-    if forked.is_some_and(|ends| ends.values().any(|end| end.end > 0)) {
+    for directory in &inheritance.directories {
         writeln!(
             io.out,
-            "Tiered topics still read their older records from {old}/, so keep it until those have expired."
+            "Tiered topics still read older records from {directory}/, so keep it until those have expired."
         )?;
-        io.notice("if the old history's cluster still runs, its retention deletes those records for both");
+    }
+    if inheritance.directories.contains(&old) {
+        io.notice("if the old history's cluster still runs, its retention deletes those tiered records for both");
     }
     Ok(())
 }
@@ -102,19 +113,27 @@ fn await_ends(target: &mut Target, directory: &str, signs: Signs) -> Result<Ends
     }
 }
 
-/// Returns the records that the other history has deleted from the bucket, although this one's logs have them only there.
 fn fork(
     source: &Source,
     settings: &client::Settings,
     ends: &Ends,
     directory: &str,
     signs: Signs,
-) -> Result<Vec<String>, Failure> {
-    let (losses, connect) = (Mutex::new(Vec::new()), || Ok((Target::connect(settings)?, source.connect()?)));
+) -> Result<Inheritance, Failure> {
+    let (inheritance, connect) =
+        (Mutex::new(Inheritance::default()), || Ok((Target::connect(settings)?, source.connect()?)));
     workers::run(signs, "forking tiered partitions", &Vec::from_iter(ends), connect, |(target, bucket), job, _| {
         let (remote, uploaded) = *job;
         let kept = bucket.run(async |it| it.fork_manifest(remote, directory, uploaded.clone()).await);
         let kept = kept.map_err(|error| source.explain(&error))?;
+        if !kept.is_empty() {
+            let mut heir = remote.clone();
+            heir.topic.cluster_id = directory.into();
+            let topics = bucket.run(async |it| it.extent_directories(&heir).await);
+            let topics = topics.map_err(|error| source.explain(&error))?;
+            let roots = topics.iter().filter_map(|it| it.split('/').next()).filter(|root| *root != directory);
+            inheritance.lock().unwrap_or_else(PoisonError::into_inner).directories.extend(roots.map(str::to_owned));
+        }
 
         let partition = TopicPartition::new(&remote.topic.name, remote.index);
         let mut offset = |at| target.retry(|it| it.offset(&partition, at, Isolation::ReadUncommitted)).map_err(stopped);
@@ -125,9 +144,9 @@ fn fork(
                 "{partition} lacks the offsets {log_start} to {}, which the old history has deleted",
                 lost_end - 1
             );
-            losses.lock().unwrap_or_else(PoisonError::into_inner).push(loss);
+            inheritance.lock().unwrap_or_else(PoisonError::into_inner).losses.push(loss);
         }
         Ok(())
     })?;
-    Ok(losses.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(inheritance.into_inner().unwrap_or_else(PoisonError::into_inner))
 }

@@ -51,6 +51,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         )?;
     } else {
         running::send(&mut target, &BucketStep::BeginPurge)?;
+        io.notice("this takes a few minutes, because objects are deleted only after file.delete.delay.ms");
         let interval = Duration::from_millis(backup.head.writer.interval_ms);
         let erased = await_restore_point(&mut target, interval, signs)
             .and_then(|()| doomed.await_erasure(source, &bucket, &directory, interval, signs));
@@ -80,6 +81,13 @@ impl Doomed {
         {
             doomed.add(list(source, bucket, &listed)?.into_iter().filter(|key| key.ends_with(suffix)));
         }
+
+        let others = bucket.run(async |it| it.list_backups().await).map_err(|error| source.explain(&error))?;
+        let is_relative =
+            |other: &&String| *other != directory && keys::cluster_id_of(other) == keys::cluster_id_of(directory);
+        doomed.notices.extend(others.iter().filter(is_relative).map(|other| {
+            format!("another history of this cluster has its own records in {other}/ and backups/{other}/")
+        }));
 
         // A topic may have been deleted since the restore point.
         let cluster = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;

@@ -3,7 +3,7 @@
 //! Like [pending deletions](super::remote_deletion), it is stored as the configs of a broker that cannot exist. Times are in
 //! milliseconds since the Unix epoch.
 
-use super::features::{RINGLOG_VERSION, TIERED_STORAGE_SINCE};
+use super::features::{HISTORY_SINCE, RINGLOG_VERSION, TIERED_STORAGE_SINCE};
 use super::record::{self, Record};
 use super::remote_deletion::RemoteDeletion;
 use super::shadow::ROUND;
@@ -140,7 +140,8 @@ impl MetadataImage {
         } else if self.features().get(RINGLOG_VERSION).is_none_or(|level| *level < TIERED_STORAGE_SINCE) {
             Some(format!(
                 "{RINGLOG_VERSION} is too low; run `ringlog kafka-features --bootstrap-server HOST:PORT upgrade --feature \
-                 {RINGLOG_VERSION}={TIERED_STORAGE_SINCE}`, which prevents a rollback to release 0.3 or to Kafka"
+                 {RINGLOG_VERSION}={HISTORY_SINCE}`, which prevents a rollback to earlier releases or to Kafka. Level \
+                 {TIERED_STORAGE_SINCE} allows a rollback to release 0.4, but keeps no earlier restore points"
             ))
         } else {
             None

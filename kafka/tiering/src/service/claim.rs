@@ -58,7 +58,7 @@ impl Inner {
         match self.fetch_manifest(partition).await {
             Ok(stored) if stored.manifest.is_claimed() => Failure::Refused(format!(
                 "a restore has claimed the history of {}-{} for another cluster. If that cluster is gone for good, run \
-                 `ringlog restore --release-claim --from {}`",
+                 `ringlog restore server.properties --release-claim --from {}`",
                 partition.topic.name, partition.index, partition.topic.cluster_id
             )),
             Ok(_) => Failure::Conflict,

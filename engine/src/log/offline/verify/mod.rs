@@ -64,7 +64,8 @@ impl fmt::Display for Advice {
             }
             Advice::RestoreMissing => {
                 "nothing is appended to the partition; put its missing files back from a replica or a backup, or give their records up \
-                 with `ringlog accept-loss` and the partition directory: consumers then pass over these offsets"
+                 with `ringlog accept-loss` and the partition directory: consumers then pass over these offsets. \
+                 If the node has a bucket, run that with --dry-run first, which says how to get them back from there"
             }
             Advice::NextStart => "nothing is lost: the next start notices and writes it again",
             Advice::PutBackCopy => "put back the copy that is kept in .ringlog (its text begins at byte 32)",

@@ -431,7 +431,8 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
             format!(
                 "the bucket has the backup of another cluster with the id {cluster_id}, so this cluster is not backed up. To \
                  restore it, start an empty cluster with another id and run `ringlog restore`. To keep both, give this cluster \
-                 another id or another {URL}, or run `ringlog restore --new-history`. To discard it, delete backups/{cluster_id}/ and \
+                 another id or another {URL}, or run `ringlog restore server.properties --new-history`. To \
+                 discard it, delete backups/{cluster_id}/ and \
                  {cluster_id}/journal/ in the bucket"
             ),
         ),
@@ -439,7 +440,8 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
             Some(CLAIMED),
             format!(
                 "cluster {} has been restored from this cluster's backup, which has therefore ended. Move all clients there, \
-                 and stop this cluster. If that cluster is gone for good, run `ringlog restore --release-claim --from {cluster_id}`",
+                 and stop this cluster. If that cluster is gone for good, run \
+                 `ringlog restore server.properties --release-claim --from {cluster_id}`",
                 security::printable(&claim.cluster_id)
             ),
         ),

@@ -90,8 +90,7 @@ def test_each_new_history_and_purge_names_the_earlier_directories(tmp_path, sett
         for _ in range(2):
             said = restore("-b", node.address, "--new-history", "--force")
             earlier.append(re.search(r"--from (\S+) restores it", said)[1])
-            # Only the first history has uploaded anything.
-            assert re.findall(r"older records from (\S+)/", said) == earlier[:1]
+            assert {earlier[0]} <= set(re.findall(r"older records from (\S+)/", said)) <= set(earlier)
             await_backup(restore, "--from", re.search(r"new history, in (\S+)/", said)[1])
             said = restore("-b", node.address, "--purge", "--dry-run")
             assert sorted(re.findall(r"its own records in (\S+)/ and", said)) == sorted(earlier)

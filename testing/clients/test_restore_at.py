@@ -131,7 +131,8 @@ def test_the_window_ends(tmp_path, settings, restore, directory_bucket):
         await_backup(restore)
         at = moment()
         delete_records(client(node), "history", 0, 20)
-        wait_for(lambda: tiered.extents(directory_bucket, "history") == [], seconds=60)
+        # The backup may upload the remaining records at any time.
+        wait_for(lambda: all(base >= 20 for base in tiered.extents(directory_bucket, "history")), seconds=60)
         wait_for(lambda: "does not go back" in restore("--dry-run", "--at", at, code=None))
         restore("--dry-run", "--at", moment())
 

@@ -62,9 +62,12 @@ impl ServiceHost {
         // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit falls ever
         // further behind the producers.
         let cache_bytes = pick(&mut rng, &[4 << 20, 32 << 20]);
+        // Each process has a place of its own, as if every restart were a move to another machine.
+        let place = rng.clone().next_u64() | 1;
         let client = Client { bucket: Rc::clone(bucket), node, timers: Rc::clone(&timers) };
         let clock = SimClock { timers: Rc::clone(&timers), rng: RefCell::new(rng) };
         let service = Service::new(Rc::new(client), Rc::new(clock), Arc::default());
+        service.set_place(place);
         ServiceHost { service, timers, tasks: Rc::default(), upload_bytes, cache_bytes }
     }
 

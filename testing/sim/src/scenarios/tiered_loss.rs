@@ -98,7 +98,6 @@ async fn elect_stale_leader(me: &mut Actor, reaches_bucket: bool) -> Checked {
         let tiered_end = |scene: &Scene| scene.tier(key).tiered_end();
         until_exactly(me, |scene| replica(scene, SECOND).is_some_and(|it| it.offsets.end == tiered_end(scene))).await?;
         kept.extend(missed.range(..tiered_end(&me.scene)));
-        me.sleep(100).await;
     } else {
         me.sleep(CATCH_UP_MS_MAX).await;
     }
@@ -191,7 +190,12 @@ pub(super) async fn write(me: &mut Actor, to: i32, counts: std::ops::Range<u64>)
     let mut written = Batches::new();
     for _ in 0..counts.start + me.rng.below(counts.end - counts.start) {
         let batch = me.scene.batch(BatchBuilder::new(), Some(&me.rng.next_u64().to_be_bytes()), Some(&VALUE));
-        let offset = send(me, to, &batch).await?;
+        let (deadline, mut offset) = (me.now().plus_millis(PATIENCE_MS), send(me, to, &batch).await?);
+        // A new leader rejects writes while it catches up from the bucket.
+        while offset < 0 && written.is_empty() && me.now() < deadline {
+            me.sleep(100).await;
+            offset = send(me, to, &batch).await?;
+        }
         ensure!(offset >= 0, "node {to} takes no write");
         written.extend(iter_batches(&batch).flatten().map(|batch| (offset, batch.crc())));
     }

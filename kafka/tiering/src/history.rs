@@ -63,7 +63,7 @@ pub(crate) struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Takeover {
     Now,
-    /// If nobody else has renewed it for two intervals. A snapshot of a running cluster has that cluster's current tokens.
+    /// If no other broker has renewed it for two intervals. A snapshot of a running cluster has that cluster's current tokens.
     AfterWatch,
     Never,
 }
@@ -78,7 +78,7 @@ impl Renewal {
         let (may_take, is_alone) = match found {
             None => (true, self.is_confirmed || self.written.is_none()),
             Some(found) => {
-                // Whoever has taken this history over has drawn later tokens.
+                // A copy that has taken this history over has drawn later tokens.
                 let is_behind =
                     self.may_adopt && self.written.is_none_or(|written| found.token.offset < written.offset);
                 let is_own = self.knows(found.token) || marks::planted!("tiering: take over another history");

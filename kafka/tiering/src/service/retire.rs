@@ -1,7 +1,7 @@
 //! Keeps the journal objects that only earlier restore points need, until the window has passed.
 //!
 //! An object cannot be moved without a copy. So a marker's name says which objects of a stream are *retired*, and since
-//! when. Whoever wants the latest state finds the markers in the same listing, and skips those objects.
+//! when. A reader of the latest state finds the markers in the same listing, and skips those objects.
 
 use super::Inner;
 use super::journal::{ListedObject, Streams};

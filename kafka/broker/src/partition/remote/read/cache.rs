@@ -206,7 +206,7 @@ impl<C: Chunk> BlockCache<C> {
     }
 
     /// Whether a fetch whose [`BlockCache::read`] from `offset` has just missed should wait for the download. A first miss waits
-    /// for `first_wait_ms`. If that was in vain and the block is gone, the next one keeps its turn and waits much longer.
+    /// for `first_wait_ms`. If that wait expired and the block is gone, the next one keeps its turn and waits much longer.
     pub(super) fn wait_for(&mut self, key: PartitionKey, mut offset: i64, first_wait_ms: u64, now_ms: u64) -> bool {
         // The read may have crossed gaps.
         while let Some((_, slot)) = self.find(key, offset).filter(|(_, slot)| slot.block().is_some()) {

@@ -121,10 +121,7 @@ impl LastPoint {
             return Some(image.backup_value(PROBLEM).unwrap_or("the backup has been disabled").to_owned());
         }
         // A lasting failure must not slow down every stop of a rolling restart.
-        if let Some(problem) = image.history_problem() {
-            return Some(problem);
-        }
-        if let Some(problem) = image.backup_status(wall_ms).filter(|it| it.is_stale).and_then(|it| it.problem) {
+        if let Some(problem) = image.lasting_backup_problem(wall_ms) {
             return Some(problem);
         }
 

@@ -5,6 +5,7 @@
 //! | [`stream`] | Every shard | Writes the committed batches that no extent has yet. It is a layer below `partition`, which feeds it |
 //! | [`points`] | The active controller | Takes and writes restore points. It is a layer above `region`, whose checkpoints it uses |
 //! | [`last_point`] | A node that stops | Requests a restore point, and waits for it |
+//! | [`topic_deletions`] | The active controller | Does the same before a topic is deleted |
 //!
 //! Extents are tiering's (`partition/remote/leader`), and a restore finds its consistent cut as a region failover does
 //! (`region/cut/backup.rs`).
@@ -12,3 +13,7 @@
 pub(crate) mod last_point;
 pub(crate) mod points;
 pub(crate) mod stream;
+pub(crate) mod topic_deletions;
+
+/// The longest wait of DeleteRecords and DeleteTopics for the backup. An operator must be able to free disks during an outage.
+pub(crate) const DELETION_WAIT_MS_MAX: u64 = 5_000;

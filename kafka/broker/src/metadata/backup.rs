@@ -127,6 +127,11 @@ impl MetadataImage {
         Some(status)
     }
 
+    /// Why no restore point is to be expected soon.
+    pub(crate) fn lasting_backup_problem(&self, now_ms: i64) -> Option<String> {
+        self.history_problem().or_else(|| self.backup_status(now_ms).filter(|status| status.is_stale)?.problem)
+    }
+
     /// Why this node, as the active controller, cannot back the cluster up.
     pub(crate) fn backup_obstacle(&self) -> Option<String> {
         let (statics, me) = (&self.settings().statics, self.settings().node_id);

@@ -7,7 +7,8 @@ use super::admin_log::{Requester, Uncommitted};
 use super::{keystores, local_configs};
 use crate::access::Access;
 use crate::api::controller_request::{Change, ControllerResponse, Planner, Planning};
-use crate::api::{k44_incremental_alter_configs, k58_envelope};
+use crate::api::{k20_delete_topics, k44_incremental_alter_configs, k58_envelope};
+use crate::backup::topic_deletions::{self, TopicDeletions};
 use crate::controller::plan::{Rejection, TakeOver};
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
@@ -47,6 +48,7 @@ pub(crate) struct ControllerHost<C> {
     deferred: Vec<Request<C>>,
     /// Requests that wait for the validation of their key stores or trust stores, by ticket.
     pub(super) awaiting_keystores: FxHashMap<u64, (Request<C>, Planner<C>)>,
+    topic_deletions: TopicDeletions<Request<C>>,
     /// The errors of topic auto-creation that have been logged as warnings.
     logged_failures: Vec<ErrorCode>,
     /// This node's logger levels. On shard 0.
@@ -63,6 +65,7 @@ impl<C: Chunk> ControllerHost<C> {
             uncommitted: Uncommitted::default(),
             deferred: Vec::new(),
             awaiting_keystores: FxHashMap::default(),
+            topic_deletions: TopicDeletions::new(),
             logged_failures: Vec::new(),
             loggers,
         }
@@ -119,7 +122,7 @@ impl<C: Chunk> ControllerHost<C> {
 
     /// When the first waiting request times out, in monotonic milliseconds.
     pub(crate) fn deadline(&self) -> Option<u64> {
-        self.waiting.iter().map(|waiting| waiting.deadline_ms).min()
+        self.waiting.iter().map(|waiting| waiting.deadline_ms).chain(self.topic_deletions.deadline_ms()).min()
     }
 
     /// The active controller, if this shard hosts it.
@@ -229,6 +232,23 @@ impl<S: Storage> Broker<S> {
             return Ok(());
         }
 
+        if request.header.key == ApiKey::DeleteTopics
+            && topic_deletions::is_worth_waiting(&self.image, self.now.wall_ms)
+            && let Some(controller) = &mut self.controller_host.controller
+        {
+            let newest = Arc::clone(controller.newest());
+            let access = Access::new(&newest, &request.client, request.header.key);
+            if let Some(timeout_ms) = k20_delete_topics::patience_ms(&newest, access, request) {
+                self.controller_host.topic_deletions.push(controller, request.clone(), timeout_ms, self.now.mono_ms);
+                self.drive_controller();
+                return Ok(());
+            }
+        }
+        self.stage_change(request, planner)
+    }
+
+    /// Plans a request that has arrived at a controller, and stages its records.
+    fn stage_change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> Result<(), Disconnect> {
         // Authorize and plan against the newest metadata, which includes uncommitted changes.
         let (mut loggers, has_failed) = (self.controller_host.loggers.clone(), self.metadata_log_failure().is_some());
         let Some(controller) = self.controller_host.controller() else {
@@ -327,6 +347,18 @@ impl<S: Storage> Broker<S> {
         for waiter in self.controller_host.take(|_| true) {
             self.resolve(waiter, Err(ErrorCode::NotController));
         }
+        for request in self.controller_host.topic_deletions.take_all() {
+            match self.controller_host.envelopes.remove(&request.origin) {
+                Some(envelope) => k58_envelope::respond(self, request.origin, &envelope, Err(ErrorCode::NotController)),
+                None => self.delete_topics(&request),
+            }
+        }
+    }
+
+    /// Serves a request that has waited for the backup.
+    fn delete_topics(&mut self, request: &Request<S::Chunk>) {
+        let result = self.stage_change(request, k20_delete_topics::change);
+        assert!(result.is_ok(), "the request was decoded before it waited");
     }
 
     /// Performs the controller's outputs.
@@ -368,10 +400,14 @@ impl<S: Storage> Broker<S> {
 
     /// Times out waiting requests, and serves the deferred ones once there is metadata. Runs after each input.
     pub(crate) fn resume_admin_requests(&mut self) {
-        if self.controller_host.waiting.is_empty() && self.controller_host.deferred.is_empty() {
+        let ControllerHost { waiting, deferred, topic_deletions, .. } = &self.controller_host;
+        if waiting.is_empty() && deferred.is_empty() && topic_deletions.is_empty() {
             return;
         }
         let now_ms = self.now.mono_ms;
+        while let Some(request) = self.controller_host.topic_deletions.poll(&self.image, now_ms) {
+            self.delete_topics(&request);
+        }
         if self.controller_host.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             for waiter in self.controller_host.take(|waiting| waiting.deadline_ms <= now_ms) {
                 self.resolve(waiter, Err(ErrorCode::RequestTimedOut));

@@ -44,7 +44,7 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
     let is_restored = |id: [u8; 16]| contents.user_logs().any(|log| log.remote().topic.id == id);
     for deleted in backup.snapshot.deleted_topics.iter().filter(|it| is_restored(it.topic.remote_id)) {
         let (name, at) = (&deleted.topic.name, time::text(deleted.deleted_at_ms));
-        writeln!(io.out, "Topic {name} was deleted at {at}. Its records since the last upload before that are lost.")?;
+        writeln!(io.out, "Topic {name} was deleted at {at}. It has its records up to the last upload before that.")?;
     }
     print_losses(&contents.losses, io)
 }

@@ -5,13 +5,14 @@
 //! TOPIC_DELETION_DISABLED, INVALID_REQUEST before version 3.
 //!
 //! KIPs: 4, 516 (ids). Deviations: internal topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
-//! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`.
+//! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`. With a backup, a deletion first waits up to
+//! five seconds for a restore point.
 
 use super::controller_request::{Change, Planning, error_of, invalid};
 use super::mutation_quota::MutationQuota;
+use crate::access::Access;
 use crate::controller::plan::{Plan, Rejection};
-use crate::metadata::TopicImage;
-use crate::metadata::ensemble;
+use crate::metadata::{MetadataImage, TopicImage, ensemble};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::delete_topics::{
@@ -36,8 +37,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         body.topic_names.into_iter().map(|name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }).collect()
     };
 
-    let newest = planning.controller.newest();
-    let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
+    let allowed = is_enabled(planning.controller.newest());
     let mut mutations = MutationQuota::of(planning, request, STRICT_QUOTA_SINCE);
     let (plan, responses) = if allowed {
         plan(planning, &mut mutations, &named)
@@ -52,6 +52,23 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         timeout_ms: Some(body.timeout_ms),
         ..Change::of(plan, DeleteTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), responses })
     })
+}
+
+/// How long the response may take, in milliseconds. `None` if the request would delete nothing.
+pub(crate) fn patience_ms<C: Chunk>(image: &MetadataImage, access: Access<'_>, request: &Request<C>) -> Option<u64> {
+    let body = request.body(DeleteTopicsRequest::decode).ok().filter(|_| is_enabled(image))?;
+    let names = body.topic_names.iter().chain(body.topics.iter().filter_map(|topic| topic.name.as_ref()));
+    let by_id = body.topics.iter().filter_map(|topic| image.topic_by_id(topic.topic_id));
+    let mut targets = names.filter_map(|name| image.topic(name)).chain(by_id);
+    targets.find(|topic| access.unaudited().topic_name(&topic.name).is_ok())?;
+
+    // A timeout of 0 only means that the client does not wait for the commit.
+    let own_ms = if body.timeout_ms > 0 { body.timeout_ms } else { i32::MAX };
+    Some(own_ms.min(image.settings().request_timeout_ms).unsigned_abs().into())
+}
+
+fn is_enabled(image: &MetadataImage) -> bool {
+    image.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(image.settings().delete_topic_enable)
 }
 
 fn plan(

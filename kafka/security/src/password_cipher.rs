@@ -5,21 +5,30 @@
 use crate::Secret;
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2;
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
 
 /// Stored ciphertexts depend on it.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(600_000 - 1);
 
-/// The first use of a salt blocks for a fraction of a second, to derive its key. Shards must not call its methods.
+/// A backup has one salt, and at most two passwords at a time.
+const RECENT_KEYS_MAX: usize = 4;
+
+thread_local! {
+    /// Oldest first.
+    static RECENT_KEYS: RefCell<VecDeque<DerivedKey>> = const { RefCell::new(VecDeque::new()) };
+}
+
+/// A thread's first use of a salt blocks for a fraction of a second, to derive its key. Shards must not call its methods.
 #[derive(Debug)]
 pub struct PasswordCipher {
     password: Secret<String>,
-    latest: Mutex<Option<DerivedKey>>,
 }
 
 #[derive(Debug)]
 struct DerivedKey {
+    password: Secret<String>,
     salt: Vec<u8>,
     key: Secret<[u8; 32]>,
 }
@@ -27,7 +36,7 @@ struct DerivedKey {
 impl PasswordCipher {
     /// Derives nothing yet.
     pub fn new(password: &str) -> Self {
-        PasswordCipher { password: Secret(password.to_owned()), latest: Mutex::new(None) }
+        PasswordCipher { password: Secret(password.to_owned()) }
     }
 
     /// Returns the ciphertext, followed by a tag of 16 bytes; `None` if the plaintext is too long.
@@ -46,14 +55,17 @@ impl PasswordCipher {
     }
 
     fn key(&self, salt: &[u8]) -> Option<LessSafeKey> {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        latest.take_if(|derived| derived.salt != salt);
-        let derived = latest.get_or_insert_with(|| {
-            let mut key = [0; 32];
-            pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, self.password.0.as_bytes(), &mut key);
-            DerivedKey { salt: salt.to_vec(), key: Secret(key) }
-        });
-        UnboundKey::new(&AES_256_GCM_SIV, &derived.key.0).ok().map(LessSafeKey::new)
+        RECENT_KEYS.with_borrow_mut(|recent| {
+            let is_wanted = |derived: &DerivedKey| derived.salt == salt && derived.password.0 == self.password.0;
+            if !recent.iter().any(is_wanted) {
+                let (password, mut key) = (Secret(self.password.0.clone()), [0; 32]);
+                pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, password.0.as_bytes(), &mut key);
+                recent.push_back(DerivedKey { password, salt: salt.to_vec(), key: Secret(key) });
+                recent.drain(..recent.len().saturating_sub(RECENT_KEYS_MAX));
+            }
+            let derived = recent.iter().find(|derived| is_wanted(derived))?;
+            UnboundKey::new(&AES_256_GCM_SIV, &derived.key.0).ok().map(LessSafeKey::new)
+        })
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Scene {
     pub(crate) stall: Cell<Option<(Mono, Mono)>>,
     pub(crate) gateways: Gateways,
     pub(crate) bucket: Rc<SimBucket>,
-    /// Reads backups. It keeps the derived key.
+    /// Reads backups.
     pub(crate) cipher: SnapshotCipher,
     /// It has started from copies of another scene's disks, and shares that scene's bucket.
     pub(crate) is_copy: bool,

@@ -19,7 +19,7 @@ const STANDBY_INTERVALS: u64 = 120;
 /// Call [`PointAudit::poll`] on shard 0 of every controller, and [`PointAudit::handle_result`] for each audit that it returns.
 #[derive(Debug, Default)]
 pub(super) struct PointAudit {
-    /// Of the password and the old one. They outlive terms, because they have the derived keys.
+    /// Of the password and the old one.
     ciphers: Vec<Arc<SnapshotCipher>>,
     is_in_flight: bool,
     /// When the last audit was sent, in monotonic milliseconds, and in which epoch if this was the active controller.

@@ -6,8 +6,8 @@ use crate::PartitionKey;
 use crate::region::stalls::WAIVED_AFTER_MS;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A repair gets this many backup intervals, and at most [`WAIVED_AFTER_MS`].
-const INTERVALS_MAX: u64 = 10;
+/// A repair gets this many backup intervals, and at most [`WAIVED_AFTER_MS`]. The backup is stale after four.
+const INTERVALS_MAX: u64 = 2;
 
 /// Where the backup of each damaged partition ends, and since when, in monotonic milliseconds. It outlives samples.
 #[derive(Debug, Default)]
@@ -29,6 +29,10 @@ impl Damaged {
         for (key, end) in ends.iter().filter(|(key, _)| marked.contains(key) && behind.contains(key)) {
             self.0.entry(*key).or_insert((*end, now_ms));
         }
+    }
+
+    pub(super) fn contains(&self, key: PartitionKey) -> bool {
+        self.0.contains_key(&key)
     }
 
     /// The backed-up end of a partition that is to be waived.
@@ -56,7 +60,7 @@ mod tests {
         ] {
             let marked = is_marked.then_some(key).into_iter().collect();
             damaged.observe(&[(key, end)].into(), &marked, &[key].into(), now_ms);
-            assert_eq!(damaged.waived_end(key, now_ms, 1), expected, "{now_ms}");
+            assert_eq!(damaged.waived_end(key, now_ms, 5), expected, "{now_ms}");
         }
     }
 
@@ -74,7 +78,7 @@ mod tests {
         ] {
             let ends = Offsets::from_iter(end.map(|end| (key, end)));
             damaged.observe(&ends, &[key].into(), &is_behind.then_some(key).into_iter().collect(), now_ms);
-            assert_eq!(damaged.waived_end(key, now_ms, 1), expected, "{now_ms}");
+            assert_eq!(damaged.waived_end(key, now_ms, 5), expected, "{now_ms}");
         }
     }
 }

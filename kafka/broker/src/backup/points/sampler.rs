@@ -242,7 +242,8 @@ impl Sampler {
                         // Only new checkpoints can waive it.
                         Some(_) if awaited.has_offline(cx.image, &self.calls) => Stage::Idle { due_ms },
                         Some(key) => {
-                            self.note_delay(format!("{} is still being uploaded", partition_name(cx.image, key)));
+                            let why = if self.damaged.contains(key) { "damaged" } else { "still being uploaded" };
+                            self.note_delay(format!("{} is {why}", partition_name(cx.image, key)));
                             Stage::Upload { awaited, due_ms }
                         }
                     }

@@ -148,7 +148,7 @@ impl Timeline {
         let (bounds, entries) = (self.bounds, self.entries.entry(progress.writer).or_default());
         let begins_later = progress.writer.leader_epoch > bounds.leader_epoch || written_ms > bounds.written_ms;
         let entry = Entry { progress, written_ms, is_later: entries.first().map_or(begins_later, |it| it.is_later) };
-        if bounds.includes(&entry) {
+        if bounds.includes(&entry, at_ms) {
             entries.clear();
         } else if let Some(last) = entries.last() {
             let (old, new) = (&last.progress, &entry.progress);
@@ -161,7 +161,7 @@ impl Timeline {
 
     fn follow(&self, at_ms: i64, pool: &Pool) -> View {
         let (bounds, entries) = (self.bounds, Vec::from_iter(self.entries.values().flatten()));
-        let base = entries.iter().rposition(|entry| bounds.includes(entry)).unwrap_or(0);
+        let base = entries.iter().rposition(|entry| bounds.includes(entry, at_ms)).unwrap_or(0);
         let at_point = Moment { first_epoch: -1, leader_epoch: bounds.leader_epoch, time_ms: at_ms };
 
         let mut view = View::empty(bounds.log_start.unwrap_or(0));
@@ -196,16 +196,17 @@ impl Timeline {
 impl Entry {
     /// Whether later entries of its writer have only records after the time.
     fn is_far_enough(&self, bounds: Bounds, at_ms: i64) -> bool {
-        !bounds.includes(self) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
+        !bounds.includes(self, at_ms) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
     }
 }
 
 impl Bounds {
-    /// Whether the restore point is at or beyond this state of the log.
-    fn includes(self, Entry { progress, is_later, .. }: &Entry) -> bool {
+    /// Whether the restore point is at or beyond this state of the log. If it has no log start offset, because the partition had
+    /// no leader, only the time shows whether a deletion was later.
+    fn includes(self, Entry { progress, written_ms, is_later }: &Entry, at_ms: i64) -> bool {
         !is_later
             && progress.end() <= self.high_watermark
-            && self.log_start.is_none_or(|start| progress.log_start <= start)
+            && self.log_start.map_or(*written_ms <= at_ms, |start| progress.log_start <= start)
     }
 }
 

@@ -116,6 +116,17 @@ fn the_log_ends_at_the_time_but_never_below_the_checkpoint() {
 }
 
 #[test]
+fn a_point_without_a_log_start_offset_does_not_follow_a_later_deletion() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [6]);
+    rig.take_point(10, 1, -1..6, None);
+    leader.sequence = 200;
+    leader.progress.cover(4, 0);
+    leader.write(&rig, [6]);
+    assert_eq!(rig.restore_at(100), batches(0..6, 1));
+}
+
+#[test]
 fn each_side_of_an_unclean_election_has_its_own_records() {
     let (rig, mut first) = (Rig::new(), Leader::new(1));
     first.cut(&rig, 0..6);

@@ -8,6 +8,7 @@ use crate::clients::router::Router;
 use crate::clients::{consumer, operator};
 use crate::faults::disasters::{blackout, placed_batches};
 use crate::faults::unlinking::files_of;
+use crate::plan::Feature;
 use crate::scene::Scene;
 use broker::PartitionKey;
 use broker::metadata::{MetadataImage, PartitionImage};
@@ -128,9 +129,20 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
     elect_unclean(me, key).await?;
     let Some(id) = absent else { return Ok(()) };
 
-    // All replicas must serve the same records, and the one that was given up must stay on some disk.
+    // The bucket may have repaired the batch, or have it instead of the disks.
+    let is_kept = me.scene.plan.has(Feature::Tiered) && !has_given_up(&me.scene, key, offset)?;
     restart(me, &[id]).await?;
-    await_set_aside(me, id, key, offset).await
+    // All replicas must serve the same records, and the one that was given up must stay on some disk.
+    if is_kept { Ok(()) } else { await_set_aside(me, id, key, offset).await }
+}
+
+/// Whether the leader's local log should have a batch at `offset`, and has none.
+fn has_given_up(scene: &Scene, key: PartitionKey, offset: i64) -> Checked<bool> {
+    let leader = scene.ids().into_iter().find(|id| scene.replica(*id, key).is_some_and(|it| it.leads));
+    let Some(id) = leader.filter(|id| scene.node(*id).local_start(key).is_some_and(|start| start <= offset)) else {
+        return Ok(false);
+    };
+    Ok(find_batches(scene, id, key, |batch| batch.base_offset() == offset && batch.record_count() > 0)?.is_empty())
 }
 
 /// Waits until node `id` has the batch at `offset` only in a stray directory.

@@ -106,9 +106,11 @@ async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Chec
     let result = &answer.read().topics[0].partitions[0];
 
     me.scene.inspect(key)?;
+    // The truth does not follow the log start offsets of a new history.
+    let start = me.scene.replica(to, key).map_or(0, |replica| replica.offsets.start);
     let is_kept = {
         let log = me.scene.log(key);
-        offset >= log.start && !log.is_in_doubt() && !log.was_weak && log.given_up.is_empty()
+        offset >= log.start.max(start) && !log.is_in_doubt() && !log.was_weak && log.given_up.is_empty()
     };
     let is_right = result.leader_epoch == leader_epoch && ends.contains(&result.end_offset);
     ensure!(

@@ -8,9 +8,11 @@ import threading
 import needs
 import pytest
 import servers
+import tiered
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import Consumer, KafkaException
 from ours import Running, command, ours, wait_for
+from restores import Restore, await_backup, backup_settings, nodes
 from transactors import begin, initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
@@ -107,10 +109,10 @@ def wait_until_safe_to_stop(cluster, node):
 
 
 @contextlib.contextmanager
-def under_load(folder, links, release):
+def under_load(folder, links, release, settings=None):
     """Yields three nodes of a release, and a function that waits for every client to progress. In the end, no record may be lost or
     duplicated."""
-    settings = {**SETTINGS, **(over_quic(folder) if links == "quic" else {})}
+    settings = {**SETTINGS, **(over_quic(folder) if links == "quic" else {}), **(settings or {})}
     with Cluster([VersionedNode(folder, n, release=release) for n in (1, 2, 3)], settings) as cluster:
         cluster.start()
         for topic in ("in", "out"):
@@ -168,6 +170,47 @@ def test_upgrade_from_0_4_roll_back_and_upgrade_again_under_load(tmp_path):
         for node in reversed(cluster.nodes):
             replace(cluster, all_go_on, node, new())
         assert cluster.read("new") == {0: [b"written by the old version"]}
+
+
+def test_the_bucket_and_the_backup_of_0_4_stay_whole_through_an_upgrade_and_a_rollback(tmp_path, directory_bucket):
+    settings, written = backup_settings(directory_bucket), []
+    restore = Restore(tmp_path, settings)
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+
+    with under_load(tmp_path / "old", "tcp", "0.4", settings) as (cluster, clients_go_on):
+        cluster.create("history", 1, config=tiered.TIERED)
+
+        def all_go_on():
+            """Each mix of releases uploads, serves what the earlier ones have uploaded, and takes a restore point."""
+            clients_go_on()
+            numbers = range(len(written), len(written) + tiered.SEGMENT_RECORDS + 1)
+            tiered.write(cluster.client, "history", numbers)
+            written.extend(numbers)
+            wait_for(lambda: (tiered.offset(cluster.leader("history").address, "history", tiered.EARLIEST_LOCAL) or 0) > numbers.start)
+            assert tiered.read(cluster.client, "history", len(written)) == written
+            await_backup(restore)
+
+        all_go_on()
+        for node in cluster.nodes:
+            replace(cluster, all_go_on, node, new())
+        roll_back(cluster, all_go_on, "0.4")
+        for node in cluster.nodes:
+            replace(cluster, all_go_on, node, new())
+        wait_for(lambda: "was upgraded" in features(cluster, "upgrade", "--feature", "ringlog.version=3", code=None))
+        all_go_on()
+        wait_for(lambda: ours("cluster", "status", "-b", cluster[1].address, code=None).code == 0)
+
+        fed, copied = cluster.read("in"), cluster.read("out")
+        await_backup(restore)
+
+    with nodes(tmp_path / "new", settings, 2) as restored:
+        assert "The cut is consistent" in restore("-b", restored.address)
+        assert tiered.read(restored.client, "history", len(written)) == written
+        inputs, outputs = restored.read("in"), restored.read("out")
+        for index in range(3):
+            assert inputs[index][:len(fed[index])] == fed[index] and outputs[index][:len(copied[index])] == copied[index]
+            assert outputs[index] == inputs[index][:len(outputs[index])]
 
 
 @pytest.mark.parametrize("links", ["tcp", "quic"])

@@ -81,6 +81,36 @@ def test_a_cluster_comes_back_as_it_was_before_its_records_were_deleted_in_every
         assert describe_configs(client(new), "topic", "history")["retention.ms"] == "-1"
 
 
+@pytest.mark.parametrize("deletion", ["records", "topic"])
+def test_a_deletion_waits_until_the_backup_has_the_records(tmp_path, settings, restore, deletion):
+    with Watched(settings | {"remote.log.backup.interval.ms": 600_000}, data=tmp_path / "node") as node:
+        assert not any(code for _, code, _ in raw.create(node.address, [("orders", 1, 1, [])]))
+        produce(node.address, "orders", [b"backed up"])
+        wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
+        produce(node.address, "orders", [b"only on disk"])
+        at = moment()
+        if deletion == "records":
+            delete_records(client(node), "orders", 0, 2)
+            assert tiered.offset(node.address, "orders", tiered.EARLIEST) == 2
+        else:
+            delete_topic(client(node), "orders")
+
+        ours("backup", "-b", node.address)
+        restore("-b", node.address, "--at", at, "--topic", "orders", "--as", "copy")
+        assert values(node, "copy") == [b"backed up", b"only on disk"]
+
+
+def test_a_deletion_does_not_wait_long_for_a_bucket_that_is_down(tmp_path, settings, directory_bucket):
+    with Watched(settings, data=tmp_path / "node") as node:
+        assert not any(code for _, code, _ in raw.create(node.address, [("cut", 1, 1, []), ("deleted", 1, 1, [])]))
+        wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
+        directory_bucket.path.rename(tmp_path / "away")
+        produce(node.address, "cut", [b"only on disk"])
+        delete_records(client(node), "cut", 0, 1)
+        delete_topic(client(node), "deleted")
+        assert "cut-0: deleting the records 0 to 0, which the backup still lacks" in node.said()
+
+
 def test_a_transaction_that_has_reached_only_one_partition_by_that_time_is_aborted_in_a_single_topic(tmp_path, settings, restore):
     with Watched(settings, data=tmp_path / "node") as node:
         assert not any(code for _, code, _ in raw.create(node.address, [("near", 1, 1, []), ("far", 1, 1, [])]))

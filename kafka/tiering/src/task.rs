@@ -53,6 +53,13 @@ pub enum Task {
         /// The objects that were retired up to this time are deleted.
         window_start_ms: i64,
     },
+    /// Only the deletions of [`Task::RetireJournal`], which read no object. Returns [`Reply::Retired`].
+    ExpireJournal {
+        /// Where the journal is.
+        directory: Arc<str>,
+        /// The objects that were retired up to this time are deleted.
+        window_start_ms: i64,
+    },
 }
 
 /// The result of a successful [`Task`].

@@ -127,6 +127,12 @@ impl Plan {
         self.features.contains(&feature)
     }
 
+    /// Whether a node, a link or the bucket may fail or be slow.
+    pub(crate) fn has_faults(&self) -> bool {
+        use Feature::*;
+        self.features.iter().any(|it| *it >= Kill || [FlakyBucket, BucketOutage, DiskDamage, Hands].contains(it))
+    }
+
     /// Whether a wall clock may jump or drift.
     pub(crate) fn has_clock_faults(&self) -> bool {
         [Feature::Clocks, Feature::ClockJumps, Feature::ClockDrift, Feature::WrongClock].iter().any(|it| self.has(*it))

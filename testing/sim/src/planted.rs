@@ -167,6 +167,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("share: never redeliver a released record", &[ShareGroups, Elections, PowerCut]),
         ("share: acquire a locked record again", &[ShareGroups, Elections, PowerCut]),
         ("share: confirm an accept without storing it", &[ShareGroups, Elections, PowerCut]),
+        ("tiering: DeleteRecords overtakes the backup", &[Tiered, Backup, DeleteRecords]),
         ("tiering: count uploaded segments twice", &[Tiered, Retention]),
         ("tiering: delete before the manifest write", &[Tiered, Retention, DeleteRecords]),
         ("tiering: forget the epochs below the local start", &[Tiered, Elections, Reassignments]),
@@ -246,7 +247,10 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (tiering::trim_waits_for_in_sync_followers, &["tiering: trim before the log start offset is replicated"]),
     (tiering::deposed_leader_leaves_the_manifest_alone, &["tiering: ignore a higher epoch"]),
     (histories::rollback_leaves_the_bucket_alone, &["tiering: take over another history"]),
-    (histories::losses_stay_restorable, &["tiering: the backup follows a loss"]),
+    (
+        histories::losses_stay_restorable,
+        &["tiering: the backup follows a loss", "tiering: DeleteRecords overtakes the backup"],
+    ),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
 ];

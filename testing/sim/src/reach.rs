@@ -66,6 +66,7 @@ pub const MARKS: &[&str] = &[
     "coordinator: a transaction timed out",
     "access: an ACL was deleted",
     "access: a request arrived on an expired SASL session",
+    "tiering: DeleteRecords waited for the backup",
     "tiering: a call timed out",
     "tiering: a cluster found another history",
     "tiering: a corrupt read was repeated",

@@ -77,7 +77,7 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         let result = &match result {
             Ok(Reply::Retired { stream_count, has_retired }) => {
                 if has_retired {
-                    self.stream.require_collection();
+                    self.stream.require_expiry();
                 }
                 Ok(Response::Collected { stream_count })
             }
@@ -125,13 +125,16 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
                 let memory = self.uploads.charge_memory(object.batches.len());
                 (JournalRequest::Write(cluster_id, object), StreamCall::Write { _memory: memory })
             }
-            Action::Collect => {
+            Action::Collect | Action::Expire => {
                 // A restart can postpone an extent by one period.
                 let overdue_ms = 2 * extent_age_ms(self.bucket.settings.backup_interval_ms);
                 let overdue_before_ms = now.wall_ms.saturating_sub(overdue_ms);
                 if let Some(window_start_ms) = self.bucket.window_start_ms {
                     let (directory, now_ms) = (cluster_id, self.bucket.removal_time_ms(now.wall_ms));
-                    let task = Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms };
+                    let task = match action {
+                        Action::Expire => Task::ExpireJournal { directory, window_start_ms },
+                        _ => Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms },
+                    };
                     return self.bucket.send_task(task, RemoteCall::Backup(StreamCall::Collect), self.replicas.now_ms);
                 }
                 (JournalRequest::Collect { cluster_id, overdue_before_ms }, StreamCall::Collect)

@@ -26,14 +26,18 @@ impl<S: Storage> Partitions<S> {
             return self.respond(reply_to, PartitionResponse::DeleteRecords(Err(code)));
         }
 
+        // Kafka Streams repeats its purges, so they neither hurry the backup nor wait for it. The rest follows by itself.
+        let is_urgent = !is_repartition(&partition.name);
         let offset = self.with_regions(|regions| regions.hold_back_deletion(key, offset));
+        let released = self.with_tiering(|tiering| tiering.hold_back_deletion(key, offset, is_urgent));
+        let offset = if is_urgent { offset } else { released };
         if let Some(partition) = self.table.get_mut(&key) {
             // Retention raises a tiered log's start offset before the new one is durable. The response must not report
             // an older one.
             let visible_start = partition.tiered().map_or(offset, |_| partition.offsets.log_start_before_loss());
             partition.purgatory.await_low_watermark(offset.max(visible_start), reply_to);
         }
-        self.advance_log_start(key, offset.0);
+        self.advance_log_start(key, released.0);
     }
 
     /// See [`Replicas::advance_log_start`].
@@ -99,5 +103,25 @@ impl<S: Storage> Replicas<'_, S> {
             self.mark_follower_changed(key);
         }
         self.maybe_advance_high_watermark(key);
+    }
+}
+
+/// Kafka Streams deletes the records of these topics as soon as it has consumed them. Foreign-key joins have their own topic names.
+pub(super) fn is_repartition(topic: &str) -> bool {
+    let is_join =
+        ["-subscription-registration-", "-subscription-response-"].map(|it| topic.to_lowercase().contains(it));
+    topic.ends_with("-repartition") || (topic.ends_with("-topic") && is_join.contains(&true))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_topics_that_streams_purges_are_held() {
+        let held =
+            ["a-repartition", "a-j-subscription-response-topic", "a-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-06-topic"];
+        assert!(held.into_iter().all(is_repartition));
+        assert!(!["orders", "a-topic", "a-changelog"].into_iter().any(is_repartition));
     }
 }

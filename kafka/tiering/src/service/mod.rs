@@ -171,6 +171,10 @@ impl Service {
                 let outcome = inner.write_backup(&directory, writer, operation, Some(window)).await?;
                 Ok(Reply::Response(Response::RestorePoint(outcome)))
             }),
+            Task::ExpireJournal { directory, window_start_ms } => Box::pin(async move {
+                let (streams, has_retired) = inner.expire_journal(&directory, window_start_ms).await?;
+                Ok(Reply::Retired { stream_count: streams.len(), has_retired })
+            }),
             Task::RetireJournal { directory, overdue_before_ms, now_ms, window_start_ms } => {
                 Box::pin(
                     async move { inner.retire_journal(&directory, overdue_before_ms, now_ms, window_start_ms).await },

@@ -50,6 +50,23 @@ impl Inner {
         Ok(WholeJournal { streams, markers })
     }
 
+    /// Deletes the retired objects that the window has passed. Returns those that are not retired, and whether others remain.
+    pub(super) async fn expire_journal(
+        &self,
+        directory: &str,
+        window_start_ms: i64,
+    ) -> Result<(Streams, bool), Failure> {
+        let journal = self.list_whole_journal(directory).await?;
+        let is_expired = |retired_ms: i64| retired_ms <= window_start_ms;
+        let objects = journal.streams.values().flatten().filter(|object| object.retired_ms.is_some_and(is_expired));
+        self.calls.delete(&Vec::from_iter(objects.map(|object| object.key.clone()))).await?;
+        let (expired, kept): (Vec<_>, Vec<_>) = journal.markers.iter().partition(|it| is_expired(it.retired_ms));
+        self.calls.delete(&Vec::from_iter(expired.iter().map(|marker| marker.key(directory)))).await?;
+
+        let has_retired = !kept.is_empty();
+        Ok((journal.into_live(), has_retired))
+    }
+
     /// Any number of shards may do this at once.
     pub(super) async fn retire_journal(
         &self,
@@ -58,14 +75,7 @@ impl Inner {
         now_ms: i64,
         window_start_ms: i64,
     ) -> Result<Reply, Failure> {
-        let journal = self.list_whole_journal(directory).await?;
-        let is_expired = |retired_ms: i64| retired_ms <= window_start_ms;
-        let objects = journal.streams.values().flatten().filter(|object| object.retired_ms.is_some_and(is_expired));
-        self.calls.delete(&Vec::from_iter(objects.map(|object| object.key.clone()))).await?;
-        let (expired, kept): (Vec<_>, Vec<_>) = journal.markers.iter().partition(|it| is_expired(it.retired_ms));
-        self.calls.delete(&Vec::from_iter(expired.iter().map(|marker| marker.key(directory)))).await?;
-
-        let (mut has_retired, streams) = (!kept.is_empty(), journal.into_live());
+        let (streams, mut has_retired) = self.expire_journal(directory, window_start_ms).await?;
         for (stream, unneeded) in self.find_unneeded(&streams, overdue_before_ms).await? {
             for marker in markers_for(stream, &unneeded, now_ms) {
                 self.calls.put(&marker.key(directory), Bytes::from_static(b"retired")).await?;

@@ -393,19 +393,23 @@ impl Log {
     }
 
     /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted away.
-    pub(crate) fn check_restored(&self, offsets: &Range<i64>, batches: &[u8]) -> Checked {
+    /// The restore has reported the `gaps` as deleted before their upload.
+    pub(crate) fn check_restored(&self, offsets: &Range<i64>, gaps: &[Range<i64>], batches: &[u8]) -> Checked {
         let (name, start) = (&self.name, offsets.start);
         if self.may_have_lost_records() {
             return Ok(());
         }
         ensure!(start <= self.deletable, "restore short: {name} starts at {start}, above {}", self.deletable);
+        let kept = gaps.iter().find(|gap| gap.end > self.deletable);
+        ensure!(kept.is_none(), "restore short: {name} lacks {kept:?}, above {}", self.deletable);
 
         let restored = self.restored_ids(batches)?;
         for (&base, stored) in self.stored.range(..offsets.end) {
             for offset in base.max(start)..stored.end.min(offsets.end) {
                 let (found, wanted) = (restored.get(&offset).copied(), (stored.batch, (offset - base) as u32));
+                let may_be_gone = self.compacts || gaps.iter().any(|gap| gap.contains(&offset));
                 ensure!(
-                    found == Some(wanted) || (found.is_none() && self.compacts),
+                    found == Some(wanted) || (found.is_none() && may_be_gone),
                     "restore diverged: {name} has {found:?} at offset {offset}, instead of {wanted:?}"
                 );
             }

@@ -197,7 +197,10 @@ impl Restore {
         }
 
         for (key, log) in self.logs.iter().filter(|(key, log)| log.is_plain() && scene.exists(**key)) {
-            scene.log(*key).check_restored(&log.offsets, &log.batches)?;
+            let (truth, gaps) = (scene.log(*key), log.gaps());
+            truth.check_restored(&log.offsets, gaps, &log.batches)?;
+            // A deletion waits for the backup, but only for a limited time.
+            ensure!(gaps.is_empty() || scene.plan.has_faults(), "past lost: {} lacks {gaps:?}", truth.name);
         }
         // A restore that cannot keep transactions whole says so.
         if self.is_consistent() { self.check_transactions(scene) } else { Ok(()) }
@@ -295,6 +298,11 @@ impl RestoredLog {
                 }
             }
         }
+    }
+
+    /// The offsets that were deleted before they reached the bucket.
+    fn gaps(&self) -> &[Range<i64>] {
+        self.past.as_ref().map_or(&[], |past| &past.deleted)
     }
 
     /// Whether producers without transactions have written it.

@@ -89,7 +89,13 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
     }
     let written_ms = me.scene.world.wall_ms();
     let is_later = |it: &Restore| if it.taken_ms() > written_ms { Ok(()) } else { Err("no restore point".into()) };
-    let at_ms = await_restore(me, &me.scene.image(), |it| Ok(is_later(it))).await?.taken_ms();
+    let mut at_ms = await_restore(me, &me.scene.image(), |it| Ok(is_later(it))).await?.taken_ms();
+    if matches!(loss, Loss::DeleteRecords | Loss::TopicDeletion) {
+        // These requests wait for the backup, so it need not have the records yet.
+        written.extend(write(me, FIRST, 2..4).await?);
+        at_ms = me.scene.world.wall_ms();
+        me.sleep(2).await;
+    }
 
     let end = written.len() as i64;
     permit_loss(&me.scene);
@@ -154,6 +160,12 @@ mod tests {
     #[test]
     fn a_clone_leaves_the_bucket_alone() {
         run_with_copy(async |me, copy| copy.run_clone(me).await).unwrap();
+    }
+
+    #[test]
+    fn a_restore_has_what_was_acknowledged_just_before_a_deletion() {
+        run_loss(Loss::DeleteRecords, SEED).unwrap();
+        run_loss(Loss::TopicDeletion, SEED).unwrap();
     }
 
     #[test]

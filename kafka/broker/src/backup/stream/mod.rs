@@ -49,7 +49,7 @@ const FIRST_COLLECTION_INTERVALS: u64 = 240;
 const HOLD_INTERVALS: u64 = 10;
 const HOLD_MS_MIN: u64 = 60_000;
 
-/// The interval between objects while a restore point is requested, or the node is stopping.
+/// The interval between objects while a request or a stop waits for the stream.
 const URGENT_INTERVAL_MS: u64 = 250;
 
 /// See the module comment. Times are monotonic milliseconds.
@@ -65,6 +65,8 @@ pub(crate) struct BackupStream {
     /// Some partition may have something to write in the next interval.
     is_awake: bool,
     next_interval_ms: u64,
+    /// When the last interval began.
+    last_interval_ms: u64,
     /// The partitions that have not reached their targets. Each read moves one to the back.
     backlog: VecDeque<PartitionKey>,
     /// The next interval writes an object even without changes.
@@ -74,6 +76,8 @@ pub(crate) struct BackupStream {
     urgency: Urgency,
     /// The node is stopping.
     is_ending: bool,
+    /// A DeleteRecords request is waiting.
+    is_awaited: bool,
 }
 
 /// The stream's identity in the bucket, and how far it has got.
@@ -86,6 +90,8 @@ struct Cursor {
     /// The stream has written since its last garbage collection. Only then is another due, so an idle cluster makes no
     /// request.
     has_written: bool,
+    /// The last one has left retired objects. Their deletion needs only a listing.
+    has_retired: bool,
 }
 
 #[derive(Debug, Default)]
@@ -118,6 +124,8 @@ pub(crate) enum Action {
     Write(NewObject),
     /// Then call [`BackupStream::handle_result`].
     Collect,
+    /// As `Collect`, when nothing was written since the last one.
+    Expire,
 }
 
 /// The settings that the stream depends on.
@@ -189,9 +197,17 @@ impl BackupStream {
         (self.is_ending, self.next_interval_ms) = (true, 0);
     }
 
-    /// Whether a request for a restore point or a stop is waiting for the stream.
+    /// Says whether a DeleteRecords request is waiting for the stream.
+    pub(crate) fn set_awaited(&mut self, is_awaited: bool) {
+        self.is_awaited = is_awaited;
+        if is_awaited {
+            self.next_interval_ms = self.next_interval_ms.min(self.last_interval_ms + URGENT_INTERVAL_MS);
+        }
+    }
+
+    /// Whether a request or a stop is waiting for the stream.
     pub(crate) fn is_urgent(&self, now_ms: u64) -> bool {
-        self.is_ending || self.urgency.is_urgent(now_ms)
+        self.is_ending || self.is_awaited || self.urgency.is_urgent(now_ms)
     }
 
     /// The backup is off. What is in flight completes, and nothing follows it.
@@ -199,7 +215,7 @@ impl BackupStream {
         self.tracks.clear();
         self.retired.clear();
         if let Some(stream) = &mut self.cursor {
-            stream.has_written = false;
+            (stream.has_written, stream.has_retired) = (false, false);
         }
     }
 
@@ -232,9 +248,9 @@ impl BackupStream {
     }
 
     /// Retired objects await their deletion, so another collection is due even if nothing is written.
-    pub(crate) fn require_collection(&mut self) {
+    pub(crate) fn require_expiry(&mut self) {
         if let Some(stream) = &mut self.cursor {
-            stream.has_written |= !self.tracks.is_empty();
+            stream.has_retired = !self.tracks.is_empty();
         }
     }
 
@@ -261,7 +277,7 @@ impl BackupStream {
     }
 
     fn collection_ms(&self) -> u64 {
-        let stream = self.cursor.as_ref().filter(|stream| stream.has_written);
+        let stream = self.cursor.as_ref().filter(|stream| stream.has_written || stream.has_retired);
         stream.and_then(|stream| stream.next_collection_ms).unwrap_or(u64::MAX)
     }
 
@@ -269,15 +285,16 @@ impl BackupStream {
         if self.collection_ms() <= now.mono_ms
             && let Some(stream) = &mut self.cursor
         {
-            (stream.next_collection_ms, stream.has_written) = (None, false);
-            return Some(Action::Collect);
+            (stream.next_collection_ms, stream.has_retired) = (None, false);
+            return Some(if std::mem::take(&mut stream.has_written) { Action::Collect } else { Action::Expire });
         }
 
         if matches!(self.phase, Phase::Idle) {
             if self.is_awake && now.mono_ms >= self.next_interval_ms {
                 let urgent_ms = if self.is_urgent(now.mono_ms) { URGENT_INTERVAL_MS } else { u64::MAX };
                 let interval_ms = limits.write_interval_ms.min(urgent_ms);
-                (self.is_awake, self.next_interval_ms) = (false, now.mono_ms + interval_ms);
+                (self.last_interval_ms, self.next_interval_ms) = (now.mono_ms, now.mono_ms + interval_ms);
+                self.is_awake = false;
                 if self.place_first_leaders() {
                     self.phase = Phase::Surveying;
                     return Some(Action::Survey);
@@ -329,8 +346,13 @@ impl BackupStream {
         assert!(matches!(self.phase, Phase::Surveying), "one survey is in flight at a time");
         if let Some((id, newest)) = survey {
             let first_collection_ms = now_ms + id.random % (FIRST_COLLECTION_INTERVALS * limits.interval_ms);
-            let new =
-                Cursor { id, next_sequence: 0, next_collection_ms: Some(first_collection_ms), has_written: false };
+            let new = Cursor {
+                id,
+                next_sequence: 0,
+                next_collection_ms: Some(first_collection_ms),
+                has_written: false,
+                has_retired: false,
+            };
             let stream = self.cursor.get_or_insert(new).id;
 
             for (key, track) in self.tracks.iter_mut().filter(|(_, track)| track.awaits_placement()) {

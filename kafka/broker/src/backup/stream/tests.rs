@@ -66,8 +66,8 @@ impl Rig {
                 }
                 Some(Action::Read(read)) => self.read(&read),
                 Some(Action::Write(object)) => requests.push(self.write(object)),
-                Some(Action::Collect) => {
-                    requests.push("collect".to_owned());
+                Some(action @ (Action::Collect | Action::Expire)) => {
+                    requests.push(format!("{action:?}").to_lowercase());
                     self.stream.handle_collected(Some(2), self.now_ms, limits);
                 }
             }
@@ -151,6 +151,10 @@ fn a_shard_writes_one_object_per_interval_and_none_while_it_is_idle() {
     assert_eq!((rig.interval(), rig.last_footer[0].runs.len()), ("[]".to_owned(), 0));
     assert_eq!(String::from_iter((0..1000).map(|_| rig.interval())), "collect");
     assert_eq!(rig.stream.next_deadline(), u64::MAX);
+
+    // Retired objects need no second search, which would read manifests.
+    rig.stream.require_expiry();
+    assert_eq!(String::from_iter((0..1000).map(|_| rig.interval())), "expire");
 }
 
 #[test]

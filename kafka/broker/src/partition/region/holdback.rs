@@ -11,6 +11,7 @@ use crate::io::Offset;
 use crate::metadata::shadow::{SHADOW_TRANSACTIONS, SOURCE_YIELDS, is_shadow_name};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::partition::PartitionKey;
+use crate::partition::delete_records::is_repartition;
 use crate::partition::replica::Partition;
 use crate::store::Storage;
 use protocol::region::SET_ASIDE_MS;
@@ -195,24 +196,9 @@ impl<C> Partition<C> {
     }
 }
 
-/// Kafka Streams deletes the records of these topics as soon as it has consumed them. Foreign-key joins have their own topic names.
-fn is_repartition(topic: &str) -> bool {
-    let is_join =
-        ["-subscription-registration-", "-subscription-response-"].map(|it| topic.to_lowercase().contains(it));
-    topic.ends_with("-repartition") || (topic.ends_with("-topic") && is_join.contains(&true))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_the_topics_that_streams_purges_are_held() {
-        let held =
-            ["a-repartition", "a-j-subscription-response-topic", "a-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-06-topic"];
-        assert!(held.into_iter().all(is_repartition));
-        assert!(!["orders", "a-topic", "a-changelog"].into_iter().any(is_repartition));
-    }
 
     #[test]
     fn an_offset_is_released_by_the_second_baseline_after_it() {

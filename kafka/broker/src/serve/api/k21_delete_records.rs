@@ -5,7 +5,7 @@
 //! INVALID_TOPIC_EXCEPTION. A topic with only `cleanup.policy=compact`, or in a follower region, is POLICY_VIOLATION.
 //!
 //! KIPs: 107. Deviations: the response waits until the new log start offset is durable on the ISR. Kafka waits for all
-//! live replicas, but not for a flush.
+//! live replicas, but not for a flush. With a backup, the deletion first waits up to five seconds until that has the records.
 
 use crate::metadata::TopicImage;
 use crate::partition::request::{PartitionRequest, PartitionResponse};

@@ -86,12 +86,15 @@ impl Timeline {
 
             let offsets = &log.offsets;
             ensure!(
-                offsets.start <= wanted.start && wanted.end <= offsets.end,
-                "past lost: {} had the offsets {wanted:?}, and gets {offsets:?}",
-                truth.name
+                offsets.start <= wanted.start
+                    && wanted.end <= offsets.end
+                    && log.gaps().iter().all(|gap| gap.end <= wanted.start || wanted.end <= gap.start),
+                "past lost: {} had the offsets {wanted:?}, and gets {offsets:?} without {:?}",
+                truth.name,
+                log.gaps()
             );
             if log.is_plain() {
-                truth.check_restored(offsets, &log.batches)?;
+                truth.check_restored(offsets, log.gaps(), &log.batches)?;
                 truth.check_restored_values(&wanted, &log.batches)?;
             }
         }

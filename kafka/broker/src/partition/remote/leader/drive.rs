@@ -274,7 +274,7 @@ impl<S: Storage> Tiering<'_, S> {
         self.bucket.window_start_ms.filter(|_| !marks::planted!("tiering: the backup follows a loss"))
     }
 
-    fn backup_hold(&self, key: PartitionKey) -> Option<i64> {
+    pub(super) fn backup_hold(&self, key: PartitionKey) -> Option<i64> {
         self.backup.retention_hold(key, self.replicas.now_ms, self.bucket.settings.backup_interval_ms)
     }
 

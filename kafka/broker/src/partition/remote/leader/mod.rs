@@ -7,6 +7,7 @@
 //! | `machine`, `session`, `extent` | The state of one leader, of its writes to the manifest, and of one extent |
 //! | `backlog` | Whether a partition's uploads keep up |
 //! | `scheduler` | The shard's timers, memory budget, copy quota and backoff |
+//! | `deletions` | DeleteRecords requests that wait for the backup |
 //! | `reupload` | Replacing what the audit has found missing or corrupt |
 //! | `drive`, `results` | Carrying the decisions out, and passing results back |
 //!
@@ -16,6 +17,7 @@
 
 mod backlog;
 mod backup;
+mod deletions;
 mod drive;
 mod extent;
 mod machine;
@@ -40,13 +42,14 @@ use crate::partition::table::{PartitionTable, Subscriber};
 use crate::quota::Kind;
 use crate::store::Storage;
 use backlog::Backlog;
+use deletions::HeldDeletion;
 use machine::TieringLeader;
 use scheduler::Scheduler;
 use std::collections::BTreeMap;
 
 /// How often a leader looks at a partition that changes, or that waits for its followers, in milliseconds.
 const RECHECK_MS: u64 = 500;
-/// The same while a restore point is requested, or the node is stopping.
+/// The same while a request or a stop waits for the backup.
 const URGENT_RECHECK_MS: u64 = 100;
 
 /// The limit on the timers, and on the queued partitions, that one tick handles. Client requests are served between
@@ -67,6 +70,8 @@ pub(in crate::partition) struct TieringLeaders {
     sizes: TierSizes,
     /// The partitions whose next segment has transactions that may yet be revoked, and since when, in monotonic milliseconds.
     held_since_ms: BTreeMap<PartitionKey, u64>,
+    /// They outlive a [`Term`], as their requests do.
+    held_deletions: BTreeMap<PartitionKey, HeldDeletion>,
 }
 
 #[derive(Debug)]
@@ -109,10 +114,10 @@ impl TieringLeaders {
     /// When [`Tiering::drive_leaders`] is due, in monotonic milliseconds.
     #[inline]
     pub(super) fn next_deadline<C>(&self, bucket: &BucketLink, table: &PartitionTable<C>) -> u64 {
-        if bucket.replicas.is_empty() {
+        if bucket.replicas.is_empty() && self.held_deletions.is_empty() {
             return u64::MAX;
         }
-        let has_changes = !table.changed(Subscriber::TieringLeaders).is_empty();
+        let has_changes = !table.changed(Subscriber::TieringLeaders).is_empty() || !self.held_deletions.is_empty();
         let recheck_ms = if has_changes { self.next_recheck_ms } else { u64::MAX };
         self.scheduler.next_deadline(bucket.limits.upload_bytes).min(recheck_ms)
     }
@@ -236,6 +241,7 @@ impl<S: Storage> Tiering<'_, S> {
         if now.mono_ms >= self.state.leaders.next_recheck_ms {
             let pause_ms = if self.backup.is_urgent(now.mono_ms) { URGENT_RECHECK_MS } else { RECHECK_MS };
             self.state.leaders.next_recheck_ms = now.mono_ms + pause_ms;
+            self.release_deletions();
             while let Some(key) = self.replicas.table.pop_changed(Subscriber::TieringLeaders) {
                 self.wake_leader(key);
             }

@@ -33,3 +33,26 @@ pub fn is_forced(first: &BatchView<'_>) -> bool {
     i64::from(first.record_count()) == FORCED_RECORDS
         && Controls::read(first).is_ok_and(|it| it.kraft_version.is_some() && it.voters.is_some())
 }
+
+/// Whether only calls of [`force_voters`] have changed `state` since one of them began `epoch`. A repeated call saves a higher epoch
+/// before it appends anything.
+pub fn is_forced_state(state: &QuorumState, epoch: i32) -> bool {
+    let is_repeated = state.leader_id.is_none()
+        && state.voted.is_none()
+        && state.epoch.abs_diff(epoch).is_multiple_of(EPOCH_GAP.unsigned_abs());
+    state.epoch == epoch || (state.epoch > epoch && is_repeated)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_repetition_is_told_from_an_election() {
+        for (epoch, leader_id, expected) in
+            [(1006, None, true), (2006, None, true), (3006, None, true), (1007, None, false), (2006, Some(1), false)]
+        {
+            assert_eq!(is_forced_state(&QuorumState { epoch, leader_id, voted: None }, 1006), expected, "{epoch}");
+        }
+    }
+}

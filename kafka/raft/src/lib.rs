@@ -26,7 +26,7 @@ pub use clock::Now;
 pub use config::{Config, Timeouts};
 pub use disk::DiskOp;
 pub use effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
-pub use forced::{force_voters, is_forced};
+pub use forced::{force_voters, is_forced, is_forced_state};
 pub use in_flight::{Failure, RequestId};
 pub use log::{LogError, OffsetAndEpoch};
 pub use message::{Reply, Request, Response, TOPIC, TOPIC_ID, VERSIONS};

@@ -176,7 +176,7 @@ impl Inspected {
         // A node that has fetched those records knows a later epoch, that of their first leader.
         let epoch = self.end().epoch;
         let batches = || iter_batches(&self.found.log).flatten().filter(|it| it.leader_epoch() == epoch);
-        self.found.state.epoch == epoch
+        raft::is_forced_state(&self.found.state, epoch)
             // After a snapshot, any batch of its epoch can be the first in the files.
             && self.snapshot_id().epoch < epoch
             && batches().next().is_some_and(|first| raft::is_forced(&first))

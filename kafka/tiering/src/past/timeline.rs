@@ -4,7 +4,7 @@
 //! delete none, for as long as they continue the same log:
 //!
 //! ```text
-//!  footers     ... ──► base ──► reaches the checkpoint ──► first one after the time
+//!  footers     ... ──► base ──► reaches the checkpoint ──► reaches the log end after the time
 //!  the log     start ═══════════════════════════════════════════════╡ last batch before the time
 //! ```
 
@@ -15,6 +15,9 @@ use crate::manifest::Extent;
 use crate::request::RemotePartition;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+/// A footer's log end offset may be this much older than the footer, because a shard looks at its logs only periodically.
+const LOG_END_AGE_MS_MAX: i64 = 1_000;
 
 /// What the journal says of some logs, around one time.
 #[derive(Debug)]
@@ -47,6 +50,9 @@ struct Entry {
     written_ms: i64,
     /// Its writer began after the restore point. A single node may restart without a new leader epoch.
     is_later: bool,
+    /// The first log end offset of its writer that is certain to be from after the time, once there is one. The journal may lag
+    /// behind it by any number of objects.
+    later_end: Option<i64>,
 }
 
 /// The log, as far as the footers were followed.
@@ -147,10 +153,14 @@ impl Timeline {
     fn add(&mut self, progress: Progress, written_ms: i64, at_ms: i64) {
         let (bounds, entries) = (self.bounds, self.entries.entry(progress.writer).or_default());
         let begins_later = progress.writer.leader_epoch > bounds.leader_epoch || written_ms > bounds.written_ms;
-        let entry = Entry { progress, written_ms, is_later: entries.first().map_or(begins_later, |it| it.is_later) };
+        let is_later = entries.first().map_or(begins_later, |it| it.is_later);
+        let own_end = (written_ms.saturating_sub(at_ms) > LOG_END_AGE_MS_MAX).then_some(progress.log_end);
+        let later_end = entries.last().and_then(|last| last.later_end).or(own_end);
+        let entry = Entry { progress, written_ms, is_later, later_end };
         if bounds.includes(&entry, at_ms) {
             entries.clear();
-        } else if let Some(last) = entries.last() {
+        } else if let Some(last) = entries.last_mut() {
+            last.later_end = later_end;
             let (old, new) = (&last.progress, &entry.progress);
             if last.is_far_enough(bounds, at_ms) || (old.covered_end(), old.end()) == (new.covered_end(), new.end()) {
                 return;
@@ -196,14 +206,15 @@ impl Timeline {
 impl Entry {
     /// Whether later entries of its writer have only records after the time.
     fn is_far_enough(&self, bounds: Bounds, at_ms: i64) -> bool {
-        !bounds.includes(self, at_ms) && self.progress.end() >= bounds.high_watermark && self.written_ms > at_ms
+        !bounds.includes(self, at_ms)
+            && self.later_end.is_some_and(|end| self.progress.end() >= end.max(bounds.high_watermark))
     }
 }
 
 impl Bounds {
     /// Whether the restore point is at or beyond this state of the log. If it has no log start offset, because the partition had
     /// no leader, only the time shows whether a deletion was later.
-    fn includes(self, Entry { progress, written_ms, is_later }: &Entry, at_ms: i64) -> bool {
+    fn includes(self, Entry { progress, written_ms, is_later, .. }: &Entry, at_ms: i64) -> bool {
         !is_later
             && progress.end() <= self.high_watermark
             && self.log_start.map_or(*written_ms <= at_ms, |start| progress.log_start <= start)

@@ -108,9 +108,14 @@ fn the_log_ends_at_the_time_but_never_below_the_checkpoint() {
     let (rig, mut leader) = (Rig::new(), Leader::new(1));
     leader.write(&rig, [3]);
     leader.sequence = 200;
-    leader.write(&rig, [9, 12]);
+    leader.write(&rig, [9]);
+    // The journal lags behind the log.
+    (leader.sequence, leader.progress.log_end) = (2_000, 14);
+    leader.write(&rig, [12, 14]);
+    leader.sequence = 4_000;
+    leader.write(&rig, [16]);
     rig.take_point(10, 1, 0..4, None);
-    for (at_ms, end) in [(10, 4), (59, 6), (60, 7), (200, 9), (201, 12)] {
+    for (at_ms, end) in [(10, 4), (59, 6), (60, 7), (200, 14), (2_002, 16)] {
         assert_eq!(rig.restore_at(at_ms), batches(0..end, 1), "{at_ms}");
     }
 }

@@ -190,6 +190,20 @@ fn only_a_topic_that_was_ever_tiered_leaves_a_pending_deletion() {
 }
 
 #[test]
+fn a_clock_that_is_behind_does_not_date_a_deletion_before_the_backups_window() {
+    use crate::metadata::backup::{ID, PHASE, PURGED_MS, RUNNING, WINDOW_CLOCK_MS};
+    let mut plan = cluster(&[Node::Bucket], 2);
+    check(create(&mut plan, "t", &[TIERED]), "");
+    for (key, value) in [(ID, "1"), (PHASE, RUNNING), (WINDOW_CLOCK_MS, "900"), (PURGED_MS, "800")] {
+        plan.set_backup(key, Some(value));
+    }
+    let topic = Arc::clone(plan.image().topic("t").unwrap());
+    plan.delete_topic_at(&topic, 77).unwrap();
+    let retained = plan.image().remote_deletions().map(|deletion| plan.image().backup_retains(&deletion));
+    assert_eq!(Vec::from_iter(retained), [true]);
+}
+
+#[test]
 fn a_new_cluster_with_a_bucket_needs_no_finalization() {
     for (url, level) in [("", 0), ("file:///bucket", 3)] {
         let settings = BrokerSettings::new(1, Vec::new(), values(&[(URL, url)]));

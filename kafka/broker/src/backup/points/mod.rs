@@ -325,7 +325,7 @@ impl Running {
 
         change(cx, |plan| {
             plan.set_backup(TAKEN_MS, Some(&point.taken_ms.to_string()));
-            plan.set_backup(PURGED_MS, Some(&point.window.start_ms.to_string()));
+            plan.set_backup(PURGED_MS, Some(&point.purged_ms(plan.image()).to_string()));
             plan.set_backup(WINDOW_CLOCK_MS, Some(&point.window.clock_ms.to_string()));
             plan.set_backup_problem(point.shortfall.as_deref());
             plan.serve_point_requests(point.request.unwrap_or(0));
@@ -351,6 +351,14 @@ impl Point {
             shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),
             request: sample.request,
         }
+    }
+
+    /// The start of its window, unless that would purge a topic which was deleted while this point was written.
+    fn purged_ms(&self, image: &MetadataImage) -> i64 {
+        let expired = image.remote_deletions().filter(|deletion| deletion.deleted_at_ms <= self.window.start_ms);
+        let listed =
+            expired.filter(|deletion| self.snapshot.topics.iter().any(|it| it.remote_id == deletion.remote_id.0));
+        listed.map(|deletion| deletion.deleted_at_ms.saturating_sub(1)).fold(self.window.start_ms, i64::min)
     }
 }
 

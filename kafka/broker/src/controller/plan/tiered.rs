@@ -9,7 +9,7 @@ use crate::config::alter::{Operation, Step};
 use crate::config::remote::{self, EVER_TIERED, SAME_AS_TOTAL, URL};
 use crate::config::resource::ResourceType;
 use crate::config::{InvalidValue, Layers, Source, TopicSettings, Values, backup, topic};
-use crate::metadata::backup::deleted_topic_key;
+use crate::metadata::backup::{WINDOW_CLOCK_MS, deleted_topic_key};
 use crate::metadata::features::{RINGLOG_VERSION, TIERED_STORAGE_SINCE};
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::remote_deletion::{self, RemoteDeletion};
@@ -148,7 +148,11 @@ impl Plan {
     /// a large change is split into several batches, and a crash between them must not lose this record.
     pub(super) fn record_remote_deletion(&mut self, topic: &TopicImage, now_ms: i64) {
         if self.record_backed_up_topic(topic) || topic.overrides.contains_key(EVER_TIERED) {
-            self.push(RemoteDeletion::of(topic, now_ms).record());
+            // A clock that is behind must not put the deletion before the backup's window.
+            let clock_ms =
+                self.image.backup_number::<i64>(WINDOW_CLOCK_MS).filter(|_| self.image.running_backup().is_some());
+            let deleted_at_ms = clock_ms.map_or(now_ms, |clock_ms| now_ms.max(clock_ms.saturating_add(1)));
+            self.push(RemoteDeletion::of(topic, deleted_at_ms).record());
         }
     }
 

@@ -28,6 +28,8 @@ const IDLE_TURNS_MAX: u64 = 1_500;
 const SECONDS_TO_REST: u32 = 3;
 /// What each end of a line to a controller adds to that over QUIC. A ping is a timer, a send and an answer; so is the other end's.
 const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
+/// What a restore point adds on the active controller: ten steps, each with a call to every broker, and a metadata change.
+const POINT_TURNS_PER_NODE: u64 = 30;
 
 pub(crate) async fn tell(mut me: Actor) -> Checked {
     if me.scene.plan.is_single() && me.scene.plan.has(Feature::Wipe) {
@@ -378,9 +380,12 @@ async fn check_idle(me: &Actor) -> Checked {
     me.sleep(1_000).await;
     // The leader has a line from every node, its own too, and one to every voter.
     let line_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
+    let point_count =
+        if me.scene.plan.has(Feature::Backup) { 1_000_u64.div_ceil(me.scene.plan.backup_interval_ms()) } else { 0 };
+    let turns_max = IDLE_TURNS_MAX + line_ends * PING_TURNS + point_count * POINT_TURNS_PER_NODE * before.len() as u64;
     for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
         ensure!(
-            node.turns - before < IDLE_TURNS_MAX + line_ends * PING_TURNS,
+            node.turns - before < turns_max,
             "spinning: node {} takes {} turns in an idle second",
             node.id,
             node.turns - before

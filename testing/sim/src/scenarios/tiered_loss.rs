@@ -12,7 +12,7 @@ use crate::faults::unlinking::{base_of, files_of};
 use crate::plan::{Feature, Links, Plan, pick};
 use crate::scene::Scene;
 use protocol::batch::{BatchBuilder, iter_batches};
-use protocol::messages::FetchRequest;
+use protocol::messages::{DeleteRecordsRequest, FetchRequest};
 use std::collections::BTreeMap;
 
 /// Brokers without a vote.
@@ -34,6 +34,7 @@ enum Script {
     EmptyLeader,
     MissingSegments,
     SearchesDuringDeletions,
+    DeletionsDuringUploads,
 }
 
 /// Runs the script that the scene's seed selects, if any.
@@ -48,8 +49,17 @@ pub(crate) fn run_drawn(scene: &Scene) -> Checked {
         scene.count_fault(format!("RestoreBefore{loss:?}"));
         return run_loss(loss, rng.next_u64());
     }
-    let script =
-        pick(rng, &[StaleLeader, StaleLeaderWithoutBucket, EmptyLeader, MissingSegments, SearchesDuringDeletions]);
+    let script = pick(
+        rng,
+        &[
+            StaleLeader,
+            StaleLeaderWithoutBucket,
+            EmptyLeader,
+            MissingSegments,
+            SearchesDuringDeletions,
+            DeletionsDuringUploads,
+        ],
+    );
     scene.count_fault(format!("{script:?}"));
     run(script, rng.next_u64())
 }
@@ -65,6 +75,7 @@ fn run(script: Script, seed: u64) -> Checked {
             Script::EmptyLeader => empty_leader_continues_the_bucket(&mut me).await,
             Script::MissingSegments => consumers_skip_only_missing_segments(&mut me).await,
             Script::SearchesDuringDeletions => searches_follow_their_records(&mut me).await,
+            Script::DeletionsDuringUploads => uploads_continue_after_deleted_records(&mut me).await,
         },
     );
     outcome.map_err(|error| format!("{script:?}: {error}").into())
@@ -184,6 +195,30 @@ async fn searches_follow_their_records(me: &mut Actor) -> Checked {
     Ok(())
 }
 
+/// The first upload of a backlog reads a slow disk, while DeleteRecords removes its segment.
+async fn uploads_continue_after_deleted_records(me: &mut Actor) -> Checked {
+    create(me, &[FIRST], &TIERED).await?;
+    begin_outage(me);
+    let (key, mut kept) = (me.scene.partitions()[0], write(me, FIRST, 30..40).await?);
+    me.stop(&[FIRST]).await?;
+    me.scene.node(FIRST).machine.faults(|faults| faults.disk_latency_ns = 1_000_000..60_000_000);
+    restart(me, &[FIRST]).await?;
+
+    until_exactly(me, |scene| scene.tier(key).tiered_end() > 0).await?;
+    let end = kept.len() as i64;
+    for _ in 0..4 {
+        let offset = (me.scene.tier(key).tiered_end().max(me.scene.log(key).start) + 8).min(end - 4);
+        me.scene.log(key).permit_deletion(offset);
+        let request = DeleteRecordsRequest { timeout_ms: 5_000, ..requests::delete_records("t0", 0, offset) };
+        me.ask(FIRST, 2, &request).await?;
+        me.scene.inspect(key)?;
+    }
+
+    until_exactly(me, |scene| scene.tier(key).tiered_end() >= end - 2).await?;
+    let start = replica(&me.scene, FIRST).ok_or("the replica is gone")?.offsets.start;
+    check_serves_from(me, FIRST, start, &kept.split_off(&start)).await
+}
+
 /// Writes a random number of batches, of which two fill a segment.
 pub(super) async fn write(me: &mut Actor, to: i32, counts: std::ops::Range<u64>) -> Checked<Batches> {
     until_exactly(me, |scene| replica(scene, to).is_some_and(|it| it.leads)).await?;
@@ -204,7 +239,11 @@ pub(super) async fn write(me: &mut Actor, to: i32, counts: std::ops::Range<u64>)
 
 /// A consumer that begins at offset 0 of node `id` gets exactly these records.
 async fn check_serves(me: &mut Actor, id: i32, wanted: &Batches) -> Checked {
-    let (deadline, mut offset, mut found) = (me.now().plus_millis(PATIENCE_MS), 0, Batches::new());
+    check_serves_from(me, id, 0, wanted).await
+}
+
+async fn check_serves_from(me: &mut Actor, id: i32, mut offset: i64, wanted: &Batches) -> Checked {
+    let (deadline, mut found) = (me.now().plus_millis(PATIENCE_MS), Batches::new());
     while wanted.range(offset..).next().is_some() {
         ensure!(
             me.now() < deadline,

@@ -8,6 +8,7 @@ import raw
 import tiered
 import transactors
 from admin_calls import committed_offset, delete_records, delete_topic, describe_configs, set_configs
+from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
 from restores import Restore, await_backup, backup_settings, client, nodes, program, records
 from watched import Watched, commit, produce
@@ -100,6 +101,17 @@ def test_a_deletion_waits_until_the_backup_has_the_records(tmp_path, settings, r
         assert values(node, "copy") == [b"backed up", b"only on disk"]
 
 
+def test_a_creation_does_not_overtake_a_deletion_that_waits_for_the_backup(tmp_path, settings):
+    with Watched(settings, data=tmp_path / "node") as node:
+        admin = AdminClient(client(node))
+        admin.create_topics([NewTopic("orders", 1, 1)])["orders"].result(30)
+        produce(node.address, "orders", [b"old"])
+        wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
+        deleted, created = admin.delete_topics(["orders"]), admin.create_topics([NewTopic("orders", 2, 1)])
+        assert (deleted["orders"].result(30), created["orders"].result(30)) == (None, None)
+        assert len(admin.list_topics("orders", timeout=30).topics["orders"].partitions) == 2
+
+
 def test_a_deletion_does_not_wait_long_for_a_bucket_that_is_down(tmp_path, settings, directory_bucket):
     with Watched(settings, data=tmp_path / "node") as node:
         assert not any(code for _, code, _ in raw.create(node.address, [("cut", 1, 1, []), ("deleted", 1, 1, [])]))
@@ -108,7 +120,7 @@ def test_a_deletion_does_not_wait_long_for_a_bucket_that_is_down(tmp_path, setti
         produce(node.address, "cut", [b"only on disk"])
         delete_records(client(node), "cut", 0, 1)
         delete_topic(client(node), "deleted")
-        assert "cut-0: deleting the records 0 to 0, which the backup still lacks" in node.said()
+        assert "cut-0: deleting the records 0 to 0, which the backup may lack" in node.said()
 
 
 def test_a_transaction_that_has_reached_only_one_partition_by_that_time_is_aborted_in_a_single_topic(tmp_path, settings, restore):

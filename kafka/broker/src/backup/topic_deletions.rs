@@ -3,11 +3,17 @@
 
 use super::DELETION_WAIT_MS_MAX;
 use crate::controller::Controller;
+use crate::io::Now;
 use crate::metadata::MetadataImage;
 use crate::metadata::backup::{REQUEST_DELAY, REQUESTED, SERVED};
 use std::collections::VecDeque;
 
-/// The waiting requests of the active controller, in order of arrival.
+/// The wait while no restore point is to be expected. The request for one still makes the streams write, and the cause may be
+/// another topic.
+const STALE_WAIT_MS_MAX: u64 = 1_000;
+
+/// The waiting requests of the active controller. They are served in order of arrival, so that neither a client's retry nor the
+/// creation of a topic with the same name overtakes a deletion.
 #[derive(Debug)]
 pub(crate) struct TopicDeletions<R> {
     waiting: VecDeque<Waiting<R>>,
@@ -16,15 +22,15 @@ pub(crate) struct TopicDeletions<R> {
 #[derive(Debug)]
 struct Waiting<R> {
     request: R,
-    /// The number of its request for a restore point.
-    number: u64,
+    /// The number of its request for a restore point; `None` if it only waits for its turn.
+    number: Option<u64>,
     /// In monotonic milliseconds.
     deadline_ms: u64,
 }
 
-/// Whether a deletion can expect a restore point. A lasting failure must not slow down every deletion.
-pub(crate) fn is_worth_waiting(image: &MetadataImage, wall_ms: i64) -> bool {
-    image.running_backup().is_some() && image.lasting_backup_problem(wall_ms).is_none()
+/// Whether a deletion is to wait. A copy of a cluster writes no backup.
+pub(crate) fn is_backed_up(image: &MetadataImage) -> bool {
+    image.running_backup().is_some() && image.history_problem().is_none()
 }
 
 impl<R> TopicDeletions<R> {
@@ -37,16 +43,23 @@ impl<R> TopicDeletions<R> {
     }
 
     /// Requests a restore point. `timeout_ms` is how long the client, or the broker that has forwarded `request`, waits.
-    pub(crate) fn push(&mut self, controller: &mut Controller, request: R, timeout_ms: u64, now_ms: u64) {
+    pub(crate) fn push_deletion(&mut self, controller: &mut Controller, request: R, timeout_ms: u64, now: Now) {
         let mut plan = controller.plan();
+        let is_stale = plan.image().lasting_backup_problem(now.wall_ms).is_some();
         let number = plan.image().backup_number(REQUESTED).unwrap_or(0_u64) + 1;
         plan.set_backup(REQUESTED, Some(&number.to_string()));
         controller.stage(plan);
 
-        // A client's retry must not overtake its first attempt, which could then delete a new topic with the same name.
-        let deadline_ms = now_ms + DELETION_WAIT_MS_MAX.min(timeout_ms / 2);
+        let wait_ms_max = if is_stale { STALE_WAIT_MS_MAX } else { DELETION_WAIT_MS_MAX };
+        let deadline_ms = now.mono_ms + wait_ms_max.min(timeout_ms / 2);
         self.waiting.iter_mut().for_each(|earlier| earlier.deadline_ms = earlier.deadline_ms.min(deadline_ms));
-        self.waiting.push_back(Waiting { request, number, deadline_ms });
+        self.waiting.push_back(Waiting { request, number: Some(number), deadline_ms });
+    }
+
+    /// Queues a request that needs no restore point behind the deletions.
+    pub(crate) fn push_later(&mut self, request: R) {
+        assert!(!self.is_empty(), "a request waits only behind a deletion");
+        self.waiting.push_back(Waiting { request, number: None, deadline_ms: 0 });
     }
 
     /// When [`TopicDeletions::poll`] is due even without a new image, in monotonic milliseconds.
@@ -57,7 +70,7 @@ impl<R> TopicDeletions<R> {
     /// The next request whose wait is over.
     pub(crate) fn poll(&mut self, image: &MetadataImage, now_ms: u64) -> Option<R> {
         let first = self.waiting.front()?;
-        if image.backup_number(SERVED) < Some(first.number) && image.running_backup().is_some() {
+        if image.backup_number(SERVED) < first.number && image.running_backup().is_some() {
             if now_ms < first.deadline_ms {
                 return None;
             }

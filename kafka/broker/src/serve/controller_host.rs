@@ -48,7 +48,7 @@ pub(crate) struct ControllerHost<C> {
     deferred: Vec<Request<C>>,
     /// Requests that wait for the validation of their key stores or trust stores, by ticket.
     pub(super) awaiting_keystores: FxHashMap<u64, (Request<C>, Planner<C>)>,
-    topic_deletions: TopicDeletions<Request<C>>,
+    topic_deletions: TopicDeletions<(Request<C>, Planner<C>)>,
     /// The errors of topic auto-creation that have been logged as warnings.
     logged_failures: Vec<ErrorCode>,
     /// This node's logger levels. On shard 0.
@@ -232,19 +232,29 @@ impl<S: Storage> Broker<S> {
             return Ok(());
         }
 
-        if request.header.key == ApiKey::DeleteTopics
-            && topic_deletions::is_worth_waiting(&self.image, self.now.wall_ms)
-            && let Some(controller) = &mut self.controller_host.controller
+        if self.await_backup(request, planner) { Ok(()) } else { self.stage_change(request, planner) }
+    }
+
+    /// Returns whether the request has to wait for the restore point before a deletion.
+    fn await_backup(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> bool {
+        let ControllerHost { controller: Some(controller), topic_deletions, .. } = &mut self.controller_host else {
+            return false;
+        };
+        let (key, newest) = (request.header.key, Arc::clone(controller.newest()));
+        if key == ApiKey::DeleteTopics
+            && topic_deletions::is_backed_up(&self.image)
+            && let Some(timeout_ms) =
+                k20_delete_topics::patience_ms(&newest, Access::new(&newest, &request.client, key), request)
         {
-            let newest = Arc::clone(controller.newest());
-            let access = Access::new(&newest, &request.client, request.header.key);
-            if let Some(timeout_ms) = k20_delete_topics::patience_ms(&newest, access, request) {
-                self.controller_host.topic_deletions.push(controller, request.clone(), timeout_ms, self.now.mono_ms);
-                self.drive_controller();
-                return Ok(());
-            }
+            topic_deletions.push_deletion(controller, (request.clone(), planner), timeout_ms, self.now);
+            self.drive_controller();
+            true
+        } else if matches!(key, ApiKey::CreateTopics | ApiKey::DeleteTopics) && !topic_deletions.is_empty() {
+            topic_deletions.push_later((request.clone(), planner));
+            true
+        } else {
+            false
         }
-        self.stage_change(request, planner)
     }
 
     /// Plans a request that has arrived at a controller, and stages its records.
@@ -347,18 +357,19 @@ impl<S: Storage> Broker<S> {
         for waiter in self.controller_host.take(|_| true) {
             self.resolve(waiter, Err(ErrorCode::NotController));
         }
-        for request in self.controller_host.topic_deletions.take_all() {
+        for (request, planner) in self.controller_host.topic_deletions.take_all() {
             match self.controller_host.envelopes.remove(&request.origin) {
                 Some(envelope) => k58_envelope::respond(self, request.origin, &envelope, Err(ErrorCode::NotController)),
-                None => self.delete_topics(&request),
+                None => self.resume_change(&request, planner),
             }
         }
     }
 
     /// Serves a request that has waited for the backup.
-    fn delete_topics(&mut self, request: &Request<S::Chunk>) {
-        let result = self.stage_change(request, k20_delete_topics::change);
-        assert!(result.is_ok(), "the request was decoded before it waited");
+    fn resume_change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) {
+        if let Err(error) = self.stage_change(request, planner) {
+            self.close_connection(request.origin, &error);
+        }
     }
 
     /// Performs the controller's outputs.
@@ -405,8 +416,8 @@ impl<S: Storage> Broker<S> {
             return;
         }
         let now_ms = self.now.mono_ms;
-        while let Some(request) = self.controller_host.topic_deletions.poll(&self.image, now_ms) {
-            self.delete_topics(&request);
+        while let Some((request, planner)) = self.controller_host.topic_deletions.poll(&self.image, now_ms) {
+            self.resume_change(&request, planner);
         }
         if self.controller_host.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             for waiter in self.controller_host.take(|waiting| waiting.deadline_ms <= now_ms) {

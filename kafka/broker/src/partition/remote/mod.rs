@@ -127,7 +127,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
             Change::Opened { image, topic, .. } => self.open_remote_log(image, key, topic),
             Change::Reconfigured { image, topic } => self.apply_remote_config(image, key, topic),
             Change::RoleChanged(_) => {
-                self.drop_deletion_unless_leader(key);
+                self.drop_deletions_unless_leader(key);
                 self.check_manifest_after_unclean_election(key);
                 self.wake_leader(key);
             }

@@ -71,7 +71,7 @@ pub(in crate::partition) struct TieringLeaders {
     /// The partitions whose next segment has transactions that may yet be revoked, and since when, in monotonic milliseconds.
     held_since_ms: BTreeMap<PartitionKey, u64>,
     /// They outlive a [`Term`], as their requests do.
-    held_deletions: BTreeMap<PartitionKey, HeldDeletion>,
+    held_deletions: BTreeMap<PartitionKey, Vec<HeldDeletion>>,
 }
 
 #[derive(Debug)]

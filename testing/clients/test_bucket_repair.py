@@ -67,12 +67,13 @@ DAMAGE = {
     "newest": lambda node: remove_segments(node, slice(3, 4)),
     "two newest": lambda node: remove_segments(node, slice(2, 4)),
     "all": lambda node: remove_segments(node, slice(0, 4)),
+    "directory": lambda node: shutil.rmtree(node.folder / "t-0"),
     "corrupt": lambda node: corrupt(node.folder / "t-0", tiered.value(13)),
     "corrupt at startup": lambda node: corrupt(node.folder / "t-0", tiered.value(33)).with_suffix(".ridx").unlink(),
 }
 
 
-@pytest.mark.parametrize("damage", cases(DAMAGE, quick=["oldest", "two newest", "corrupt"]))
+@pytest.mark.parametrize("damage", cases(DAMAGE, quick=["oldest", "two newest", "directory", "corrupt"]))
 def test_a_single_node_repairs_itself_from_its_backup(node, damage):
     before = fill(node)
     assert node.terminate() == 0

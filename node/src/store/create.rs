@@ -68,7 +68,8 @@ impl<R> EngineStore<R> {
         }
 
         let (dir, first, last) = (name.dir.display(), offsets.start, offsets.end - 1);
-        if self.unidentified_dirs.contains_key(&name.dir) {
+        let has_dir = self.unidentified_dirs.contains_key(&name.dir);
+        if has_dir {
             let id = base64_url(&uid);
             tracing::error!(
                 "{dir} has no valid topic id, and the partition rejects writes. According to the \
@@ -80,7 +81,9 @@ impl<R> EngineStore<R> {
                  rejects writes. Restore the directory and restart; `ringlog verify` says what else can be done"
             );
         }
-        Some(self.logs.add_recovered(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone()))
+        let id = self.logs.add_recovered(RecoveredLog::missing(name, uid, partition, offsets), new.config.clone());
+        self.without_dir.extend((!has_dir).then_some(id));
+        Some(id)
     }
 
     /// Finds a partition directory of this name that a crash left without a topic id, and increments the log count of

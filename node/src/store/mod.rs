@@ -51,6 +51,8 @@ pub struct EngineStore<R = ViaStore> {
     offline_logs: BTreeSet<LogId>,
     /// The checkpoint entries of logs that recovery did not find.
     missing_logs: Vec<CheckpointedLog>,
+    /// The logs that stand in for those of them that have no directory at all.
+    without_dir: Vec<LogId>,
     /// The partitions, by topic id and index, whose log here was removed or lost, with its log directory. Such a
     /// replica may be assigned to this node again.
     removed_logs: BTreeMap<([u8; 16], i32), Option<DirId>>,
@@ -80,6 +82,7 @@ impl<R> EngineStore<R> {
             dirs,
             offline_logs: BTreeSet::new(),
             missing_logs: Vec::new(),
+            without_dir: Vec::new(),
             removed_logs: BTreeMap::new(),
             unidentified_dirs: BTreeMap::new(),
             #[expect(deprecated, reason = "a public field of version 0.3")]

@@ -18,6 +18,12 @@ impl<R> RepairStorage<R> for EngineStore<R> {
         self.logs.suspect_logs()
     }
 
+    fn allow_rebuild(&mut self, log: LogId) {
+        if self.without_dir.extract_if(.., |id| *id == log).count() > 0 {
+            self.logs.allow_rebuild(log);
+        }
+    }
+
     fn needs_repair(&self, log: LogId) -> bool {
         self.logs.needs_repair(log)
     }

@@ -126,6 +126,7 @@ fn repair_job(
     SegmentRepair {
         target: Target::Recovered,
         dir: dir.to_owned(),
+        new_identity: None,
         expected: Expected { offsets, is_open_ended, may_have_gaps: true, epoch_before, ..Expected::default() },
         log_start: hints.start.unwrap_or(0),
         is_compacted: false,

@@ -30,6 +30,17 @@ impl LogSet {
         self.logs.get(id).is_some_and(|log| targets::needs_repair(log, &self.reads.suspects))
     }
 
+    /// Makes a log that was added as [`RecoveredLog::missing`] repairable. A repair creates its directory once it has a batch.
+    pub fn allow_rebuild(&mut self, id: LogId) {
+        let Some(log) = self.logs.get_mut(id).filter(|log| matches!(log.integrity, Integrity::ReadOnly)) else {
+            return;
+        };
+        let (start, recovery_point) = (Some(log.offsets.log_start()), Some(log.offsets.durable()));
+        log.integrity =
+            Integrity::Repairable(Box::new(RecoverHints { start, recovery_point, ..RecoverHints::default() }));
+        (log.dir.exists, log.dir.is_adopted) = (false, false);
+    }
+
     /// The most offsets that [`LogSet::salvage`] would give up. `None` unless recovery made the log read-only, and a
     /// repair pass has found the bounds of all its damage.
     pub fn unreadable_offsets(&self, id: LogId) -> Option<i64> {

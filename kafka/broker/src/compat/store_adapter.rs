@@ -230,6 +230,10 @@ impl<T: Store> RepairStorage for T {
         Store::suspect_logs(self)
     }
 
+    fn allow_rebuild(&mut self, log: LogId) {
+        forward!(self.native_storage_mut(), RepairStorage::allow_rebuild(log));
+    }
+
     fn needs_repair(&self, log: LogId) -> bool {
         forward!(self.native_storage(), RepairStorage::needs_repair(log));
         Store::needs_repair(self, log)

@@ -8,6 +8,7 @@ use super::survey::{DamagedRange, Expected, Survey};
 use super::window::Window;
 use super::{RepairError, RepairPolicy};
 use crate::log::config::LogConfig;
+use crate::log::dirs::partition_dir::create_partition_dir;
 use crate::log::disk::open_file::{OpenFile, read_mode};
 use crate::log::disk::{file_ops, names};
 use crate::log::format::filler::empty_batches;
@@ -38,6 +39,8 @@ pub(crate) enum Target {
 pub(crate) struct SegmentRepair {
     pub(crate) target: Target,
     pub(crate) dir: PathBuf,
+    /// The topic id and the partition to create `dir` with, if it is missing.
+    pub(crate) new_identity: Option<([u8; 16], i32)>,
     pub(crate) expected: Expected,
     /// The log start offset. Other replicas do not serve the records below it.
     pub(crate) log_start: i64,
@@ -310,6 +313,10 @@ impl TemporaryFiles<'_> {
         let output = match &mut self.output {
             Some(output) => output,
             None => {
+                if let Some((topic_id, partition)) = job.new_identity.filter(|_| self.rebuilt.temporary.is_empty()) {
+                    let created = Box::pin(create_partition_dir(&io, &job.dir, &topic_id, partition)).await;
+                    created.map_err(|error| RepairError::of_io(&job.dir, &error))?;
+                }
                 let base = self.end.min(batch.base_offset());
                 let path = names::temporary(&job.dir.join(format!("{base:020}.repair-{}", job.serial)));
                 self.rebuilt.temporary.push(path.clone());

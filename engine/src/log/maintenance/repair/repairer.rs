@@ -304,6 +304,7 @@ impl RepairPass {
         let repair = SegmentRepair {
             target,
             dir: log.name.dir.clone(),
+            new_identity: (!log.dir.exists).then_some((log.topic_id, log.partition)),
             expected,
             log_start: log.offsets.log_start(),
             is_compacted: log.config.compact_policy && (log.dir.is_adopted || base < log.cleaner_checkpoint.gaps_below),

@@ -204,9 +204,15 @@ impl<'a, S: Storage> Repairs<'a, S> {
                     self.state.recopying.remove(&key);
                 }
                 self.update_catch_up(key, state);
+                self.rebuild_from_backup(key);
             }
             // The backup may have just begun to run.
-            Change::Reconfigured { .. } if !self.replicas.has_peers => self.handle_damage(key),
+            Change::Reconfigured { .. } => {
+                self.rebuild_from_backup(key);
+                if !self.replicas.has_peers {
+                    self.handle_damage(key);
+                }
+            }
             Change::MayBeDamaged => self.handle_damage(key),
             Change::CompactionDue => self.handle_compaction_due(key),
             Change::Replaced(Health::NeedsMoveToStray) => _ = self.state.recopying.insert(key),
@@ -259,6 +265,17 @@ impl<'a, S: Storage> Repairs<'a, S> {
         let has_bucket_replica =
             || self.bucket.has_replica(key) && self.replicas.table.get(&key).is_some_and(Partition::has_bucket_replica);
         if self.replicas.has_peers || has_bucket_replica() {
+            self.schedule_repair(key);
+        }
+    }
+
+    /// A partition's only replica may have lost its whole directory. One of several is copied anew instead.
+    fn rebuild_from_backup(&mut self, key: PartitionKey) {
+        let Some(partition) = self.replicas.table.get(&key).filter(|_| self.state.unusable.contains(&key)) else {
+            return;
+        };
+        if partition.status.is_leader() && !partition.metadata.is_replicated() && partition.is_backed_up() {
+            self.replicas.store.allow_rebuild(partition.log);
             self.schedule_repair(key);
         }
     }

@@ -110,14 +110,21 @@ impl PastIndex {
     pub(crate) fn resolve(&self, partition: &RemotePartition, pool: &Pool) -> Option<Resolved> {
         let timeline = self.timelines.get(partition)?;
         let (view, bounds) = (timeline.follow(self.at_ms, pool), timeline.bounds);
-        let start = view.offsets.start;
+        let (start, at_point) = (view.offsets.start, bounds.moment(self.at_ms));
         let mut plan = Plan { offsets: start..start, extents: start..start, pieces: Vec::new(), missing: Vec::new() };
         let (mut extents, mut deleted) = (Vec::new(), Vec::new());
 
         for part in &view.parts {
             let (offsets, moment, gaps) = match part {
                 Part::Run(run) => {
+                    let known_count = plan.missing.len();
                     self.sections.add_runs(&mut plan, partition, std::slice::from_ref(run));
+                    // The base may be far older than the point, whose extents have replaced the run's objects since.
+                    let is_replaced =
+                        |gap: &mut Range<i64>| gap.end <= bounds.high_watermark && pool.covers(gap, at_point);
+                    for gap in plan.missing.extract_if(known_count.., is_replaced) {
+                        extents.extend(pool.choose(&gap, at_point));
+                    }
                     continue;
                 }
                 Part::Extents(offsets, moment) => (offsets, moment, &mut plan.missing),
@@ -172,7 +179,7 @@ impl Timeline {
     fn follow(&self, at_ms: i64, pool: &Pool) -> View {
         let (bounds, entries) = (self.bounds, Vec::from_iter(self.entries.values().flatten()));
         let base = entries.iter().rposition(|entry| bounds.includes(entry, at_ms)).unwrap_or(0);
-        let at_point = Moment { first_epoch: -1, leader_epoch: bounds.leader_epoch, time_ms: at_ms };
+        let at_point = bounds.moment(at_ms);
 
         let mut view = View::empty(bounds.log_start.unwrap_or(0));
         for entry in &entries[base..] {
@@ -197,7 +204,9 @@ impl Timeline {
 
         // The checkpoint may have been reached by an extent that no footer shows.
         if !bounds.is_waived {
-            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, at_point));
+            // A later leader may have uploaded it, if the view has followed that one.
+            let leader_epoch = view.writer.map_or(-1, |writer| writer.leader_epoch).max(bounds.leader_epoch);
+            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, Moment { leader_epoch, ..at_point }));
         }
         view
     }
@@ -212,6 +221,10 @@ impl Entry {
 }
 
 impl Bounds {
+    fn moment(self, at_ms: i64) -> Moment {
+        Moment { first_epoch: -1, leader_epoch: self.leader_epoch, time_ms: at_ms }
+    }
+
     /// Whether the restore point is at or beyond this state of the log. If it has no log start offset, because the partition had
     /// no leader, only the time shows whether a deletion was later.
     fn includes(self, Entry { progress, written_ms, is_later, .. }: &Entry, at_ms: i64) -> bool {

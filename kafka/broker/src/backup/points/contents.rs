@@ -45,10 +45,13 @@ pub(super) fn positions(image: &MetadataImage, log_starts: &Offsets) -> Vec<LogP
     positions.filter(|it| (it.leader_epoch, it.log_start) != (0, 0)).collect()
 }
 
-/// Topics that were deleted up to `purged_ms` are left out, so that their objects may go.
-pub(super) fn snapshot(image: &MetadataImage, purged_ms: i64) -> Snapshot {
-    let deletions = image.remote_deletions().filter(|deletion| deletion.deleted_at_ms > purged_ms);
+/// Leaves out the topics that were deleted up to `purged_ms`, so that their objects may go.
+pub(super) fn without_purged(mut snapshot: Snapshot, purged_ms: i64) -> Snapshot {
+    snapshot.deleted_topics.retain(|deleted| deleted.deleted_at_ms > purged_ms);
+    snapshot
+}
 
+pub(super) fn snapshot(image: &MetadataImage) -> Snapshot {
     let mut records = Vec::from_iter(image.features().iter().map(|(name, level)| record::feature(name, *level)));
     for kind in ResourceType::ALL.into_iter().filter(|kind| *kind != ResourceType::Topic) {
         // The controller keeps its own state in the configs of brokers with negative ids.
@@ -61,7 +64,7 @@ pub(super) fn snapshot(image: &MetadataImage, purged_ms: i64) -> Snapshot {
 
     Snapshot {
         topics: image.topics().map(|topic| stored_topic(topic)).collect(),
-        deleted_topics: deletions.filter_map(|deletion| image.deleted_topic(&deletion)).collect(),
+        deleted_topics: image.remote_deletions().filter_map(|deletion| image.deleted_topic(&deletion)).collect(),
         records: records.iter().map(|it| record::encode(it, image.metadata_version())).collect(),
     }
 }
@@ -155,27 +158,27 @@ mod tests {
     #[test]
     fn the_backups_own_progress_changes_no_snapshot() {
         let mut image = image();
-        let before = snapshot(&image, 0);
+        let before = snapshot(&image);
         image.apply(&record::config(ResourceType::Topic, "orders", ROUND, Some("7"))).unwrap();
         image.apply(&record::config(ResourceType::Broker, backup::RESOURCE, TAKEN_MS, Some("7"))).unwrap();
-        assert_eq!(snapshot(&image, 0), before);
+        assert_eq!(snapshot(&image), before);
 
         image.apply(&record::config(ResourceType::Group, "g", "consumer.session.timeout.ms", Some("50000"))).unwrap();
-        assert_eq!(snapshot(&image, 0).records.len(), before.records.len() + 1);
+        assert_eq!(snapshot(&image).records.len(), before.records.len() + 1);
     }
 
     #[test]
     fn a_deleted_topic_is_listed_with_its_settings_until_it_may_be_purged() {
         let mut image = image();
         image.apply(&record::config(ResourceType::Topic, "orders", "cleanup.policy", Some("compact,delete"))).unwrap();
-        let (topic, before) = (image.topic("orders").unwrap().clone(), snapshot(&image, 0));
+        let (topic, before) = (image.topic("orders").unwrap().clone(), snapshot(&image));
         for record in [backup::deleted_topic_record(&topic), RemoteDeletion::of(&topic, 5).record()] {
             image.apply(&record).unwrap();
         }
         image.apply(&record::remove_topic(topic.id)).unwrap();
 
-        let deleted = snapshot(&image, 4).deleted_topics;
+        let deleted = without_purged(snapshot(&image), 4).deleted_topics;
         assert_eq!(Vec::from_iter(deleted.iter().map(|it| (&it.topic, it.deleted_at_ms))), [(&before.topics[0], 5)]);
-        assert!(before.topics[0].is_compacted && snapshot(&image, 5).deleted_topics.is_empty());
+        assert!(before.topics[0].is_compacted && without_purged(snapshot(&image), 5).deleted_topics.is_empty());
     }
 }

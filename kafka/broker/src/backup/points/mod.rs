@@ -341,11 +341,12 @@ impl Point {
         let taken_ms = cx.now.wall_ms.saturating_sub_unsigned(cx.now.mono_ms - sample.checkpoint.started_ms);
         let is_purging = cx.image.backup_value(PURGING_SINCE_MS).is_some();
         let window = WindowState::next(cx.image, taken_ms, elapsed_ms, settings.deleted_retention_ms);
+        let checkpoint = Arc::new(contents::checkpoint(cx.image, &sample, previous));
         Point {
             taken_ms,
             window,
-            checkpoint: Arc::new(contents::checkpoint(cx.image, &sample, previous)),
-            snapshot: Arc::new(contents::snapshot(cx.image, window.start_ms)),
+            checkpoint,
+            snapshot: Arc::new(contents::without_purged(sample.snapshot, window.start_ms)),
             positions: sample.positions,
             round: sample.round,
             shortfall: sample.shortfall.or(is_purging.then(|| PURGING.to_owned())),

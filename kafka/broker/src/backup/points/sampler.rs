@@ -25,6 +25,7 @@ use crate::{Chunk, PartitionKey};
 use protocol::btree::CollectBTree;
 use protocol::messages::{DescribeProducersResponse, ListTransactionsRequest, ListTransactionsResponse};
 use std::collections::{BTreeMap, BTreeSet};
+use tiering::backup::Snapshot;
 use tiering::past::LogPosition;
 
 /// The longest pause before a step is repeated, except that each partition adds a quarter of a millisecond.
@@ -36,6 +37,8 @@ const URGENT_PAUSE_MS_MAX: u64 = 50;
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     pub(super) checkpoint: Checkpoint,
+    /// The metadata when it was reached, with all pending deletions. The bucket may cover it much later.
+    pub(super) snapshot: Snapshot,
     /// The baseline, for the partitions that had a leader when it was read. It is empty if it lacks one that is not waived.
     pub(super) bounds: BTreeMap<PartitionKey, Bounds>,
     /// The [round](crate::region::rounds) that the baseline covers, if there is a baseline.
@@ -355,8 +358,18 @@ impl Sampler {
         // partition, a restore would miss the markers of complete transactions there, and revoke them everywhere else.
         let Baseline { round, bounds, offline } = std::mem::take(&mut self.baseline);
         let (round, bounds) = if offline.is_subset(&waived) { (Some(round), bounds) } else { Default::default() };
-        let positions = contents::positions(image, &self.log_starts);
-        Some(Sample { checkpoint, bounds, round, high_watermarks, positions, waived, shortfall, request: self.request })
+        let (positions, snapshot) = (contents::positions(image, &self.log_starts), contents::snapshot(image));
+        Some(Sample {
+            checkpoint,
+            snapshot,
+            bounds,
+            round,
+            high_watermarks,
+            positions,
+            waived,
+            shortfall,
+            request: self.request,
+        })
     }
 
     /// A broker's refusal explains more than its effect.
@@ -395,7 +408,7 @@ impl Awaited {
         Awaited { sample, behind }
     }
 
-    /// A topic that has been deleted meanwhile is left out of the restore point.
+    /// A topic that has been deleted meanwhile is left out of the checkpoint.
     fn handle_backed_up_ends(&mut self, image: &MetadataImage, ends: &Offsets) {
         let wanted = &self.sample.high_watermarks;
         self.behind.retain(|key| ends.get(key) < wanted.get(key) && image.partition(*key).is_some());

@@ -81,10 +81,14 @@ def test_a_cluster_comes_back_as_it_was_before_its_records_were_deleted_in_every
         assert committed_offset(client(new), "readers", "cut") == 2
         assert describe_configs(client(new), "topic", "history")["retention.ms"] == "-1"
 
+        await_backup(restore, "--from", new_id := re.search(r"cluster.id=(\S+)", (new.folder / "meta.properties").read_text())[1])
+        assert "was restored from" in restore("-b", new.address, "--purge", "--dry-run")
+        assert "may have that time" in restore("--dry-run", "--from", new_id, "--at", at, code=5)
+
 
 @pytest.mark.parametrize("deletion", ["records", "topic"])
 def test_a_deletion_waits_until_the_backup_has_the_records(tmp_path, settings, restore, deletion):
-    with Watched(settings | {"remote.log.backup.interval.ms": 600_000}, data=tmp_path / "node") as node:
+    with Watched(settings | {"remote.log.backup.interval.ms": 120_000}, data=tmp_path / "node") as node:
         assert not any(code for _, code, _ in raw.create(node.address, [("orders", 1, 1, [])]))
         produce(node.address, "orders", [b"backed up"])
         wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
@@ -99,6 +103,46 @@ def test_a_deletion_waits_until_the_backup_has_the_records(tmp_path, settings, r
         ours("backup", "-b", node.address)
         restore("-b", node.address, "--at", at, "--topic", "orders", "--as", "copy")
         assert values(node, "copy") == [b"backed up", b"only on disk"]
+
+
+def test_a_topic_that_is_newer_than_the_restore_point_comes_back_in_place_of_its_namesake(tmp_path, settings, restore):
+    with Watched(settings | {"remote.log.backup.interval.ms": 120_000}, data=tmp_path / "node") as node:
+        wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
+        before = moment()
+        times = {}
+        for value in (b"first", b"second"):
+            assert not any(code for _, code, _ in raw.create(node.address, [("orders", 1, 1, [])]))
+            produce(node.address, "orders", [value])
+            times[value] = moment()
+            delete_records(client(node), "orders", 0, 1)
+            delete_topic(client(node), "orders")
+
+        ours("backup", "-b", node.address)
+        assert "did not exist" in restore("--dry-run", "--at", before, "--topic", "orders", code=5)
+        for value, at in times.items():
+            restore("-b", node.address, "--at", at, "--topic", "orders", "--as", value.decode())
+            assert values(node, value.decode()) == [value]
+
+
+@pytest.mark.full
+def test_a_restore_point_that_waits_for_the_bucket_has_the_settings_of_its_time(tmp_path, settings, restore, directory_bucket):
+    with Watched(settings, data=tmp_path / "old") as old:
+        assert not any(code for _, code, _ in raw.create(old.address, [("orders", 1, 1, [("retention.ms", "86400000")])]))
+        produce(old.address, "orders", [b"first"])
+        await_backup(restore)
+        away = directory_bucket.path.rename(tmp_path / "away")
+        produce(old.address, "orders", [b"second"])
+        wait_for(lambda: "orders-0 is still being uploaded" in old.said() or "cannot write the restore point" in old.said())
+        at = moment()
+        set_configs(client(old), "topic", "orders", {"retention.ms": "3600000"})
+        away.rename(directory_bucket.path)
+        await_backup(restore)
+        old.kill()
+
+    with Watched(settings, data=tmp_path / "new") as new:
+        restore("-b", new.address, "--at", at)
+        assert values(new, "orders") == [b"first", b"second"]
+        assert describe_configs(client(new), "topic", "orders")["retention.ms"] == "86400000"
 
 
 def test_a_creation_does_not_overtake_a_deletion_that_waits_for_the_backup(tmp_path, settings):

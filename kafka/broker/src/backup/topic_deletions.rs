@@ -33,6 +33,15 @@ pub(crate) fn is_backed_up(image: &MetadataImage) -> bool {
     image.running_backup().is_some() && image.history_problem().is_none()
 }
 
+/// Returns the number of the request.
+pub(crate) fn request_point(controller: &mut Controller) -> u64 {
+    let mut plan = controller.plan();
+    let number = plan.image().backup_number(REQUESTED).unwrap_or(0_u64) + 1;
+    plan.set_backup(REQUESTED, Some(&number.to_string()));
+    controller.stage(plan);
+    number
+}
+
 impl<R> TopicDeletions<R> {
     pub(crate) fn new() -> Self {
         TopicDeletions { waiting: VecDeque::new() }
@@ -44,12 +53,8 @@ impl<R> TopicDeletions<R> {
 
     /// Requests a restore point. `timeout_ms` is how long the client, or the broker that has forwarded `request`, waits.
     pub(crate) fn push_deletion(&mut self, controller: &mut Controller, request: R, timeout_ms: u64, now: Now) {
-        let mut plan = controller.plan();
-        let is_stale = plan.image().lasting_backup_problem(now.wall_ms).is_some();
-        let number = plan.image().backup_number(REQUESTED).unwrap_or(0_u64) + 1;
-        plan.set_backup(REQUESTED, Some(&number.to_string()));
-        controller.stage(plan);
-
+        let is_stale = controller.newest().lasting_backup_problem(now.wall_ms).is_some();
+        let number = request_point(controller);
         let wait_ms_max = if is_stale { STALE_WAIT_MS_MAX } else { DELETION_WAIT_MS_MAX };
         let deadline_ms = now.mono_ms + wait_ms_max.min(timeout_ms / 2);
         self.waiting.iter_mut().for_each(|earlier| earlier.deadline_ms = earlier.deadline_ms.min(deadline_ms));

@@ -370,6 +370,12 @@ impl<S: Storage> Broker<S> {
         if let Err(error) = self.stage_change(request, planner) {
             self.close_connection(request.origin, &error);
         }
+        // Until the next point, a restore would take the topic for one that still exists.
+        let is_deletion = request.header.key == ApiKey::DeleteTopics && topic_deletions::is_backed_up(&self.image);
+        if let Some(controller) = self.controller_host.controller().filter(|_| is_deletion) {
+            topic_deletions::request_point(controller);
+            self.drive_controller();
+        }
     }
 
     /// Performs the controller's outputs.

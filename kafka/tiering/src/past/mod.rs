@@ -15,9 +15,10 @@ mod timeline;
 pub(crate) use extents::Pool;
 pub use timeline::PastIndex;
 
-use crate::backup::{Backup, Checkpoint, Head, Topic};
+use crate::backup::{Backup, Checkpoint, Head, Snapshot, Topic};
 use crate::manifest::Manifest;
 use crate::restore::BackupLog;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// What the controller adds to a write of the head.
@@ -71,6 +72,8 @@ pub struct PastBackup {
     pub at_ms: i64,
     /// Ordered by topic id and index.
     pub positions: Vec<LogPosition>,
+    /// The ids of the topics that `backup` has from the next restore point. Only one with records is certain to have existed.
+    pub newer_topics: Vec<[u8; 16]>,
     /// The checkpoint and the positions of the next restore point, if there is one.
     pub(crate) next: Option<(Checkpoint, Vec<LogPosition>)>,
 }
@@ -102,6 +105,25 @@ pub(crate) struct Bounds {
 }
 
 impl PastBackup {
+    /// Adds the topics that were created between the two restore points, unless they cannot have existed at the time.
+    pub(crate) fn add_newer_topics(&mut self, next: Snapshot) {
+        let (gone, mut later): (Vec<_>, Vec<_>) =
+            next.deleted_topics.into_iter().partition(|it| it.deleted_at_ms <= self.at_ms);
+        let Snapshot { topics, deleted_topics, .. } = &mut self.backup.snapshot;
+        let mut known = BTreeSet::new();
+        known.extend(topics.iter().chain(deleted_topics.iter().map(|it| &it.topic)).map(|topic| topic.id));
+
+        // Of several with one name, the first to be deleted is the oldest.
+        later.sort_by_key(|deleted| deleted.deleted_at_ms);
+        for topic in later.into_iter().map(|it| it.topic).chain(next.topics).filter(|it| !known.contains(&it.id)) {
+            topics.retain(|old| old.name != topic.name || gone.iter().all(|it| it.topic.id != old.id));
+            if topics.iter().all(|old| old.name != topic.name) {
+                self.newer_topics.push(topic.id);
+                topics.push(topic);
+            }
+        }
+    }
+
     pub(crate) fn bounds(&self, topic: &Topic, index: i32) -> Bounds {
         let own = Bounds::of(&self.backup.checkpoint, &self.positions, (topic.id, index));
         let next =

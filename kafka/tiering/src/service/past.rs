@@ -5,7 +5,7 @@ use super::restore::unless_lost;
 use super::restore_journal::{CONCURRENT_GETS, TAIL_BYTES_MIN, next_tail_bytes};
 use super::restore_point::{directory, unreadable};
 use super::{Inner, Service};
-use crate::backup::{Checkpoint, Cipher, Head, Topic};
+use crate::backup::{Backup, Cipher, Head, Topic};
 use crate::bucket::BucketError;
 use crate::journal::Downloaded;
 use crate::manifest::{Entry, Extent, Manifest, push_epoch};
@@ -40,14 +40,22 @@ impl Service {
         let Some(point) = earlier.max_by_key(|point| point.taken_ms) else { return Ok(None) };
         let StoredPoint { mut head, positions } = self.0.fetch_stored_point(&point.key).await?;
         head.claim = self.read_backup_head(cluster_id).await?.and_then(|current| current.claim);
-        let backup = self.0.fetch_point(cluster_id, head, cipher).await?;
+        let Some(backup) = self.0.fetch_point(cluster_id, head, cipher).await? else { return Ok(None) };
+        let mut past = PastBackup { backup, at_ms, positions, newer_topics: Vec::new(), next: None };
 
-        // It only narrows the logs' ends, so damage does not stop the restore.
-        let next = match points.iter().find(|next| next.sequence > point.sequence && next.taken_ms > at_ms) {
-            Some(next) => unless_lost(self.0.fetch_checkpoint(&next.key).await.map_err(Into::into))?.flatten(),
-            None => None,
+        let Some(next) = points.iter().find(|next| next.sequence > point.sequence && next.taken_ms > at_ms) else {
+            return Ok(Some(past));
         };
-        Ok(backup.map(|backup| PastBackup { backup, at_ms, positions, next }))
+        // It only refines the result, so damage or another password does not stop the restore.
+        match self.0.fetch_next_point(cluster_id, &next.key, cipher).await {
+            Ok(Some((next, positions))) => {
+                past.add_newer_topics(next.snapshot);
+                past.next = Some((next.checkpoint, positions));
+            }
+            Ok(None) | Err(Failure::Corrupt(_) | Failure::Refused(_)) => {}
+            Err(failure) => return Err(failure),
+        }
+        Ok(Some(past))
     }
 
     /// Reads the footers that describe `topics` at that time. Read the manifests afterwards, with [`Service::find_past_log`].
@@ -218,10 +226,20 @@ impl Inner {
         Ok(self.calls.delete(&expired).await?)
     }
 
-    async fn fetch_checkpoint(&self, point_key: &str) -> Result<Option<(Checkpoint, Vec<LogPosition>)>, Failure> {
-        let StoredPoint { head, positions } = self.fetch_stored_point(point_key).await?;
-        let Some(point) = head.point else { return Ok(None) };
-        Ok(Some((self.fetch_object(&point.checkpoint, Checkpoint::decode).await?, positions)))
+    pub(super) async fn head_of_newest_point(&self, cluster_id: &str) -> Result<Option<Head>, Failure> {
+        let listed = self.calls.list(&directory(cluster_id)).await?;
+        let Some(newest) = points_among(listed.iter().map(|object| object.key.as_str())).pop() else { return Ok(None) };
+        Ok(Some(self.fetch_stored_point(&newest.key).await?.head))
+    }
+
+    async fn fetch_next_point(
+        &self,
+        cluster_id: &str,
+        key: &str,
+        cipher: &dyn Cipher,
+    ) -> Result<Option<(Backup, Vec<LogPosition>)>, Failure> {
+        let StoredPoint { head, positions } = self.fetch_stored_point(key).await?;
+        Ok(self.fetch_point(cluster_id, head, cipher).await?.map(|backup| (backup, positions)))
     }
 
     async fn fetch_stored_point(&self, key: &str) -> Result<StoredPoint, Failure> {

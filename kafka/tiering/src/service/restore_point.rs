@@ -27,15 +27,17 @@ impl Service {
     /// The ids of the clusters that have a backup in the bucket, in order.
     pub async fn list_backups(&self) -> Result<Vec<String>, Failure> {
         let listed = self.0.calls.list(BACKUPS).await?;
-        let ids = listed.iter().filter_map(|object| object.key.strip_prefix(BACKUPS)?.strip_suffix("/head"));
+        let names = listed.iter().filter_map(|object| object.key.strip_prefix(BACKUPS)?.rsplit_once('/'));
+        let ids = names.filter(|(_, name)| *name == "head" || name.ends_with(".point")).map(|(id, _)| id);
         let mut ids: Vec<String> = ids.map(str::to_owned).collect();
         ids.sort_unstable();
+        ids.dedup();
         Ok(ids)
     }
 
     /// The head of a cluster's backup, if it has one. Its sequence rises for as long as the cluster is alive.
     pub async fn read_backup_head(&self, cluster_id: &str) -> Result<Option<Head>, Failure> {
-        Ok(self.0.fetch_head(cluster_id).await?.map(|(head, _)| head))
+        Ok(self.0.find_head(cluster_id).await?.map(|(head, _)| head))
     }
 
     /// A cluster's latest restore point, if it has one. A wrong password is [`Failure::Refused`].
@@ -66,7 +68,7 @@ impl Service {
     async fn replace_claim(&self, cluster_id: &str, seen: &Head, claim: Option<&Claim>) -> Result<Head, Failure> {
         let mut failure = Failure::Conflict;
         for _ in 0..ATTEMPTS {
-            let (head, version) = self.0.fetch_head(cluster_id).await?.ok_or(Failure::Conflict)?;
+            let (head, condition) = self.0.find_head(cluster_id).await?.ok_or(Failure::Conflict)?;
             if head.claim.as_ref() == claim {
                 return Ok(head);
             }
@@ -75,7 +77,7 @@ impl Service {
             }
 
             let next = Head { sequence: head.sequence + 1, claim: claim.cloned(), ..head };
-            match self.0.put_head(cluster_id, &next, Condition::Unchanged(version)).await {
+            match self.0.put_head(cluster_id, &next, condition).await {
                 Ok(()) => return Ok(next),
                 Err(latest) => failure = latest,
             }
@@ -183,14 +185,38 @@ impl Inner {
         Ok(Some(Backup { head, taken_ms, checkpoint, snapshot }))
     }
 
-    pub(super) async fn fetch_head(&self, cluster_id: &str) -> Result<Option<(Head, Version)>, Failure> {
-        let key = head_key(cluster_id);
-        let object = match self.calls.get(&key, None).await {
-            Err(BucketError::Missing) => return Ok(None),
-            result => result?,
-        };
-        let head = Head::decode(&object.bytes).map_err(|error| unreadable(&key, &error))?;
-        Ok(Some((head, object.version)))
+    /// As [`Inner::fetch_head`], for a restore. The cluster itself reports a missing head, because records may be missing too.
+    async fn find_head(&self, cluster_id: &str) -> Result<Option<(Head, Condition)>, Failure> {
+        Ok(match self.fetch_head(cluster_id).await? {
+            Some((head, version)) => Some((head, Condition::Unchanged(version))),
+            None => self.head_of_newest_point(cluster_id).await?.map(|head| (head, Condition::Absent)),
+        })
+    }
+
+    /// The newest restore point stands in for a corrupt head, which the next write then replaces.
+    async fn fetch_head(&self, cluster_id: &str) -> Result<Option<(Head, Version)>, Failure> {
+        let (key, mut damaged) = (head_key(cluster_id), None);
+        loop {
+            let object = match self.calls.get(&key, None).await {
+                Err(BucketError::Missing) => return Ok(None),
+                result => result?,
+            };
+            let error = match Head::decode(&object.bytes) {
+                Ok(head) => return Ok(Some((head, object.version))),
+                Err(error) => error,
+            };
+
+            // A point has no claim, so damage on the way must not count.
+            match damaged.replace(object.bytes) {
+                None if !matches!(error, FormatError::Version(_)) => {}
+                Some(earlier) if Some(&earlier) == damaged.as_ref() => {
+                    let head = self.head_of_newest_point(cluster_id).await?.ok_or_else(|| unreadable(&key, &error))?;
+                    tracing::warn!("{key} is corrupt, so the newest restore point is used instead");
+                    return Ok(Some((head, object.version)));
+                }
+                _ => return Err(unreadable(&key, &error)),
+            }
+        }
     }
 
     async fn put_head(&self, cluster_id: &str, head: &Head, condition: Condition) -> Result<(), Failure> {

@@ -3,7 +3,10 @@
 use super::journal::Leader;
 use super::restore_points::{Password, WRITER};
 use super::rig::{Rig, extent, partition, summary};
-use crate::backup::{Checkpoint, NewPoint, Operation as HeadOperation, PartitionCheckpoint, Snapshot, Topic, Writer};
+use crate::backup::{
+    Checkpoint, Claim, NewPoint, Operation as HeadOperation, PartitionCheckpoint, Snapshot, Topic, Writer,
+};
+use crate::bucket::Condition;
 use crate::journal::Downloaded;
 use crate::past::{LogPosition, PastLog, Window};
 use crate::request::{NewExtent, Operation, Request};
@@ -129,6 +132,54 @@ fn a_point_without_a_log_start_offset_does_not_follow_a_later_deletion() {
     leader.progress.cover(4, 0);
     leader.write(&rig, [6]);
     assert_eq!(rig.restore_at(100), batches(0..6, 1));
+}
+
+#[test]
+fn extents_replace_the_expired_objects_of_an_old_base() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [3]);
+    let expired = rig.keys(".journal");
+    leader.write(&rig, [6]);
+    // A leader's deletion has reached the journal, but not the log of its successor.
+    leader.progress.cover(1, 0);
+    leader.cut(&rig, 0..6);
+    rig.world.store().delete_now(&expired);
+    rig.take_point(10, 1, 0..6, None);
+    assert_eq!(rig.restore_at(10), batches(0..6, 1));
+}
+
+#[test]
+fn a_later_leader_may_reach_the_checkpoint_by_an_extent() {
+    let (rig, mut first) = (Rig::new(), Leader::new(1));
+    first.write(&rig, [3]);
+    first.successor(2, 3).cut(&rig, 0..3);
+    rig.append(2, 3..6).unwrap();
+    rig.take_point(10, 1, 0..6, None);
+    assert_eq!(rig.restore_at(LATE_MS).len(), 6);
+}
+
+#[test]
+fn the_newest_point_stands_in_for_a_head_that_is_corrupt_or_missing() {
+    for is_corrupt in [true, false] {
+        let (rig, key) = (Rig::new(), "backups/cluster/head".to_owned());
+        Leader::new(1).write(&rig, [3]);
+        [10, 20].into_iter().for_each(|taken_ms| rig.take_point(taken_ms, 1, 0..3, None));
+        if is_corrupt {
+            let mut bytes = rig.world.store().object(&key).unwrap().to_vec();
+            bytes[20] ^= 1;
+            rig.world.store().put_now(&key, bytes.into(), &Condition::None).unwrap();
+        } else {
+            rig.world.store().delete_now(&[key]);
+        }
+
+        assert_eq!(rig.world.run(rig.service.list_backups()).unwrap(), ["cluster"]);
+        let backup = rig.world.run(rig.service.read_backup("cluster", &Password(7))).unwrap().unwrap();
+        assert_eq!((backup.taken_ms, rig.restore_at(15)), (20, batches(0..3, 1)));
+
+        let claim = Claim { cluster_id: "heir".to_owned(), claimed_ms: 30 };
+        let claimed = rig.world.run(rig.service.claim_backup("cluster", &backup.head, &claim)).unwrap();
+        assert_eq!(rig.world.run(rig.service.read_backup_head("cluster")).unwrap(), Some(claimed));
+    }
 }
 
 #[test]

@@ -27,6 +27,9 @@ use tiering::restore::BackupLog;
 /// A listing may take the place of at least this many requests for manifests that do not exist.
 const ABSENT_MANIFESTS_MIN: usize = 16;
 
+const ABSENT_HINT: &str = "it did not exist at that time, or was new and empty";
+const NEW_TOPIC_HINT: &str = "if it was created within the last minute, run `ringlog backup` and try again";
+
 /// The logs of one backup.
 pub(super) struct Contents {
     cluster_id: String,
@@ -85,6 +88,10 @@ impl Contents {
             args,
             signs,
         )?;
+        for id in past.iter().flat_map(|past| &past.newer_topics).filter(|id| contents.is_empty(**id)).collect_set() {
+            backup.snapshot.topics.retain(|topic| topic.id != *id);
+            contents.logs.retain(|key, _| key.topic.0 != *id);
+        }
         contents.check_complete(&backup, args)?;
         contents.check_inherited(source, signs)?;
         Ok((backup, contents))
@@ -110,7 +117,7 @@ impl Contents {
             None => find_topic(&backup, name).or_else(|failure| last_deleted(&backup, name).ok_or(failure)),
         };
         let topic = topic.cloned().map_err(|failure| match past {
-            Some(_) => failure.hint("it did not exist at the last restore point before that time"),
+            Some(_) => failure.hint(ABSENT_HINT).hint(NEW_TOPIC_HINT),
             None => failure,
         })?;
         check_not_internal(&topic.name)?;
@@ -118,6 +125,9 @@ impl Contents {
         let needs_cut = past.is_some() && backup.snapshot.topics.iter().any(|it| it.name == TRANSACTIONS_TOPIC);
         let topics = if needs_cut { &backup.snapshot.topics[..] } else { std::slice::from_ref(&topic) };
         let mut contents = Contents::load(source, bucket, cluster_id, (topics, directory), past.as_ref(), args, signs)?;
+        if past.is_some_and(|past| past.newer_topics.contains(&topic.id)) && contents.is_empty(topic.id) {
+            return Err(Failure::not_found(format!("the backup has no topic {}", topic.name)).hint(ABSENT_HINT));
+        }
         contents.check_complete(&backup, args)?;
 
         let cut = needs_cut.then(|| contents.find_cut(source, &backup, signs)).transpose()?;
@@ -143,6 +153,11 @@ impl Contents {
     /// The logs of all topics but the internal ones.
     pub(super) fn user_logs(&self) -> impl Iterator<Item = &StoredLog> {
         self.logs.values().filter(|log| !INTERNAL_TOPICS.contains(&log.partition.topic.as_str()))
+    }
+
+    /// Whether a topic has never had a record.
+    fn is_empty(&self, topic_id: [u8; 16]) -> bool {
+        self.logs.iter().all(|(key, log)| key.topic.0 != topic_id || log.offsets.end == 0)
     }
 
     /// The losses that only reading has revealed, so far.

@@ -82,11 +82,12 @@ impl Doomed {
             doomed.add(list(source, bucket, &listed)?.into_iter().filter(|key| key.ends_with(suffix)));
         }
 
-        let others = bucket.run(async |it| it.list_backups().await).map_err(|error| source.explain(&error))?;
-        let is_relative =
-            |other: &&String| *other != directory && keys::cluster_id_of(other) == keys::cluster_id_of(directory);
-        doomed.notices.extend(others.iter().filter(is_relative).map(|other| {
+        doomed.notices.extend(source.other_histories(bucket, directory)?.iter().map(|other| {
             format!("another history of this cluster has its own records in {other}/ and backups/{other}/")
+        }));
+
+        doomed.notices.extend(source.ancestors(bucket, directory)?.iter().map(|other| {
+            format!("this cluster was restored from {other}, whose records are still in {other}/ and backups/{other}/")
         }));
 
         // A topic may have been deleted since the restore point.

@@ -11,6 +11,7 @@ use cli::progress::{Progress, Signs};
 use client::time;
 use std::path::PathBuf;
 use tiering::backup::{Backup, Head};
+use tiering::keys;
 use tiering::past::{ListedPoint, PastBackup};
 use tiering::request::Failure as BucketFailure;
 
@@ -72,11 +73,12 @@ impl Source {
         is_candidate: &dyn Fn(&str, &Head) -> bool,
     ) -> Result<String, Failure> {
         let _progress = Progress::begin(self.signs, format!("looking for backups in {}", self.settings));
+        let ids = bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))?;
+        if let Some(id) = ids.iter().find(|id| from == Some(id.as_str())) {
+            return Ok(id.clone());
+        }
         let mut heads = Vec::new();
-        for id in bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))? {
-            if from == Some(id.as_str()) {
-                return Ok(id);
-            }
+        for id in ids {
             let head = self.head(bucket, &id)?;
             heads.push((id, head));
         }
@@ -134,10 +136,36 @@ impl Source {
 
         let failure =
             Failure::not_found(format!("the backup of cluster {cluster_id} does not go back to {}", time::text(at_ms)));
-        Err(failure.hint(match self.points(bucket, cluster_id)?.first() {
+        let failure = failure.hint(match self.points(bucket, cluster_id)?.first() {
             Some(first) => format!("its earliest time is {}", point_time(first)),
             None => "a cluster keeps earlier restore points from ringlog.version 3 on".to_owned(),
-        }))
+        });
+        let earlier = self.other_histories(bucket, cluster_id)?.into_iter().chain(self.ancestors(bucket, cluster_id)?);
+        Err(earlier.fold(failure, |failure, other| failure.hint(format!("--from {other} may have that time"))))
+    }
+
+    /// The other directories of the same cluster id.
+    pub(super) fn other_histories(&self, bucket: &BlockingService, directory: &str) -> Result<Vec<String>, Failure> {
+        let mut others = bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))?;
+        others.retain(|other| other != directory && keys::cluster_id_of(other) == keys::cluster_id_of(directory));
+        Ok(others)
+    }
+
+    /// The backups that a cluster descends from by restores, the latest first.
+    pub(super) fn ancestors(&self, bucket: &BlockingService, directory: &str) -> Result<Vec<String>, Failure> {
+        let mut claims = Vec::new();
+        for other in bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))? {
+            // Another cluster's head may be damaged, or closed to these credentials.
+            let head = bucket.run(async |it| it.read_backup_head(&other).await).ok().flatten();
+            claims.extend(head.and_then(|head| head.claim).map(|claim| (other, claim.cluster_id)));
+        }
+
+        let mut ancestors = Vec::<String>::new();
+        loop {
+            let heir = keys::cluster_id_of(ancestors.last().map_or(directory, String::as_str));
+            let Some(index) = claims.iter().position(|(_, claimant)| claimant == heir) else { return Ok(ancestors) };
+            ancestors.push(claims.swap_remove(index).0);
+        }
     }
 
     /// The restore points that `--at` can use, oldest first.

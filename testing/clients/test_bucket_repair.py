@@ -7,6 +7,7 @@ import signal
 import pytest
 import raw
 import tiered
+from admin_calls import delete_records
 from clusters import Node
 from confluent_kafka import KafkaError, Producer
 from ours import ours, wait_for
@@ -86,6 +87,22 @@ def test_a_single_node_repairs_itself_from_its_backup(node, damage):
     await_journaled(node.address, "t", 40)
     assert node.terminate() == 0
     ours("verify", node.folder)
+
+
+def test_a_missing_directory_gets_the_records_that_are_newer_than_the_checkpoint(node):
+    assert send(node.client | {"linger.ms": 100}, "t", [{"value": b"%d" % number, "partition": 0} for number in range(10)]) == []
+    delete_records(node.client, "t", 0, 4)
+    assert node.terminate() == 0
+    node.start()
+    tiered.write(node.client, "t", range(5))
+    await_journaled(node.address, "t", 15)
+    before = records(node.client, "t")
+    node.kill()
+    shutil.rmtree(node.folder / "t-0")
+
+    node.start()
+    wait_for(lambda: "t-0 is repaired" in node.said())
+    assert records(node.client, "t") == before
 
 
 def test_a_tiered_topic_is_repaired_from_its_extents(tmp_path, directory_bucket):

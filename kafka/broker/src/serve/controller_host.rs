@@ -249,7 +249,9 @@ impl<S: Storage> Broker<S> {
             topic_deletions.push_deletion(controller, (request.clone(), planner), timeout_ms, self.now);
             self.drive_controller();
             true
-        } else if matches!(key, ApiKey::CreateTopics | ApiKey::DeleteTopics) && !topic_deletions.is_empty() {
+        } else if matches!(key, ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics)
+            && !topic_deletions.is_empty()
+        {
             topic_deletions.push_later((request.clone(), planner));
             true
         } else {

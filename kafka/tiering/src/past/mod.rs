@@ -122,6 +122,12 @@ impl PastBackup {
                 topics.push(topic);
             }
         }
+
+        // A namesake has replaced those.
+        let is_replaced = |id: [u8; 16]| gone.iter().any(|it| it.topic.id == id) && topics.iter().all(|it| it.id != id);
+        let Checkpoint { partitions, groups } = &mut self.backup.checkpoint;
+        partitions.retain(|partition| !is_replaced(partition.topic_id));
+        groups.iter_mut().for_each(|group| group.offsets.retain(|offset| !is_replaced(offset.topic_id)));
     }
 
     pub(crate) fn bounds(&self, topic: &Topic, index: i32) -> Bounds {

@@ -21,6 +21,9 @@ use std::rc::Rc;
 /// A restore reads the journal objects within this time of its point, for brokers whose clocks differ.
 const CLOCK_MARGIN_MS: i64 = 3_600_000;
 
+/// How many restore points are tried in place of a head, because the newest may be damaged too.
+const POINTS_TRIED_MAX: usize = 8;
+
 impl Service {
     /// The restore points of a backup's window, oldest first. There are none below `ringlog.version` 3.
     pub async fn list_points(&self, cluster_id: &str) -> Result<Vec<ListedPoint>, Failure> {
@@ -228,8 +231,13 @@ impl Inner {
 
     pub(super) async fn head_of_newest_point(&self, cluster_id: &str) -> Result<Option<Head>, Failure> {
         let listed = self.calls.list(&directory(cluster_id)).await?;
-        let Some(newest) = points_among(listed.iter().map(|object| object.key.as_str())).pop() else { return Ok(None) };
-        Ok(Some(self.fetch_stored_point(&newest.key).await?.head))
+        for point in points_among(listed.iter().map(|object| object.key.as_str())).iter().rev().take(POINTS_TRIED_MAX) {
+            match self.fetch_stored_point(&point.key).await {
+                Err(Failure::Corrupt(_)) => {}
+                result => return result.map(|stored| Some(stored.head)),
+            }
+        }
+        Ok(None)
     }
 
     async fn fetch_next_point(

@@ -251,7 +251,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
     let old = History::of(&me.scene.image()).directory;
     let directory = keys::fork_directory(keys::cluster_id_of(&old), me.rng.next_u64() as u32);
     me.scene.bucket.permit_copy(&directory);
-    send(me, &BucketStep::Leave(directory.clone())).await?;
+    send_step(me, &BucketStep::Leave(directory.clone())).await?;
     let is_known = |scene: &Scene| scene.nodes.borrow().iter().all(|it| it.version() == scene.image().version());
     me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", is_known).await?;
 
@@ -272,7 +272,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
 
     // The truth has the manifests of the old directory.
     me.scene.truth.borrow_mut().has_foreign_logs = true;
-    send(me, &BucketStep::Continue(directory.clone())).await?;
+    send_step(me, &BucketStep::Continue(directory.clone())).await?;
     me.wait_for(SETTLE_MS, "the new history does not begin", |scene| {
         let history = History::of(&scene.image());
         let is_begun =
@@ -288,7 +288,7 @@ fn uploaded(scene: &Scene, key: PartitionKey) -> Range<i64> {
     local_start..scene.tier(key).tiered_end().max(local_start)
 }
 
-async fn send(me: &mut Actor, step: &BucketStep) -> Checked {
+pub(crate) async fn send_step(me: &mut Actor, step: &BucketStep) -> Checked {
     let request = IncrementalAlterConfigsRequest { resources: vec![step.encode()], validate_only: false };
     backup::send_steps(me, &request).await
 }

@@ -7,10 +7,11 @@ use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use crate::clients::backup::{Restore, await_restore};
 use crate::clients::router::Router;
-use crate::faults::copies::DiskCopy;
+use crate::faults::copies::{DiskCopy, send_step};
 use crate::faults::last_copy::{elect_unclean, restart};
 use crate::faults::unlinking::files_of;
 use crate::plan::{Feature, Plan};
+use broker::internal::BucketStep;
 use protocol::batch::iter_batches;
 use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 
@@ -141,6 +142,37 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
     restore.carry_out(&me.scene, async |_| Ok(()))
 }
 
+/// A purge moves the journal's records to an extent, and DeleteRecords removes most of them while that reads a slow disk.
+pub(super) fn run_purge(seed: u64) -> Checked {
+    let script = async |mut me: Actor| {
+        create(&mut me, &[FIRST], &[("file.delete.delay.ms", "100")]).await?;
+        let (key, mut kept) = (me.scene.partitions()[0], write(&mut me, FIRST, 40..50).await?);
+        let has_offsets = |restore: &Restore, wanted: &Batches| {
+            let batches = iter_batches(restore.batches("t0", 0)).flatten();
+            let found = Batches::from_iter(batches.map(|batch| (batch.base_offset(), batch.crc())));
+            Ok(if found == *wanted { Ok(()) } else { Err(format!("the backup has {:?}", found.keys()).into()) })
+        };
+        await_restore(&me, &me.scene.image(), |restore| has_offsets(restore, &kept)).await?;
+        me.stop(&[FIRST]).await?;
+        restart(&me, &[FIRST]).await?;
+        me.sleep(AFTERMATH_MS).await;
+
+        me.scene.node(FIRST).machine.faults(|faults| faults.disk_latency_ns = 20_000_000..40_000_000);
+        send_step(&mut me, &BucketStep::BeginPurge).await?;
+        me.sleep(300).await;
+        let start = kept.len() as i64 - 3;
+        me.scene.log(key).permit_deletion(start);
+        let request = DeleteRecordsRequest { timeout_ms: 5_000, ..requests::delete_records("t0", 0, start) };
+        me.ask(FIRST, 2, &request).await?;
+        me.sleep(AFTERMATH_MS).await;
+        send_step(&mut me, &BucketStep::EndPurge).await?;
+
+        let kept = kept.split_off(&start);
+        await_restore(&me, &me.scene.image(), |restore| has_offsets(restore, &kept)).await.map(drop)
+    };
+    run_plan(&backup_plan(seed, LONG_WINDOW_MS), |_| {}, script).map_err(|error| format!("purge: {error}").into())
+}
+
 /// The plan of a seed near `seed` with the shortest backup interval and this window.
 fn backup_plan(seed: u64, window_ms: u64) -> Plan {
     let plans = (0..).map(|step| Plan { features: [Feature::Tiered, Feature::Backup].into(), ..plan_of(seed ^ step) });
@@ -166,6 +198,12 @@ mod tests {
     fn a_restore_has_what_was_acknowledged_just_before_a_deletion() {
         run_loss(Loss::DeleteRecords, SEED).unwrap();
         run_loss(Loss::TopicDeletion, SEED).unwrap();
+    }
+
+    #[test]
+    fn a_purge_survives_the_deletion_of_the_records_that_it_uploads() {
+        run_purge(SEED).unwrap();
+        assert!(marks::reached().contains(&"tiering: records were deleted during their upload"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Tiered partitions that really lose records, which the faults of a story never do. What the bucket has, or what the new leader has,
 //! must be served at its offsets. A tiered seed of several nodes may end with one of these, on a cluster of its own.
 
-use super::histories::{LOSSES, run_loss};
+use super::histories::{LOSSES, run_loss, run_purge};
 use super::steps::{create, replica, run_plan, state, until_exactly};
 use super::tiering::{TIERED, VALUE, local_start, send};
 use crate::actor::{Actor, PATIENCE_MS};
@@ -45,6 +45,10 @@ pub(crate) fn run_drawn(scene: &Scene) -> Checked {
         return Ok(());
     }
     if scene.plan.has(Feature::Backup) {
+        if rng.below(LOSSES.len() as u64 + 1) == 0 {
+            scene.count_fault("Purge".to_owned());
+            return run_purge(rng.next_u64());
+        }
         let loss = pick(rng, &LOSSES);
         scene.count_fault(format!("RestoreBefore{loss:?}"));
         return run_loss(loss, rng.next_u64());
@@ -195,7 +199,7 @@ async fn searches_follow_their_records(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// The first upload of a backlog reads a slow disk, while DeleteRecords removes its segment.
+/// DeleteRecords keeps overtaking the uploads of a backlog, which read a slow disk.
 async fn uploads_continue_after_deleted_records(me: &mut Actor) -> Checked {
     create(me, &[FIRST], &TIERED).await?;
     begin_outage(me);
@@ -207,7 +211,8 @@ async fn uploads_continue_after_deleted_records(me: &mut Actor) -> Checked {
     until_exactly(me, |scene| scene.tier(key).tiered_end() > 0).await?;
     let end = kept.len() as i64;
     for _ in 0..4 {
-        let offset = (me.scene.tier(key).tiered_end().max(me.scene.log(key).start) + 8).min(end - 4);
+        let tiered_end = me.scene.tier(key).tiered_end();
+        let offset = (tiered_end.max(me.scene.log(key).start) + 8).min(end - 4);
         me.scene.log(key).permit_deletion(offset);
         let request = DeleteRecordsRequest { timeout_ms: 5_000, ..requests::delete_records("t0", 0, offset) };
         me.ask(FIRST, 2, &request).await?;
@@ -307,6 +312,11 @@ mod tests {
     fn consumers_skip_only_the_records_that_neither_tier_has() {
         let marks = ["records between the tiers were given up", "a fetch crossed a gap into the local log"];
         check(Script::MissingSegments, &marks);
+    }
+
+    #[test]
+    fn uploads_continue_after_their_records_are_deleted() {
+        check(Script::DeletionsDuringUploads, &["an upload skipped deleted or lost records"]);
     }
 
     #[test]

@@ -194,7 +194,7 @@ impl Rebuild<'_> {
             damaged_range: damaged_range.clone(),
             expected: job.expected.clone(),
         };
-        if job.target == Target::Start && damaged_range.positions.start == 0 {
+        if (job.target == Target::Start || job.new_identity.is_some()) && damaged_range.positions.start == 0 {
             // The log start offset may be inside a batch.
             request.damaged_range.offsets.start = 0;
         }

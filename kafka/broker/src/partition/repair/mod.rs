@@ -274,7 +274,7 @@ impl<'a, S: Storage> Repairs<'a, S> {
         let Some(partition) = self.replicas.table.get(&key).filter(|_| self.state.unusable.contains(&key)) else {
             return;
         };
-        if partition.status.is_leader() && !partition.metadata.is_replicated() && partition.is_backed_up() {
+        if partition.is_only_backed_up_leader() {
             self.replicas.store.allow_rebuild(partition.log);
             self.schedule_repair(key);
         }
@@ -296,6 +296,11 @@ impl<'a, S: Storage> Repairs<'a, S> {
 }
 
 impl<C> Partition<C> {
+    /// Whether this replica leads, and the backup has the partition's only other copy.
+    fn is_only_backed_up_leader(&self) -> bool {
+        self.status.is_leader() && !self.metadata.is_replicated() && self.is_backed_up()
+    }
+
     /// Whether a repair is expected to succeed soon.
     pub(super) fn is_repairing(&self) -> bool {
         self.repair.status() == Some(Status::Active) && (self.metadata.is_replicated() || self.has_bucket_replica())

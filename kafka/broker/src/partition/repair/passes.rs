@@ -202,8 +202,10 @@ impl<S: Storage> Repairs<'_, S> {
                  original back. Otherwise `ringlog skip-corrupt` gives up only the corrupt or missing batches; \
                  kafka-delete-records would delete all earlier records too"
             };
+            let copy =
+                if is_backed_up { ". `ringlog restore --topic NAME --as COPY` copies what the backup has" } else { "" };
             tracing::error!(
-                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}",
+                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}{copy}",
                 partition.name,
                 key.index
             );
@@ -266,6 +268,10 @@ impl<S: Storage> Repairs<'_, S> {
         partition.reload_remote_state(self.replicas.store);
         if !self.replicas.store.is_unwritable(log) {
             partition.status.mark_writable();
+            // After a crash, the backup may have later records than the checkpoint that the repair has reached.
+            if partition.is_only_backed_up_leader() && !partition.is_skipping() && !partition.status.is_catching_up() {
+                self.begin_catch_up(key, "was repaired");
+            }
         }
     }
 

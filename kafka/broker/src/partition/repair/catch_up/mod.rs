@@ -1,5 +1,6 @@
 //! A leader that was elected uncleanly first copies the committed records that only the bucket has, as a follower would from
-//! its leader. So does an empty one whose remote state file shows that it has lost records.
+//! its leader. So does an empty one whose remote state file shows that it has lost records, and an only replica whose repair
+//! has ended at a checkpoint, which may be older than the backup.
 //!
 //! ```text
 //!                 the bucket continues the log              durable
@@ -115,14 +116,20 @@ impl<S: Storage> Repairs<'_, S> {
         if begins || !partition.status.is_catching_up() {
             self.forget_catch_up(key);
         }
+        if begins {
+            self.begin_catch_up(key, if is_unclean { "was elected uncleanly" } else { "was found empty" });
+        }
+    }
 
-        let Some(partition) = self.replicas.table.get_mut(&key).filter(|_| begins) else { return };
-        partition.repair.catch_up_epoch = epoch;
+    /// The replica must be the leader. `cause` is for the log.
+    pub(super) fn begin_catch_up(&mut self, key: PartitionKey, cause: &'static str) {
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        partition.repair.catch_up_epoch = Some(partition.metadata.leader_epoch());
         partition.repair.pending_log_start = None;
         partition.status.begin_catch_up();
         let catch_up = CatchUp {
             phase: Phase::Comparing(None),
-            cause: if is_unclean { "was elected uncleanly" } else { "was found empty" },
+            cause,
             elected_end: partition.offsets.log_end(),
             log_start: None,
             failures: Failures::default(),

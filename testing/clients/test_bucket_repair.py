@@ -105,6 +105,28 @@ def test_a_missing_directory_gets_the_records_that_are_newer_than_the_checkpoint
     assert records(node.client, "t") == before
 
 
+def test_a_missing_directory_of_a_compacted_log_is_repaired_from_a_compacted_copy(tmp_path, directory_bucket):
+    configs = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"}
+    with tiered.single_node(directory_bucket, BACKUP | {"remote.log.backup.enable": "false", "log.cleaner.backoff.ms": 100}, data=tmp_path / "data") as node:
+        assert raw.create(node.address, [("t", 1, 1, list(configs.items()))]) == [("t", 0, None)]
+
+        def has_gaps():
+            assert send(node.client, "t", [{"key": b"k%d" % (number % 3), "value": b"v", "partition": 0} for number in range(6)]) == []
+            return len(records(node.client, "t")) < tiered.offset(node.address, "t", LATEST)
+
+        wait_for(has_gaps)
+        ours("configs", "set", "topic", "t", "min.compaction.lag.ms=3600000", "-b", node.address)
+        ours("configs", "set", "broker", "default", "remote.log.backup.enable=true", "-b", node.address)
+        newest, end = records(node.client, "t")[-3:], tiered.offset(node.address, "t", LATEST)
+        await_journaled(node.address, "t", end)
+        assert node.terminate() == 0
+        shutil.rmtree(node.folder / "t-0")
+
+        node.start()
+        wait_for(lambda: "t-0 is repaired" in node.said())
+        assert records(node.client, "t")[-3:] == newest and tiered.offset(node.address, "t", LATEST) == end
+
+
 def test_a_tiered_topic_is_repaired_from_its_extents(tmp_path, directory_bucket):
     with tiered.single_node(directory_bucket, data=tmp_path / "data") as node:
         tiered.create(node.address, "t", {"local.retention.bytes": "-2"})

@@ -18,10 +18,12 @@ impl<R> RepairStorage<R> for EngineStore<R> {
         self.logs.suspect_logs()
     }
 
-    fn allow_rebuild(&mut self, log: LogId) {
-        if self.without_dir.extract_if(.., |id| *id == log).count() > 0 {
+    fn allow_rebuild(&mut self, log: LogId) -> bool {
+        let lacks_dir = self.without_dir.extract_if(.., |id| *id == log).count() > 0;
+        if lacks_dir {
             self.logs.allow_rebuild(log);
         }
+        lacks_dir
     }
 
     fn needs_repair(&self, log: LogId) -> bool {

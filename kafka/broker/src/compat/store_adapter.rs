@@ -230,8 +230,9 @@ impl<T: Store> RepairStorage for T {
         Store::suspect_logs(self)
     }
 
-    fn allow_rebuild(&mut self, log: LogId) {
+    fn allow_rebuild(&mut self, log: LogId) -> bool {
         forward!(self.native_storage_mut(), RepairStorage::allow_rebuild(log));
+        false
     }
 
     fn needs_repair(&self, log: LogId) -> bool {

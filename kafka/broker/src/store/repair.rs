@@ -26,7 +26,8 @@ pub trait RepairStorage<Route = Direct> {
     fn needs_repair(&self, log: LogId) -> bool;
 
     /// Lets a repair create the log's directory, if that was missing at startup. Otherwise such a log can only be replaced.
-    fn allow_rebuild(&mut self, log: LogId);
+    /// Returns true the first time, for such a log.
+    fn allow_rebuild(&mut self, log: LogId) -> bool;
 
     /// The offsets that cannot be read. `None` until a pass has found the bounds of all known damage.
     fn damaged_offsets(&self, log: LogId) -> Option<Vec<Range<i64>>>;

@@ -112,11 +112,15 @@ impl<C> Partition<C> {
         }
 
         // Compaction here does not wait for the bucket's copy, which may have the values of keys whose tombstones are gone.
-        // So the bucket serves a compacted log only in a pass that requires identical batches.
+        // So the bucket serves a compacted log only in a pass that requires identical batches, or that replaces all of it.
         let accepts_other_batches = matches!(self.repair.status(), Some(Status::Failed | Status::Lost))
             || self.is_salvage_enabled()
             || self.is_skipping();
-        if accepts_other_batches && (self.rules.is_compacted() || from < store.first_dirty_offset(self.log)) {
+        let is_whole = self.repair.is_rebuilding && offsets.end >= self.offsets.log_end().0;
+        if accepts_other_batches
+            && !is_whole
+            && (self.rules.is_compacted() || from < store.first_dirty_offset(self.log))
+        {
             return Err(unusable("its copy of the compacted log may bring deleted keys back"));
         }
         Ok(())

@@ -90,6 +90,8 @@ pub(crate) struct RepairState {
     catch_up_epoch: Option<LeaderEpoch>,
     /// The log start offset that a catch-up has found, until the high watermark has reached it.
     pending_log_start: Option<Offset>,
+    /// The log's directory is missing, so all its records are to come from the bucket.
+    is_rebuilding: bool,
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
     /// This log has records that its leader lacks, and is about to be set aside with this reason.
@@ -271,11 +273,11 @@ impl<'a, S: Storage> Repairs<'a, S> {
 
     /// A partition's only replica may have lost its whole directory. One of several is copied anew instead.
     fn rebuild_from_backup(&mut self, key: PartitionKey) {
-        let Some(partition) = self.replicas.table.get(&key).filter(|_| self.state.unusable.contains(&key)) else {
+        let Some(partition) = self.replicas.table.get_mut(&key).filter(|_| self.state.unusable.contains(&key)) else {
             return;
         };
         if partition.is_only_backed_up_leader() {
-            self.replicas.store.allow_rebuild(partition.log);
+            partition.repair.is_rebuilding |= self.replicas.store.allow_rebuild(partition.log);
             self.schedule_repair(key);
         }
     }

@@ -260,6 +260,7 @@ impl<S: Storage> Repairs<'_, S> {
             return;
         };
 
+        partition.repair.is_rebuilding = false;
         partition.offsets.reload_after_recovery(self.replicas.store.offsets(log));
         partition.producers.replace(producers);
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);

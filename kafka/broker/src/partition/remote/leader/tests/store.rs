@@ -182,7 +182,7 @@ impl RepairStorage for SegmentedStore {
         skip_damage(log: LogId, known: KnownTransactions, accepted: &[Range<i64>]);
         poll_repair() -> Option<(LogId, RepairEvent)>;
         supply_batches(log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String>;
-        allow_rebuild(log: LogId);
+        allow_rebuild(log: LogId) -> bool;
         report_batches_unavailable(log: LogId);
     }
 }

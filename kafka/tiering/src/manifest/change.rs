@@ -189,9 +189,10 @@ impl Extent {
     }
 }
 
-/// Extends an epoch history, unless its last epoch continues.
+/// Extends an epoch history, unless its last epoch continues. It also continues through a batch with a lower epoch, which
+/// a salvage has put in the place of lost ones.
 pub(crate) fn push_epoch(epochs: &mut Vec<EpochStart>, next: EpochStart) {
-    if epochs.last().is_none_or(|last| last.epoch != next.epoch) {
+    if epochs.last().is_none_or(|last| last.epoch != next.epoch && !(0..last.epoch).contains(&next.epoch)) {
         epochs.push(next);
     }
 }

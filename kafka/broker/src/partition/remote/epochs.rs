@@ -21,8 +21,15 @@ impl<C> Partition<C> {
     /// The highest known leader epoch up to `epoch`, and its end offset.
     #[inline]
     pub(in crate::partition) fn find_epoch_end(&self, store: &impl Storage, epoch: i32) -> Option<(i32, i64)> {
-        let remote_end = || epoch_end(self.remote_epochs(), epoch, self.offsets.local_start());
-        store.end_offset_for_epoch(self.log, epoch).or_else(remote_end)
+        let remote = self.remote_epochs();
+        match store.end_offset_for_epoch(self.log, epoch) {
+            None => epoch_end(remote, epoch, self.offsets.local_start()),
+            // A salvage that loses the first local batches does not know their epoch. They continue the last remote one.
+            Some((found, _)) if remote.last().is_some_and(|last| found < last.epoch) => {
+                epoch_end(&self.leader_epochs(store), epoch, self.offsets.log_end())
+            }
+            local => local,
+        }
     }
 
     /// The offset from which the leader epochs are known. Any older epoch has ended by then.
@@ -86,5 +93,6 @@ mod tests {
         assert_eq!(join(&remote, &[(5, 50), (6, 60)]), epochs(&[(2, 10), (5, 30), (6, 60)]));
         assert_eq!(join(&remote, &[(6, 50)]), epochs(&[(2, 10), (5, 30), (6, 50)]));
         assert_eq!(join(&remote, &[]), remote);
+        assert_eq!(join(&remote, &[(0, 50), (6, 60)]), epochs(&[(2, 10), (5, 30), (6, 60)]));
     }
 }

@@ -138,6 +138,9 @@ impl<S: Storage> Tiering<'_, S> {
                     CallKind::Resume { log_end: log.end, wall_ms: now.wall_ms },
                     partition.leader_epochs(self.replicas.store),
                 );
+                // During a restore, a follower may have learned the log start offset and nothing else. Like a replica that
+                // has never had a record, it knows no better than the manifest.
+                let log = if log.is_empty() && partition.region.is_restoring() { 0..0 } else { log };
                 (session, kind, Operation::Resume { leader_epoch, log, epochs })
             }
             (Step::PlanRetention(limits), Some(session)) => {

@@ -106,8 +106,12 @@ async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Chec
     let result = &answer.read().topics[0].partitions[0];
 
     me.scene.inspect(key)?;
-    // The truth does not follow the log start offsets of a new history.
-    let start = me.scene.replica(to, key).map_or(0, |replica| replica.offsets.start);
+    // The truth does not follow the log start offsets of a new history, whose bucket may lack all tiered records.
+    let start = if me.scene.truth.borrow().has_foreign_logs {
+        me.scene.node(to).local_start(key).unwrap_or(0)
+    } else {
+        me.scene.replica(to, key).map_or(0, |replica| replica.offsets.start)
+    };
     let is_kept = {
         let log = me.scene.log(key);
         offset >= log.start.max(start) && !log.is_in_doubt() && !log.was_weak && log.given_up.is_empty()

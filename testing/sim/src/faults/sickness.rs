@@ -111,8 +111,9 @@ pub(crate) async fn write_where(
         // backlog of `acks=1` writes. With a short `segment.ms`, that backlog takes several flushes per segment, and outlasts any
         // deadline. The partition must still append records, and commit some. If that takes two followers, one may always have to
         // leave before the other has joined, so only the ISR must keep changing.
-        let before = leader_state(&me.scene, key);
+        let mut before = leader_state(&me.scene, key);
         while !router.write(me, key, timeout_ms).await? {
+            before = before.or_else(|| leader_state(&me.scene, key));
             let is_flapping = topic.min_isr(state) > 1 && do_flushes_outlast_lag(me, id, key)?;
             let epoch = me.scene.image().partition(key).map_or(0, |it| it.partition_epoch);
             let followers_alternate = topic.min_isr(state) > 2 && epoch >= state.partition_epoch + 2;
@@ -122,6 +123,15 @@ pub(crate) async fn write_where(
                 && (leader.high_watermark > before.high_watermark || followers_alternate)
             {
                 tracing::info!("{}-{} appends records while its ISR flaps", topic.name, state.partition_id);
+                break;
+            }
+            // A follower joins the ISR only once it has flushed the backlog of earlier leader epochs.
+            if me.now() >= deadline
+                && is_flapping
+                && let (Some(before), Some(leader)) = (&before, leader_state(&me.scene, key))
+                && (before.offsets.durable + 1..before.offsets.end).contains(&leader.offsets.durable)
+            {
+                tracing::info!("{}-{} still flushes its backlog", topic.name, state.partition_id);
                 break;
             }
             ensure!(

@@ -38,8 +38,9 @@ impl Plan {
     pub(crate) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
         let rng = &mut self.rng("settings");
         let voters = if self.region_of(id) == 0 { 0..self.voters } else { self.voters..self.nodes };
-        // Restore points keep changing the metadata. A snapshot must outlast its download, also in the smallest fetches.
-        let snapshot_bytes_min = if self.has(Feature::Backup) { 4 << 10 } else { 500 };
+        // Restore points keep changing the metadata. Also in the smallest fetches, a snapshot must outlast its download, and a
+        // node must read the log several times faster than it grows.
+        let (snapshot_bytes_min, fetch_bytes_min) = if self.has(Feature::Backup) { (4 << 10, 900) } else { (500, 300) };
         let numbers = [
             ("offsets.topic.num.partitions", pick(rng, if self.is_single() { &[1, 3, 8] } else { &[1, 2] })),
             ("offsets.topic.replication.factor", voters.len().min(3)),
@@ -55,7 +56,7 @@ impl Plan {
             ("replica.high.watermark.checkpoint.interval.ms", pick(rng, &[500, 5_000])),
             ("leader.imbalance.check.interval.seconds", pick(rng, &[2, 300])),
             ("metadata.log.max.record.bytes.between.snapshots", pick(rng, &[snapshot_bytes_min, 4 << 10, 1 << 20])),
-            ("controller.quorum.fetch.max.bytes", pick(rng, &[300, 1 << 20])),
+            ("controller.quorum.fetch.max.bytes", pick(rng, &[fetch_bytes_min, 1 << 20])),
             (
                 "max.incremental.fetch.session.cache.slots",
                 pick(rng, &[if self.is_single() { 2 } else { 0 }, 1_000, 1_000]),

@@ -59,7 +59,8 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
 
 /// When all transactions have ended: every replica serves all that count, once and in order, and `offsets` says so.
 pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>) -> Checked {
-    let (deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
+    // Reading every replica from a bucket can take longer, so it counts from the last progress.
+    let (mut deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
     let (keys, ids) = (me.scene.partitions_of(LEDGER_TOPIC), me.scene.ids());
     for (key, id) in keys.into_iter().flat_map(|key| ids.iter().map(move |id| (key, *id))) {
         let (mut offset, mut records, mut newest) = (0, Vec::new(), BTreeMap::new());
@@ -73,6 +74,9 @@ pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>)
             ensure!(stable == end, "hanging: ledger-{} on node {id} is stable up to {stable} of {end}", key.index);
             records.extend(read.records);
             newest.extend(read.newest);
+            if read.next > offset {
+                deadline = me.now().plus_millis(PATIENCE_MS);
+            }
             offset = read.next;
         }
         logs.extend(me.scene.replica(id, key).map(|_| (format!("ledger-{} on node {id}", key.index), records, newest)));

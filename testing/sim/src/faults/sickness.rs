@@ -111,10 +111,12 @@ pub(crate) async fn write_where(
         // backlog of `acks=1` writes. With a short `segment.ms`, that backlog takes several flushes per segment, and outlasts any
         // deadline. The partition must still append records, and commit some. If that takes two followers, one may always have to
         // leave before the other has joined, so only the ISR must keep changing.
-        let mut before = leader_state(&me.scene, key);
+        let (mut before, own_deadline) = (leader_state(&me.scene, key), me.now().plus_millis(within_ms));
         while !router.write(me, key, timeout_ms).await? {
             before = before.or_else(|| leader_state(&me.scene, key));
             let is_flapping = topic.min_isr(state) > 1 && do_flushes_outlast_lag(me, id, key)?;
+            // Such progress takes time to show, and the earlier partitions may have used it up.
+            let deadline = if is_flapping { own_deadline } else { deadline };
             let epoch = me.scene.image().partition(key).map_or(0, |it| it.partition_epoch);
             let followers_alternate = topic.min_isr(state) > 2 && epoch >= state.partition_epoch + 2;
             if is_flapping

@@ -202,7 +202,9 @@ mod tests {
 
     #[test]
     fn a_purge_survives_the_deletion_of_the_records_that_it_uploads() {
-        run_purge(SEED).unwrap();
+        // The deletion comes between two reads in the first schedule, and during one in the others.
+        [SEED, 300, 400].into_iter().try_for_each(run_purge).unwrap();
+        assert!(marks::reached().contains(&"tiering: an upload skipped deleted or lost records"));
         assert!(marks::reached().contains(&"tiering: records were deleted during their upload"));
     }
 

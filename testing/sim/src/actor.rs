@@ -185,7 +185,9 @@ impl Actor {
         let end = self.now().plus_millis(ms);
         while let Err(missing) = check(&self.scene) {
             ensure!(self.now() < end, "stuck: {missing}");
-            self.sleep(100).await;
+            // Restore points also come every 100 ms, so each check may fall just after a change of the metadata.
+            let is_nearly_over = self.now().plus_millis(ms / 50) >= end;
+            self.sleep(if is_nearly_over { 7 } else { 100 }).await;
         }
         Ok(())
     }

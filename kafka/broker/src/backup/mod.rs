@@ -14,6 +14,3 @@ pub(crate) mod last_point;
 pub(crate) mod points;
 pub(crate) mod stream;
 pub(crate) mod topic_deletions;
-
-/// The longest wait of DeleteRecords and DeleteTopics for the backup. An operator must be able to free disks during an outage.
-pub(crate) const DELETION_WAIT_MS_MAX: u64 = 5_000;

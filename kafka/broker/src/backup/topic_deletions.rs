@@ -1,7 +1,7 @@
 //! DeleteTopics requests that wait for a restore point. A deleted topic's logs are closed at once, so without that point the
 //! backup would lack the records of its last interval.
 
-use super::DELETION_WAIT_MS_MAX;
+use super::stream::DELETION_WAIT_MS_MAX;
 use crate::controller::Controller;
 use crate::io::Now;
 use crate::metadata::MetadataImage;

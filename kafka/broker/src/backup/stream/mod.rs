@@ -52,6 +52,9 @@ const HOLD_MS_MIN: u64 = 60_000;
 /// The interval between objects while a request or a stop waits for the stream.
 const URGENT_INTERVAL_MS: u64 = 250;
 
+/// The longest wait of DeleteRecords and DeleteTopics for the backup. An operator must be able to free disks during an outage.
+pub(crate) const DELETION_WAIT_MS_MAX: u64 = 5_000;
+
 /// See the module comment. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct BackupStream {

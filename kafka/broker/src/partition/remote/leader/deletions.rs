@@ -1,6 +1,6 @@
 //! Holds DeleteRecords back until the backup has the records, so that a restore at an earlier time finds them.
 
-use crate::backup::DELETION_WAIT_MS_MAX;
+use crate::backup::stream::DELETION_WAIT_MS_MAX;
 use crate::io::Offset;
 use crate::partition::PartitionKey;
 use crate::partition::remote::Tiering;

@@ -168,6 +168,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("share: acquire a locked record again", &[ShareGroups, Elections, PowerCut]),
         ("share: confirm an accept without storing it", &[ShareGroups, Elections, PowerCut]),
         ("tiering: DeleteRecords overtakes the backup", &[Tiered, Backup, DeleteRecords]),
+        ("tiering: compaction overtakes the backup", &[Tiered, Backup, Compaction]),
         ("tiering: count uploaded segments twice", &[Tiered, Retention]),
         ("tiering: delete before the manifest write", &[Tiered, Retention, DeleteRecords]),
         ("tiering: forget the epochs below the local start", &[Tiered, Elections, Reassignments]),
@@ -251,6 +252,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
         histories::losses_stay_restorable,
         &["tiering: the backup follows a loss", "tiering: DeleteRecords overtakes the backup"],
     ),
+    (histories::compaction_waits_for_the_backup, &["tiering: compaction overtakes the backup"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
 ];

@@ -95,10 +95,9 @@ impl<'a, S: Storage> BackupWriter<'a, S> {
         }
 
         for key in self.stream.keys() {
-            if let Some(log) = self.replicas.table.get(&key).map(|partition| partition.log) {
-                self.replicas
-                    .store
-                    .set_backup_hold(log, self.stream.retention_hold(key, now.mono_ms, limits.interval_ms));
+            if let Some(partition) = self.replicas.table.get(&key) {
+                let hold = self.stream.retention_hold(key, now.mono_ms, limits.interval_ms);
+                partition.set_backup_hold(self.replicas.store, hold);
             }
         }
     }
@@ -187,6 +186,24 @@ impl<C> Partition<C> {
     /// The end of the committed records that the log has from `leader_epoch` or earlier.
     pub(super) fn committed_end_of_epoch(&self, store: &impl Storage, leader_epoch: i32) -> i64 {
         self.find_epoch_end(store, leader_epoch).map_or(0, |(_, end)| end.min(self.offsets.high_watermark().0))
+    }
+
+    /// Keeps retention and compaction away from the records at and above `hold`, which the bucket lacks.
+    pub(super) fn set_backup_hold(&self, store: &mut impl Storage, hold: Option<i64>) {
+        store.set_backup_hold(self.log, hold);
+        if let Some(remote) = self.remote.as_deref() {
+            remote.backup_hold.set(hold.map(Offset));
+        }
+    }
+
+    /// The offset below which the backup allows compaction. Only the leader knows it, so a follower must ask before each pass.
+    pub(super) fn backup_compaction_limit(&self) -> Offset {
+        match self.remote.as_deref().filter(|remote| remote.config().is_backed_up) {
+            _ if marks::planted!("tiering: compaction overtakes the backup") => Offset::MAX,
+            None => Offset::MAX,
+            Some(remote) if self.status.is_leader() => remote.backup_hold.get().unwrap_or(Offset::MAX),
+            Some(_) => Offset(0),
+        }
     }
 
     /// Compaction must keep the tombstones and markers from this offset on, because no extent has them yet. Only the leader

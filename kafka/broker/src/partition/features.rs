@@ -217,7 +217,7 @@ impl<S: Storage> Partitions<S> {
                 FollowUp::SearchTimestamp { reply_to, key, params, from } => {
                     self.search_timestamp(reply_to, key, &params, from)
                 }
-                FollowUp::Compact { key, peers_first_dirty } => self.start_compaction(key, peers_first_dirty),
+                FollowUp::Compact(key, peers) => self.start_compaction(key, peers),
             }
         }
     }

@@ -93,8 +93,17 @@ pub(super) enum FollowUp {
     Fetch { reply_to: ReplyTo, key: PartitionKey, params: FetchParams },
     /// Continue a search by timestamp. No record below `from` is its result.
     SearchTimestamp { reply_to: ReplyTo, key: PartitionKey, params: ListOffsetsParams, from: Offset },
-    /// Start a compaction pass, which keeps the tombstones and markers from `peers_first_dirty` on.
-    Compact { key: PartitionKey, peers_first_dirty: Offset },
+    /// Start a compaction pass.
+    Compact(PartitionKey, PeerLimits),
+}
+
+/// What the other replicas allow a compaction pass.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PeerLimits {
+    /// Their lowest first dirty offset. Tombstones and markers are kept from here on.
+    pub(super) first_dirty: Offset,
+    /// The offset below which the leader's backup allows compaction, if the leader has responded.
+    pub(super) backup_limit: Option<Offset>,
 }
 
 /// A shard's replicas, for the length of one call.

@@ -2,15 +2,17 @@
 
 use super::steps::{create, replica, run_plan, until_exactly};
 use super::tiered_loss::{Batches, FIRST, SECOND, permit_loss, plan_of, write};
-use super::tiering::{TIERED, local_start};
+use super::tiering::{OUTAGE_MS, TIERED, begin_outage, fill, local_start};
 use crate::actor::Actor;
+use crate::bucket::fault::Fault;
 use crate::checks::{Checked, ensure};
 use crate::clients::backup::{Restore, await_restore};
 use crate::clients::router::Router;
 use crate::faults::copies::{DiskCopy, send_step};
-use crate::faults::last_copy::{elect_unclean, restart};
+use crate::faults::last_copy::{elect_unclean, find_batches, restart};
 use crate::faults::unlinking::files_of;
 use crate::plan::{Feature, Plan};
+use crate::scene::Scene;
 use broker::internal::BucketStep;
 use protocol::batch::iter_batches;
 use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
@@ -142,6 +144,29 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
     restore.carry_out(&me.scene, async |_| Ok(()))
 }
 
+/// The bucket is down, so no replica may remove a superseded value, although both have sealed its segment.
+pub(crate) fn compaction_waits_for_the_backup() -> Checked {
+    let script = async |mut me: Actor| {
+        create(&mut me, &[1, 3], &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")]).await?;
+        let key = me.scene.partitions()[0];
+        let has_first_value = |scene: &Scene, id: i32| {
+            find_batches(scene, id, key, |batch| batch.base_offset() == 1 && batch.record_count() > 0)
+                .is_ok_and(|found| !found.is_empty())
+        };
+        await_restore(&me, &me.scene.image(), |_| Ok(Ok(()))).await?;
+
+        begin_outage(&me, None, Fault::Unavailable);
+        fill(&mut me, 0..8).await?;
+        me.sleep(AFTERMATH_MS).await;
+        for id in [1, 3] {
+            ensure!(has_first_value(&me.scene, id), "past lost: node {id} has compacted what the backup lacks");
+        }
+        me.sleep(OUTAGE_MS).await;
+        until_exactly(&me, |scene| !has_first_value(scene, 1) && !has_first_value(scene, 3)).await
+    };
+    run_plan(&backup_plan(SEED, LONG_WINDOW_MS), |_| {}, script)
+}
+
 /// A purge moves the journal's records to an extent, and DeleteRecords removes most of them while that reads a slow disk.
 pub(super) fn run_purge(seed: u64) -> Checked {
     let script = async |mut me: Actor| {
@@ -198,6 +223,11 @@ mod tests {
     fn a_restore_has_what_was_acknowledged_just_before_a_deletion() {
         run_loss(Loss::DeleteRecords, SEED).unwrap();
         run_loss(Loss::TopicDeletion, SEED).unwrap();
+    }
+
+    #[test]
+    fn no_replica_compacts_records_that_the_backup_lacks() {
+        compaction_waits_for_the_backup().unwrap();
     }
 
     #[test]

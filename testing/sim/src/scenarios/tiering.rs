@@ -16,7 +16,7 @@ use std::ops::Range;
 pub(super) const TIERED: [(&str, &str); 3] = [(ENABLE, "true"), ("local.retention.bytes", "1"), ("retention.ms", "-1")];
 /// Two of these fill a segment.
 pub(super) const VALUE: [u8; 3_000] = [7; 3_000];
-const OUTAGE_MS: u64 = 20_000;
+pub(super) const OUTAGE_MS: u64 = 20_000;
 /// Much longer than a leader needs to trim its manifest.
 const ISOLATION_MS: u64 = 2_000;
 

@@ -18,6 +18,7 @@ use protocol::ErrorCode;
 /// | diverging epoch | The highest epoch up to the requested one, with its end offset |
 /// | last stable offset | The log end offset |
 /// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted, or that no extent of a backup has |
+/// | last stable offset, with OFFSET_OUT_OF_RANGE | The offset below which the backup allows compaction |
 pub(super) fn read_for_repair<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
@@ -42,8 +43,12 @@ pub(super) fn read_for_repair<S: Storage>(
     if !matches!(partition.locate(offset), Location::Local(_)) || offset >= offsets.durable() {
         let first_dirty = store.first_dirty_offset(partition.log).max(offsets.log_start_before_loss().0);
         let first_dirty = first_dirty.min(partition.backup_tombstone_limit().0);
-        let error = FetchResult::failed(ErrorCode::OffsetOutOfRange);
-        return Ok(LogRead::Done(FetchResult { log_start, high_watermark: first_dirty, ..error }));
+        return Ok(LogRead::Done(FetchResult {
+            log_start,
+            high_watermark: first_dirty,
+            last_stable_offset: partition.backup_compaction_limit().0,
+            ..FetchResult::failed(ErrorCode::OffsetOutOfRange)
+        }));
     }
 
     // Without an error code, `failed` is an empty result.

@@ -3,6 +3,7 @@
 use crate::io::{Now, Offset};
 use crate::partition::replica::status::Health;
 use crate::partition::replicas::Change;
+use crate::partition::replicas::PeerLimits;
 use crate::partition::{PartitionKey, Partitions};
 use crate::store::{AppendError, CompactionTerms, Storage, StorageEvent};
 
@@ -49,9 +50,9 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// Starts a compaction pass over the records below the last stable offset. It keeps each producer's last batch for its sequence
-    /// numbers, and the tombstones and markers from `peers_first_dirty` on.
-    pub(in crate::partition) fn start_compaction(&mut self, key: PartitionKey, peers_first_dirty: Offset) {
+    /// Starts a compaction pass over the records below the last stable offset that the backup has. It keeps each
+    /// producer's last batch for its sequence numbers.
+    pub(in crate::partition) fn start_compaction(&mut self, key: PartitionKey, peers: PeerLimits) {
         if !self.permits_expiry {
             return;
         }
@@ -70,8 +71,10 @@ impl<S: Storage> Partitions<S> {
         if marks::planted!("partition: let compaction count aborted records") {
             aborted.clear();
         }
-        let Offset(upto) = partition.compactable_end(self.features.region(), self.now_ms);
-        let Offset(kept_from) = peers_first_dirty.min(partition.backup_tombstone_limit());
+        let leaders_limit = peers.backup_limit.filter(|_| !partition.status.is_leader());
+        let backup_limit = leaders_limit.unwrap_or_else(|| partition.backup_compaction_limit());
+        let Offset(upto) = partition.compactable_end(self.features.region(), self.now_ms).min(backup_limit);
+        let Offset(kept_from) = peers.first_dirty.min(partition.backup_tombstone_limit());
         self.store.set_peers_first_dirty_offset(partition.log, kept_from);
         self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
     }

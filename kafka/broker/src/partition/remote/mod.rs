@@ -182,7 +182,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
     fn retire_from_backup(&mut self, key: PartitionKey) {
         self.backup.retire(key, self.replicas.now_ms);
         if let Some(partition) = self.replicas.table.get(&key) {
-            self.replicas.store.set_backup_hold(partition.log, None);
+            partition.set_backup_hold(self.replicas.store, None);
         }
     }
 

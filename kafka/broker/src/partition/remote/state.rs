@@ -16,6 +16,7 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::snapshots::ProducerSnapshots;
 use crate::partition::replica::status::Health;
 use crate::store::Storage;
+use std::cell::Cell;
 use std::ops::Range;
 use tiering::request::RemotePartition;
 use tiering::summary::Summary;
@@ -37,6 +38,8 @@ pub(crate) struct RemoteLog {
     /// The upload hold: local retention deletes nothing at or above it. An older producer snapshot lowers the value
     /// that storage gets.
     hold: Offset,
+    /// A leader's backup hold. It is a cell, because changing the partition would keep an idle one awake.
+    pub(in crate::partition) backup_hold: Cell<Option<Offset>>,
     /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
     pub(super) lost: Option<Range<Offset>>,
     pub(super) check: ManifestCheck,
@@ -65,6 +68,7 @@ impl RemoteLog {
             pending_writes: Vec::new(),
             confirmed_end: Offset(0),
             hold: Offset(0),
+            backup_hold: Cell::new(None),
             lost: None,
             check: ManifestCheck::default(),
             restart: Restart::Idle,

@@ -258,7 +258,7 @@ impl<'a, S: Storage> Repairs<'a, S> {
         match fetch.purpose {
             FetchPurpose::Range { id, .. } => self.handle_range_response(fetch, id, response),
             FetchPurpose::SourceCheck { .. } => self.handle_source_check_response(fetch, response),
-            FetchPurpose::FirstDirty => self.handle_first_dirty_response(fetch.key, response),
+            FetchPurpose::FirstDirty => self.handle_first_dirty_response(fetch, response),
         }
     }
 

@@ -2,12 +2,14 @@
 //!
 //! A repair combines the batches of two replicas. If one had removed a tombstone while the other still has the deleted value, the key
 //! would come back. So a pass removes a tombstone or a transaction marker only once every replica has compacted past it.
+//!
+//! The leader's response also says how far its backup is. Any replica may become the leader, so none compacts beyond that.
 
 use super::{FetchPurpose, RepairFetch, Repairs, ShardRepairs};
 use crate::io::Offset;
 use crate::metadata::MetadataImage;
 use crate::partition::PartitionKey;
-use crate::partition::replicas::FollowUp;
+use crate::partition::replicas::{FollowUp, PeerLimits};
 use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::messages::fetch::PartitionData;
@@ -21,8 +23,10 @@ pub(super) struct PendingCompaction {
     key: PartitionKey,
     /// The number of fetches in flight; 0 until they are sent.
     in_flight: usize,
-    /// The lowest first dirty offset so far. A peer that does not respond counts as 0.
-    first_dirty: Offset,
+    /// The leader when the fetches were sent.
+    leader: Option<i32>,
+    /// What the responses so far allow. A peer that does not respond has a first dirty offset of 0.
+    limits: PeerLimits,
 }
 
 impl ShardRepairs {
@@ -35,10 +39,11 @@ impl ShardRepairs {
 impl<S: Storage> Repairs<'_, S> {
     /// Storage wants to compact the partition's log.
     pub(super) fn handle_compaction_due(&mut self, key: PartitionKey) {
+        let limits = PeerLimits { first_dirty: Offset::MAX, backup_limit: None };
         if !self.replicas.table.get(&key).is_some_and(|partition| partition.metadata.is_replicated()) {
-            self.replicas.follow_up(FollowUp::Compact { key, peers_first_dirty: Offset::MAX });
+            self.replicas.follow_up(FollowUp::Compact(key, limits));
         } else if self.state.pending_compactions.iter().all(|pending| pending.key != key) {
-            self.state.pending_compactions.push(PendingCompaction { key, in_flight: 0, first_dirty: Offset::MAX });
+            self.state.pending_compactions.push(PendingCompaction { key, in_flight: 0, leader: None, limits });
         }
     }
 
@@ -48,6 +53,7 @@ impl<S: Storage> Repairs<'_, S> {
         while let Some(index) = self.state.pending_compactions.iter().position(|pending| pending.in_flight == 0) {
             let pending = &mut self.state.pending_compactions[index];
             let key = pending.key;
+            pending.leader = image.partition(key).map(|state| state.leader);
             let replicas = image.partition(key).into_iter().flat_map(|state| state.replicas.iter().copied());
 
             // Kafka and older releases take no part in repairs.
@@ -56,7 +62,7 @@ impl<S: Storage> Repairs<'_, S> {
                     pending.in_flight += 1;
                     fetches.push(RepairFetch { key, peer, offset: NO_OFFSET, purpose: FetchPurpose::FirstDirty });
                 } else {
-                    pending.first_dirty = Offset(0);
+                    pending.limits.first_dirty = Offset(0);
                 }
             }
             self.compact_if_complete(index);
@@ -64,13 +70,19 @@ impl<S: Storage> Repairs<'_, S> {
         fetches
     }
 
-    pub(super) fn handle_first_dirty_response(&mut self, key: PartitionKey, response: Option<&PartitionData<'_>>) {
-        let Some(index) = self.state.pending_compactions.iter().position(|pending| pending.key == key) else {
+    pub(super) fn handle_first_dirty_response(&mut self, fetch: RepairFetch, response: Option<&PartitionData<'_>>) {
+        let Some(index) = self.state.pending_compactions.iter().position(|pending| pending.key == fetch.key) else {
             return;
         };
         let response = response.filter(|it| it.error_code == ErrorCode::OffsetOutOfRange.code());
         let pending = &mut self.state.pending_compactions[index];
-        pending.first_dirty = pending.first_dirty.min(Offset(response.map_or(0, |it| it.high_watermark)));
+        let limits = &mut pending.limits;
+        limits.first_dirty = limits.first_dirty.min(Offset(response.map_or(0, |it| it.high_watermark)));
+        if pending.leader == Some(fetch.peer) {
+            // Version 0.4 sends -1.
+            let limit_of = |offset: i64| if offset < 0 { Offset::MAX } else { Offset(offset) };
+            limits.backup_limit = response.map(|it| limit_of(it.last_stable_offset));
+        }
         pending.in_flight -= 1;
         self.compact_if_complete(index);
     }
@@ -78,7 +90,7 @@ impl<S: Storage> Repairs<'_, S> {
     fn compact_if_complete(&mut self, index: usize) {
         if self.state.pending_compactions[index].in_flight == 0 {
             let pending = self.state.pending_compactions.swap_remove(index);
-            self.replicas.follow_up(FollowUp::Compact { key: pending.key, peers_first_dirty: pending.first_dirty });
+            self.replicas.follow_up(FollowUp::Compact(pending.key, pending.limits));
         }
     }
 }

@@ -295,8 +295,8 @@ impl<S: Storage> Tiering<'_, S> {
             is_uploading,
         };
         self.backup.observe(key, remote.id(), log, self.replicas.now_ms);
-        let (log, hold) = (partition.log, self.backup_hold(key));
-        self.replicas.store.set_backup_hold(log, hold);
+        let hold = self.backup_hold(key);
+        partition.set_backup_hold(self.replicas.store, hold);
     }
 
     fn send_leader_request(&mut self, operation: Operation, call: LeaderCall) {

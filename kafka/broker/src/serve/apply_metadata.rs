@@ -110,7 +110,7 @@ impl<S: Storage> Broker<S> {
 
         self.apply_image_to_cluster(&old);
         if !std::mem::replace(&mut self.has_image, true) {
-            self.partitions.store_mut().forget_absent_logs();
+            self.partitions.finish_startup();
             if self.shard == CONTROLLER {
                 warn_of_disabled_retention(&self.image);
             }

@@ -70,6 +70,9 @@ impl<S: Storage> Partitions<S> {
             Partition::new(Arc::clone(&topic.name), log, rules, LeaderEpoch(leader_epoch), status, offsets),
         );
         partition.repair.restore_data_loss_epoch(checkpoint.data_loss_epoch);
+        if recovered.is_none() && self.recovered.may_lack_logs() {
+            partition.repair.mark_unaccounted();
+        }
         self.report(key, Change::Opened { image, topic, health });
 
         let Some(partition) = self.table.get_mut(&key) else { return };

@@ -22,7 +22,7 @@ use tiering::request::RemotePartition;
 /// Something that has happened to one replica. Every feature gets every change, and picks those that concern it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change<'a> {
-    /// It is in the table. Its producer state is not loaded yet, and it has no role.
+    /// It is in the table. It has no role yet.
     Opened {
         image: &'a MetadataImage,
         topic: &'a TopicImage,
@@ -44,6 +44,8 @@ pub(super) enum Change<'a> {
     RemoteStateDurable,
     /// Storage has truncated its log. Its offsets still describe the old one.
     Truncated,
+    /// Storage has run recovery on the log again, and its producer state was rebuilt.
+    Recovered,
     /// Its log accepts no more appends.
     Unwritable,
     /// Storage may know of damage in its log.

@@ -1,7 +1,7 @@
 //! What a tiered follower must keep when it deletes local records, even if it dies meanwhile.
 
 use super::steps::{create, rejoin, replica, run, run_with, state, until_exactly};
-use super::tiering::{TIERED, VALUE, begin_outage, fill, local_start, send};
+use super::tiering::{OUTAGE_MS, TIERED, VALUE, begin_outage, fill, local_start, send};
 use crate::actor::Actor;
 use crate::bucket::fault::Fault;
 use crate::checks::{Checked, ensure};
@@ -12,6 +12,7 @@ use crate::plan::Feature;
 use crate::scene::Scene;
 use protocol::batch::BatchBuilder;
 use protocol::messages::{DeleteRecordsRequest, ProduceRequest};
+use std::path::PathBuf;
 
 /// Long enough for one retention check to read the manifest, and for the next to delete.
 const RETENTION_CHECKS_MS: u64 = 11_000;
@@ -35,7 +36,7 @@ fn a_kill_during_a_truncation_keeps_the_producers_of_uploaded_records() {
             }
             until_exactly(&me, |scene| state(scene).leader > 1).await?;
             switch(&me, 1, Sickness::Isolated, false);
-            until_exactly(&me, |scene| !has_snapshot(scene, 1)).await?;
+            until_exactly(&me, |scene| snapshots(scene, 1).is_empty()).await?;
             kill(&me, 1).await?;
 
             rejoin(&me, 1).await?;
@@ -48,6 +49,37 @@ fn a_kill_during_a_truncation_keeps_the_producers_of_uploaded_records() {
         });
         outcome.unwrap();
     }
+}
+
+#[test]
+fn a_replica_without_snapshots_takes_the_producers_of_uploaded_records_from_the_bucket() {
+    let outcome = run(&[Feature::Tiered], async |mut me| {
+        create(&mut me, &[2], &TIERED).await?;
+        let batches = [0, 1, 2, 3, 4]
+            .map(|sequence| me.scene.batch(BatchBuilder::new().producer(7, 0, sequence), None, Some(&VALUE)));
+        for (offset, batch) in (0_i64..).zip(&batches) {
+            ensure!(send(&mut me, 2, batch).await? == offset, "offset {offset} is not written");
+        }
+        until_exactly(&me, |scene| local_start(scene, 2) > 1).await?;
+        me.stop(&[2]).await?;
+        let machine = me.scene.node(2).machine.clone();
+        snapshots(&me.scene, 2).iter().try_for_each(|path| machine.remove_file(path))?;
+
+        // A run without the bucket must not store the incomplete state as a snapshot.
+        begin_outage(&me, Some(2), Fault::Unavailable);
+        rejoin(&me, 2).await?;
+        me.stop(&[2]).await?;
+        rejoin(&me, 2).await?;
+        me.sleep(3 * OUTAGE_MS).await;
+        me.hang_up();
+
+        for (offset, batch) in (0_i64..).zip(&batches) {
+            let retried = send(&mut me, 2, batch).await?;
+            ensure!(retried == offset, "the retry of offset {offset} gets offset {retried}");
+        }
+        Ok(())
+    });
+    outcome.unwrap();
 }
 
 #[test]
@@ -127,8 +159,8 @@ async fn kill(me: &Actor, id: i32) -> Checked {
     me.await_stop(&[id]).await
 }
 
-fn has_snapshot(scene: &Scene, id: i32) -> bool {
-    let files = scene.node(id).machine.fs_list();
-    let mut own = files.iter().filter(|(path, _)| path.parent().is_some_and(|dir| dir.ends_with("t0-0")));
-    own.any(|(path, _)| path.extension().is_some_and(|extension| extension == "rsnap"))
+fn snapshots(scene: &Scene, id: i32) -> Vec<PathBuf> {
+    let files = scene.node(id).machine.fs_list().into_iter().map(|(path, _)| path);
+    let own = files.filter(|path| path.parent().is_some_and(|dir| dir.ends_with("t0-0")));
+    own.filter(|path| path.extension().is_some_and(|extension| extension == "rsnap")).collect()
 }

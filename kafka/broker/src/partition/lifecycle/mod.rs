@@ -70,7 +70,10 @@ impl<S: Storage> Partitions<S> {
             Partition::new(Arc::clone(&topic.name), log, rules, LeaderEpoch(leader_epoch), status, offsets),
         );
         partition.repair.restore_data_loss_epoch(checkpoint.data_loss_epoch);
-        if recovered.is_none() && self.recovered.may_lack_logs() {
+        if let Some(recovered) = recovered {
+            partition.producers = recovered.producers;
+            partition.snapshots.handle_recovery(recovered.snapshot_offset, partition.offsets.local_start());
+        } else if self.recovered.may_lack_logs() {
             partition.repair.mark_unaccounted();
         }
         self.report(key, Change::Opened { image, topic, health });
@@ -90,10 +93,6 @@ impl<S: Storage> Partitions<S> {
         }
         partition.load_missing_start(&self.store, key.index);
 
-        if let Some(recovered) = recovered {
-            partition.producers = recovered.producers;
-            partition.snapshots.handle_recovery(recovered.snapshot_offset);
-        }
         partition.producers.charge_to(&self.producer_memory.pool);
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
         partition

@@ -116,6 +116,7 @@ impl<S: Storage> Partitions<S> {
         if partition.snapshots.written() == Some(log_end)
             || partition.status.is_truncating()
             || partition.status.health() == Health::LoadFailed
+            || !partition.confirm_producers()
         {
             return;
         }

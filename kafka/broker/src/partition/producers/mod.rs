@@ -370,6 +370,26 @@ impl Producers {
         self.update_memory_charge();
     }
 
+    /// Completes a state that has only the batches from `offset` on, with those of a whole state at or above that offset.
+    pub(in crate::partition) fn add_batches_below(&mut self, whole: &Producers, offset: i64) {
+        for (id, older) in whole.iter() {
+            let known = self.by_id.get(&id);
+            let mut merged =
+                known.cloned().unwrap_or_else(|| Producer { batches: VecDeque::new(), marker: None, ..*older });
+            if merged.epoch != older.epoch {
+                continue;
+            }
+            let room = PRODUCER_BATCHES_MAX - merged.batches.len();
+            for batch in older.batches.iter().rev().filter(|batch| batch.last_offset < offset).take(room) {
+                merged.batches.push_front(*batch);
+            }
+            merged.marker = merged.marker.or(older.marker.filter(|marker| marker.offset < offset));
+            if merged.last().is_some() && known != Some(&merged) {
+                self.put(id, merged);
+            }
+        }
+    }
+
     /// Whether a batch of the producer has arrived here before.
     pub(in crate::partition) fn is_known(&self, producer_id: i64) -> bool {
         self.by_id.contains_key(&producer_id) || self.first_batches.contains_key(&producer_id)

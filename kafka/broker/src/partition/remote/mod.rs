@@ -29,6 +29,7 @@ pub(super) mod leader;
 mod lifecycle;
 mod link;
 mod probe;
+mod producers;
 pub(super) mod read;
 mod report;
 mod restart;
@@ -51,7 +52,7 @@ use super::region::ShardRegion;
 use super::replicas::{Change, Replicas};
 use super::table::PartitionTable;
 use crate::backup::stream::BackupStream;
-use crate::io::Now;
+use crate::io::{Now, Offset};
 use crate::store::Storage;
 use leader::{LeaderCall, TieringLeaders};
 use probe::Probe;
@@ -68,6 +69,8 @@ pub(crate) enum TieringCall {
     Describe(DescribeCall),
     FollowerStart(FollowerStartCall),
     Rewind(RewindCall),
+    /// The producer state below this offset.
+    Producers(Offset),
     Leader(LeaderCall),
 }
 
@@ -124,7 +127,11 @@ impl<'a, S: Storage> Tiering<'a, S> {
     /// Reacts to a change of one replica.
     pub(super) fn handle(&mut self, key: PartitionKey, change: Change<'_>) {
         match change {
-            Change::Opened { image, topic, .. } => self.open_remote_log(image, key, topic),
+            Change::Opened { image, topic, .. } => {
+                self.open_remote_log(image, key, topic);
+                self.check_producers(key);
+            }
+            Change::Recovered => self.check_producers(key),
             Change::Reconfigured { image, topic } => self.apply_remote_config(image, key, topic),
             Change::RoleChanged(_) => {
                 self.drop_deletions_unless_leader(key);
@@ -158,8 +165,9 @@ impl<'a, S: Storage> Tiering<'a, S> {
             (TieringCall::Describe(call), Some(key)) => self.handle_manifest(key, call, result),
             (TieringCall::FollowerStart(call), Some(key)) => self.handle_follower_start(key, call, result),
             (TieringCall::Rewind(call), Some(key)) => self.handle_rewind_step(key, call, result),
+            (TieringCall::Producers(offset), Some(key)) => self.handle_uploaded_producers(key, offset, result),
             (TieringCall::Leader(call), _) => self.handle_leader_result(call, result),
-            (TieringCall::Describe(_) | TieringCall::FollowerStart(_) | TieringCall::Rewind(_), None) => {}
+            (_, None) => {}
         }
     }
 

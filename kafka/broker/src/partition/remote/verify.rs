@@ -2,7 +2,8 @@
 //!
 //! A replica reads the manifest only when a local segment is due for deletion and [may have been uploaded](super::upload_wait), when
 //! it does not know its log start offset, when the last summary does not reach its local log, when a read finds that the
-//! bucket lacks an offset, when it leads after an unclean election, or when a reassignment is about to delete other replicas.
+//! bucket lacks an offset, when it leads after an unclean election, when it lacks [producer state](super::producers),
+//! or when a reassignment is about to delete other replicas.
 //!
 //! If the manifest really ends below the local log, the segments between them are lost. They are repaired from other
 //! replicas. If none has them, only these offsets are declared lost and skipped. The log start offset stays, because
@@ -32,6 +33,8 @@ pub(super) struct ManifestCheck {
     pub(super) upload_wait: UploadWait,
     /// The latest leader epoch in which the replica has seen a manifest since it opened.
     seen_epoch: LeaderEpoch,
+    /// A read is due whatever the replica knows already.
+    is_required: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -159,7 +162,20 @@ impl<S: Storage> Tiering<'_, S> {
         let Some(remote) = partition.tiered() else { return };
         let has_unexplained_gap = partition.remote_end() < partition.offsets.local_start_before_loss();
         let doubts_log_start = !remote.is_log_start_known() || partition.may_have_missed_deletions();
-        if doubts_log_start || has_unexplained_gap || remote.check.next.peers_start.is_some() {
+        if doubts_log_start
+            || has_unexplained_gap
+            || remote.check.is_required
+            || remote.check.next.peers_start.is_some()
+        {
+            self.check_manifest(key);
+        }
+    }
+
+    /// Reads the manifest after a backoff, and again until that succeeds.
+    pub(super) fn require_manifest(&mut self, key: PartitionKey) {
+        if let Some(remote) = self.replicas.table.get_mut(&key).and_then(Partition::tiered_mut) {
+            remote.check.is_required = true;
+            remote.check.backoff.extend(self.replicas.now_ms);
             self.check_manifest(key);
         }
     }
@@ -261,6 +277,7 @@ impl<S: Storage> Tiering<'_, S> {
         if is_enabled {
             let remote_end = partition.remote_end();
             self.replicas.advance_lost_segments_start(key, remote_end);
+            self.complete_producers(key);
         }
         Some(verdict)
     }
@@ -343,6 +360,7 @@ impl<C> Partition<C> {
     fn record_manifest_seen(&mut self, leader_epoch: LeaderEpoch) {
         if let Some(remote) = self.tiered_mut() {
             remote.check.seen_epoch = remote.check.seen_epoch.max(leader_epoch);
+            remote.check.is_required = false;
         }
     }
 

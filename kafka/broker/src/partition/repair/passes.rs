@@ -264,9 +264,13 @@ impl<S: Storage> Repairs<'_, S> {
         partition.offsets.reload_after_recovery(self.replicas.store.offsets(log));
         partition.producers.replace(producers);
         partition.producers.transactions.advance_high_watermark(partition.offsets.high_watermark().0);
-        partition.snapshots.handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)));
+        partition
+            .snapshots
+            .handle_recovery(found.snapshot.map(|(offset, _)| Offset(offset)), partition.offsets.local_start());
         partition.status.handle_recovery(partition.offsets.log_end());
         partition.reload_remote_state(self.replicas.store);
+        self.replicas.follow_up(FollowUp::Report(key, Change::Recovered));
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
         if !self.replicas.store.is_unwritable(log) {
             partition.status.mark_writable();
             // After a crash, the backup may have later records than the checkpoint that the repair has reached.

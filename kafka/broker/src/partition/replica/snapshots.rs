@@ -19,6 +19,8 @@ pub(crate) struct ProducerSnapshots {
     written: Option<Offset>,
     /// A snapshot that waits for the log to be durable up to its offset.
     pending: Option<(Offset, Vec<u8>)>,
+    /// Recovery has rebuilt the producer state from the log alone, which began at this offset.
+    incomplete_below: Option<Offset>,
 }
 
 impl ProducerSnapshots {
@@ -38,9 +40,19 @@ impl ProducerSnapshots {
         self.pending.is_some()
     }
 
-    /// Recovery has loaded the producer state from the snapshot at `offset`, or from the log alone.
-    pub(crate) fn handle_recovery(&mut self, offset: Option<Offset>) {
+    /// Recovery has loaded the producer state from the snapshot at `offset`, or else from the log, which begins at `local_start`.
+    pub(crate) fn handle_recovery(&mut self, offset: Option<Offset>, local_start: Offset) {
         (self.written, self.pending) = (offset, None);
+        self.incomplete_below = (offset.is_none() && local_start > Offset(0)).then_some(local_start);
+    }
+
+    /// The offset below which the producer state lacks all batches.
+    pub(crate) fn incomplete_below(&self) -> Option<Offset> {
+        self.incomplete_below
+    }
+
+    pub(crate) fn mark_complete(&mut self) {
+        self.incomplete_below = None;
     }
 
     /// Counts an appended batch with a producer id, and takes a snapshot if one is due. Large snapshots are taken less often.
@@ -55,7 +67,7 @@ impl ProducerSnapshots {
     pub(crate) fn take(&mut self, producers: &Producers, log_end: Offset) {
         // A snapshot cannot distinguish a revocation (the abort marker of a region failover) from an ordinary abort, so
         // recovery must read it from the log.
-        if producers.transactions.has_uncommitted_revocation() {
+        if producers.transactions.has_uncommitted_revocation() || self.incomplete_below.is_some() {
             return;
         }
 
@@ -92,7 +104,7 @@ mod tests {
     fn the_log_is_needed_from_the_newest_snapshot_in_storage() {
         let mut snapshots = ProducerSnapshots::default();
         assert_eq!(snapshots.replay_start(), Offset(0));
-        snapshots.handle_recovery(Some(Offset(10)));
+        snapshots.handle_recovery(Some(Offset(10)), Offset(0));
         snapshots.take(&Producers::default(), Offset(20));
         assert_eq!(snapshots.replay_start(), Offset(10));
 

@@ -341,7 +341,7 @@ fn local_retention_stops_at_the_newest_producer_snapshot() {
     shard.write_segments(1);
 
     // As after a crash that has lost the snapshot of the second segment.
-    shard.partitions.table.get_mut(&KEY).unwrap().snapshots.handle_recovery(Some(Offset(2)));
+    shard.partitions.table.get_mut(&KEY).unwrap().snapshots.handle_recovery(Some(Offset(2)), Offset(0));
     shard.is_bucket_down = false;
     shard.advance(60_000);
     assert_eq!((shard.extents(), shard.partitions.store.upload_hold), (vec![0, 2], Some(2)));

@@ -196,3 +196,17 @@ pub(crate) fn push_epoch(epochs: &mut Vec<EpochStart>, next: EpochStart) {
         epochs.push(next);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_epoch_continues_through_a_salvaged_batch() {
+        let mut epochs = Vec::new();
+        for (epoch, start) in [(2, 0), (2, 5), (0, 10), (2, 15), (3, 20)] {
+            push_epoch(&mut epochs, EpochStart { epoch, start });
+        }
+        assert_eq!(epochs, [EpochStart { epoch: 2, start: 0 }, EpochStart { epoch: 3, start: 20 }]);
+    }
+}

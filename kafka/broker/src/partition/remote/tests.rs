@@ -24,15 +24,19 @@ struct Rig {
 
 impl Rig {
     fn new() -> Rig {
+        Rig::with_epochs([0, 0, 1, 1, 2, 2])
+    }
+
+    fn with_epochs(epochs: [i32; 6]) -> Rig {
         let mut world = World::with(1, 1, settings_with(&[(URL, "file:///bucket")]));
         let topic = world.topic("t", 1, &[(ENABLE, "true"), (EVER_TIERED, "true")]);
         let conn = world.connect(0);
-        for offset in 0..6 {
-            if offset > 0 && offset % 2 == 0 {
-                world.new_epoch(topic, 0, offset / 2);
+        for (offset, epoch) in epochs.into_iter().enumerate() {
+            if offset > 0 && epoch > epochs[offset - 1] {
+                world.new_epoch(topic, 0, epoch);
             }
             let batch = records(world.now.wall_ms, &["value"]);
-            assert_eq!(produce(&mut world, conn, &[("t", 0, &batch[..])])[0].base_offset, i64::from(offset));
+            assert_eq!(produce(&mut world, conn, &[("t", 0, &batch[..])])[0].base_offset, offset as i64);
         }
         Rig { world, key: PartitionKey { topic, index: 0 } }
     }
@@ -96,6 +100,16 @@ fn a_local_deletion_moves_only_the_local_start_until_tiering_is_disabled() {
     rig.world.change(&[record::config(ResourceType::Topic, "t", ENABLE, Some("false"))]);
     assert_eq!(rig.starts(), (4, 4));
     assert_eq!(rig.fetch(1).0, ErrorCode::OffsetOutOfRange);
+}
+
+/// A salvage does not know the epoch of the first local batches, and gives their replacements epoch 0.
+#[test]
+fn salvaged_batches_continue_the_last_remote_epoch() {
+    let mut rig = Rig::with_epochs([0, 0, 0, 0, 3, 3]);
+    rig.delete_locally(2);
+    let summary = Summary { epochs: vec![EpochStart { epoch: 2, start: 0 }], ..manifest(0, 2).unwrap() };
+    assert!(rig.world.brokers[0].partitions.with_tiering(|tiering| tiering.accept_summary(rig.key, summary)));
+    assert_eq!(rig.partition().find_epoch_end(rig.store(), 2).map(|(epoch, _)| epoch), Some(2));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::io::Timer;
 use crate::metadata::image::RECOVERING;
+use crate::metadata::restore::{Restore, Stage};
 use crate::store::LogStorage;
 use tiering::task::Task;
 
@@ -155,4 +156,26 @@ fn a_log_that_may_have_missed_a_tombstone_is_copied_again() {
         assert_eq!(shard.finish_catch_up(), 0..4);
         assert_eq!(size_bytes(&shard) == old_size_bytes, is_copied_again);
     }
+}
+
+#[test]
+fn during_a_restore_a_leader_that_knows_only_its_log_start_offset_adopts_the_manifest() {
+    let mut old = Shard::new(MemoryBucket::new(), 0);
+    old.write_segments(2);
+
+    let mut shard = Shard::new(old.bucket.clone(), 0);
+    shard.is_bucket_down = true;
+    shard.apply(&[Restore { source: "old", generation: 1, stage: Stage::Copying }.record()]);
+    shard.partitions.with_regions(|regions| regions.apply_role(&shard.image));
+    let (store, partition) = (&mut shard.partitions.store, shard.partitions.table.get_mut(&KEY).unwrap());
+    store.truncate_fully_and_start_at(partition.log, 1).unwrap();
+    partition.save_start_for_truncation(store, Offset(1));
+    partition.status.begin_truncation();
+    partition.offsets.begin_full_truncation(Offset(1));
+    shard.advance(0);
+
+    shard.is_bucket_down = false;
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    shard.advance(60_000);
+    assert_eq!((shard.partitions.table[&KEY].offsets.log_end(), shard.extents()), (Offset(4), vec![0, 2]));
 }

@@ -285,6 +285,13 @@ impl Leader {
         follower.catch_up_target.take_if(|target| target.at_ms < at_ms);
     }
 
+    /// The leader has rejected all fetches until now, which must not count as its followers' silence or lag.
+    pub(crate) fn restart_follower_timers(&mut self, now_ms: u64) {
+        for follower in self.followers.iter_mut().filter(|it| it.is_in_isr) {
+            (follower.last_fetch_ms, follower.last_caught_up_ms, follower.catch_up_target) = (now_ms, now_ms, None);
+        }
+    }
+
     /// Whether a follower in the ISR has fetched in this leader epoch.
     pub(crate) fn has_isr_fetched(&self) -> bool {
         self.in_sync().any(|follower| follower.last_fetch.is_some())
@@ -460,6 +467,17 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn followers_are_neither_silent_nor_lagging_when_their_leader_begins_to_serve() {
+        let leader = &mut Leader::new(Offset(0));
+        assign(leader, 5, &[1, 2]);
+        assert!(leader.is_isr_silent(5_000, 60_000));
+
+        leader.restart_follower_timers(60_000);
+        assert!(!leader.is_isr_silent(5_000, 60_000));
+        assert_eq!(leader.propose_isr(Offset(0), Offset(100), 30_000, 60_000), None);
     }
 
     #[test]

@@ -160,6 +160,9 @@ impl<S: Storage> Partitions<S> {
         }
         partition.offsets.reload(bounds);
         partition.status.finish_truncation(log_end);
+        if let Some(leader) = partition.status.as_leader_mut() {
+            leader.restart_follower_timers(self.now_ms);
+        }
         // A tiered log is truncated fully after OFFSET_MOVED_TO_TIERED_STORAGE, and those errors have built up a backoff. If the
         // follower waited it out, the leader's local retention could pass the new log end offset again.
         if partition.is_restarting_at_tiered_offset()

@@ -181,7 +181,8 @@ impl Session {
     fn check_forgotten(&self, me: &Actor, batch: BatchKey, code: ErrorCode, leader_epoch: Option<i32>) -> Checked {
         let log = me.scene.log(self.key);
         // The batch may have been stored, and removed before this leader copied the log or rebuilt its producer state from it.
-        let is_deleted = log.start > self.ends.range(..batch).next_back().map_or(0, |(_, end)| *end);
+        let previous_end = self.ends.range(..batch).next_back().map_or(0, |(_, end)| *end);
+        let is_deleted = log.start > previous_end || log.given_up.iter().any(|offset| *offset >= previous_end);
         // A leader that has been replaced may lack the batches before it.
         let is_stale = leader_epoch.is_none_or(|epoch| epoch < log.leader_epoch());
         let is_explained = is_deleted || if log.is_only_copy { log.was_weak } else { log.compacts || is_stale };

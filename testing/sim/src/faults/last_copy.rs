@@ -76,6 +76,9 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     let end = |id: i32| me.scene.replica(id, key).map(|replica| replica.offsets.end);
     let is_offline = me.until(ABSENCE_MS, |scene| check_led(scene, key)).await.is_err();
     if is_offline && end(victim) > end(witness) {
+        // The victim gives up those of its further records that were in the lost segment, and keeps any later ones.
+        let uncommitted = me.scene.log(key).committed..end(victim).unwrap_or(0);
+        me.scene.log(key).given_up.extend(uncommitted);
         elect_unclean(me, key).await?;
     }
     Ok(())

@@ -40,6 +40,8 @@ pub(crate) struct Scene {
     pub(crate) deeds: Cell<u32>,
     /// Clients slow down. Otherwise the logs would grow with each audit that reads them, and prolong the next one.
     pub(crate) is_quiet: Cell<bool>,
+    /// Producers that do not wait for flushes pause, so that slow disks can keep up.
+    pub(crate) is_load_bounded: Cell<bool>,
     /// Clients finish what they have begun.
     pub(crate) is_ending: Cell<bool>,
     /// Since when all faults are over for good, so that every request must get a response.
@@ -89,6 +91,7 @@ impl Scene {
             is_held: Cell::default(),
             deeds: Cell::default(),
             is_quiet: Cell::default(),
+            is_load_bounded: Cell::default(),
             is_ending: Cell::default(),
             calm_since: Cell::default(),
             stall: Cell::default(),

@@ -78,6 +78,9 @@ pub(crate) async fn plain(mut me: Actor, acks: &[i16]) -> Checked {
 
         let (window, gap_ms, mut is_accepted) = (me.pick(&[1, 1, 2, 5]), me.pick(&[5, 80]), true);
         while is_accepted && session.next.serial < 40 && !me.scene.is_ending.get() {
+            if session.acks >= 0 && me.scene.is_load_bounded.get() {
+                break;
+            }
             let batches = Vec::from_iter((0..window).map(|_| session.build(&mut me, 4)));
             session.send(&mut me, to, &batches).await;
             for batch in if session.acks == 0 { &[] } else { &batches[..] } {

@@ -107,9 +107,8 @@ pub(crate) async fn write_where(
             continue;
         }
 
-        // If the ISR keeps falling below min ISR, a write can fail with NOT_ENOUGH_REPLICAS_AFTER_APPEND every time, behind a
-        // backlog of `acks=1` writes. With a short `segment.ms`, that backlog takes several flushes per segment, and outlasts any
-        // deadline. The partition must still append records, and commit some. If that takes two followers, one may always have to
+        // If the ISR keeps falling below min ISR, a write can fail with NOT_ENOUGH_REPLICAS_AFTER_APPEND every time.
+        // The partition must still append records, and commit some. If that takes two followers, one may always have to
         // leave before the other has joined, so only the ISR must keep changing.
         let (mut before, own_deadline) = (leader_state(&me.scene, key), me.now().plus_millis(within_ms));
         while !router.write(me, key, timeout_ms).await? {
@@ -125,15 +124,6 @@ pub(crate) async fn write_where(
                 && (leader.high_watermark > before.high_watermark || followers_alternate)
             {
                 tracing::info!("{}-{} appends records while its ISR flaps", topic.name, state.partition_id);
-                break;
-            }
-            // A follower joins the ISR only once it has flushed the backlog of earlier leader epochs.
-            if me.now() >= deadline
-                && is_flapping
-                && let (Some(before), Some(leader)) = (&before, leader_state(&me.scene, key))
-                && (before.offsets.durable + 1..before.offsets.end).contains(&leader.offsets.durable)
-            {
-                tracing::info!("{}-{} still flushes its backlog", topic.name, state.partition_id);
                 break;
             }
             ensure!(

@@ -16,7 +16,11 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     let flush_ms = if fault == Feature::SlowFlushes { me.pick(&[300, 700, 2_000]) } else { 0 };
     let (lookup_ms, is_down) =
         if fault == Feature::SlowDns { me.pick(&[(5_000, false), (10_000, true), (0, true)]) } else { (0, false) };
-    tracing::info!(flush_ms, lookup_ms, is_down, "all nodes are slow");
+    // Each of the tiny segments takes several flushes, so with `acks=1` the backlog grows without end. No broker may be fenced
+    // even then, but writes have a deadline only without that load.
+    let is_overloaded = flush_ms > 0 && me.rng.coin();
+    me.scene.is_load_bounded.set(flush_ms > 0 && !is_overloaded);
+    tracing::info!(flush_ms, lookup_ms, is_down, is_overloaded, "all nodes are slow");
     for node in me.scene.nodes.borrow().iter() {
         node.machine.faults(|faults| faults.flush_delay_ms = flush_ms);
         node.dns.latency_ms.set(lookup_ms);
@@ -44,10 +48,13 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     // The other clients keep the disks busy, and segments here are so small that most writes wait for a roll.
     let usual_ms = me.request_ms;
     me.request_ms += 100 * flush_ms;
-    sickness::write_everywhere(me, victim, me.request_ms, me.request_ms as i32, &format!("{fault:?} and a kill"))
-        .await?;
+    if !is_overloaded {
+        let fault = format!("{fault:?} and a kill");
+        sickness::write_everywhere(me, victim, me.request_ms, me.request_ms as i32, &fault).await?;
+    }
     me.request_ms = usual_ms;
-    stay_unfenced(me, victim, 100).await?;
+    stay_unfenced(me, victim, if is_overloaded { 20 * flush_ms } else { 100 }).await?;
+    me.scene.is_load_bounded.set(false);
 
     let lookups_max = (me.now().since(began).as_secs() + 1) * me.scene.plan.nodes as u64;
     for node in me.scene.nodes.borrow().iter() {

@@ -104,6 +104,8 @@ impl ClassicGroup {
         let id = request.member.clone();
         self.mark_synced(fx, &id);
         if let State::Stable(_) = self.state {
+            // The client uses its assignment for a whole session timeout from now on.
+            self.restart_session(fx, &id);
             return fx.reply(to, Reply::Sync(self.assignment_of(&id)));
         }
         if let Some(member) = self.members.get_mut(&id) {

@@ -173,3 +173,13 @@ fn waiting_for_the_leader_is_no_silence() {
     s.wait(SESSION_MS as u64 - 1);
     assert_eq!(s.heartbeat(&ids[1], 1), Ok(()));
 }
+
+#[test]
+fn a_repeated_assignment_lasts_for_a_whole_session() {
+    let mut s = Scene::new();
+    let ids = s.stable(1);
+    s.wait(SESSION_MS as u64 - 1);
+    assert_eq!(s.sync_now(&ids[0], 1, &[]).error, ErrorCode::None);
+    s.wait(SESSION_MS as u64 - 1);
+    assert_eq!(s.heartbeat(&ids[0], 1), Ok(()));
+}

@@ -1,22 +1,19 @@
 //! Validates every record of a produced batch without retaining any. Compressed records are decompressed one buffer at
 //! a time.
 
-use std::io::{BufRead, BufReader};
+use std::io::BufRead;
 
-use crate::compress::{self, Codec, CompressError, Decoder};
+use crate::compress::{self, Chunks, Codec, CompressError, Decoder};
 
 use super::TimestampType;
 use super::fields::{self, Fields, Flaw};
 use super::quick;
-use super::varint::Cursor;
+use super::varint::{Cursor, Stop};
 use super::view::BatchView;
 use super::{BatchError, Limits};
 
 pub(super) const OFFSET_REASON: &str = "its offset delta is not its index";
 pub(super) const TRAILING_REASON: &str = "bytes follow the last record";
-
-/// Decompressed bytes held at a time.
-pub(super) const BUFFER_BYTES: usize = 16 * 1024;
 
 /// Calls `visit` with each record and its index. The batch must hold exactly its record count, with consecutive offset
 /// deltas from 0.
@@ -44,7 +41,7 @@ pub(super) fn each_timestamp(
         visit(base_offset.wrapping_add(i64::from(fields.offset_delta)), timestamp);
     };
     let codec = batch.codec();
-    let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, plain(batch, limits)?));
+    let mut cursor = Cursor::new(Chunks::new(plain(batch, limits)?));
     for index in 0..batch.record_count() {
         show(&record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?);
     }
@@ -65,7 +62,7 @@ pub(super) fn plain<'a>(batch: &BatchView<'a>, limits: &Limits) -> Result<Decode
 pub(super) fn is_for_consumers(batch: &BatchView<'_>, limits: &Limits) -> bool {
     let decoder = Decoder::for_consumers(batch.codec(), batch.body(), limits.decompressed_bytes_max);
     let Ok(decoder) = decoder else { return false };
-    let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, decoder));
+    let mut cursor = Cursor::new(Chunks::new(decoder));
     (0..batch.record_count()).all(|_| record(&mut cursor).is_ok()) && matches!(cursor.at_end(), Ok(true))
 }
 
@@ -106,19 +103,29 @@ fn walk_compressed(
 ) -> Result<(), BatchError> {
     let codec = batch.codec();
     let decoder = Decoder::for_consumers(codec, batch.body(), limits.decompressed_bytes_max)?;
-    let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, decoder));
+    let mut chunks = Chunks::new(decoder);
     for index in 0..batch.record_count() {
-        let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?;
+        let fields = next_record(&mut chunks).map_err(|flaw| flaw.at(index, codec))?;
         if fields.offset_delta != index {
             return Err(BatchError::Record { index, reason: OFFSET_REASON });
         }
         visit(index, &fields)?;
     }
-    match cursor.at_end().map_err(Flaw::from) {
+    match Cursor::new(chunks).at_end().map_err(Flaw::from) {
         Ok(true) => Ok(()),
         Ok(false) => Err(BatchError::Record { index: batch.record_count(), reason: TRAILING_REASON }),
         Err(flaw) => Err(flaw.at(batch.record_count(), codec)),
     }
+}
+
+/// Only a record that has headers or crosses the end of a chunk needs the full parser.
+#[inline(always)]
+fn next_record(chunks: &mut Chunks<'_>) -> Result<Fields<()>, Flaw> {
+    let Some((fields, len)) = quick::record(chunks.fill_buf().map_err(Stop::Source)?) else {
+        return record(&mut Cursor::new(chunks));
+    };
+    chunks.consume(len);
+    Ok(fields)
 }
 
 fn record<R: BufRead>(cursor: &mut Cursor<R>) -> Result<Fields<()>, Flaw> {

@@ -3,11 +3,11 @@
 //! In Confluent's wire format, an id is the byte 0 and a big-endian `i32`, or the byte 1 and a GUID. It is the value of a header, or
 //! else the prefix of the key or value.
 
-use std::io::{BufRead, BufReader};
+use std::io::BufRead;
 
-use crate::compress::{Codec, Decoder};
+use crate::compress::{Chunks, Codec, Decoder};
 
-use super::check::{BUFFER_BYTES, OFFSET_REASON, TRAILING_REASON};
+use super::check::{OFFSET_REASON, TRAILING_REASON};
 use super::fields::{self, Fields, Flaw};
 use super::produce::check_record;
 use super::quick;
@@ -59,7 +59,7 @@ pub fn validate_produce_with_schemas<'a>(
         Codec::None => walk_plain(&batch, rules, visit)?,
         codec => {
             let decoder = Decoder::for_consumers(codec, batch.body(), rules.limits.decompressed_bytes_max)?;
-            walk(&batch, BufReader::with_capacity(BUFFER_BYTES, decoder), rules, visit)?
+            walk(&batch, Chunks::new(decoder), rules, visit)?
         }
     };
     Ok(Validated { batch, max_timestamp })

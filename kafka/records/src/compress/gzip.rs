@@ -24,7 +24,7 @@ impl Read for Reader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.member.read(out)?;
-            if count > 0 || out.is_empty() {
+            if count > 0 || out.is_empty() || self.member.get_ref().is_empty() {
                 return Ok(count);
             }
             let next = GzDecoder::new(*self.member.get_ref());

@@ -12,6 +12,7 @@
 //! content hash are passed over, as there: a batch has a checksum of its own.
 
 use std::io::{self, Read, Write};
+use std::ops::Range;
 
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -138,6 +139,22 @@ impl<'a> Reader<'a> {
     /// Of frames in messages of magic 0, whose header checksum says nothing.
     pub(super) fn of_magic_0(input: &'a [u8]) -> Self {
         Reader { is_header_checked: false, ..Reader::new(input, Reading::Everything) }
+    }
+
+    /// Decodes the next block that has bytes into `buffer`, and returns where they are; none at the end. Every call must get
+    /// the same buffer, and [`Read`] must not be used.
+    pub(super) fn next_block(&mut self, buffer: &mut Vec<u8>) -> Result<Range<usize>, CompressError> {
+        std::mem::swap(&mut self.buffer, buffer);
+        let result = self.fill();
+        std::mem::swap(&mut self.buffer, buffer);
+        result.map(|()| std::mem::replace(&mut self.position, self.end)..self.end)
+    }
+
+    fn fill(&mut self) -> Result<(), CompressError> {
+        while self.position == self.end && (self.frame.is_some() || !self.rest.is_empty()) {
+            self.step()?;
+        }
+        Ok(())
     }
 
     /// Makes the next block ready; one step of header, block or end mark.
@@ -324,7 +341,12 @@ impl Block<'_> {
             out.get_mut(..len).ok_or_else(|| corrupt("no room"))?.copy_from_slice(self.bytes);
             return Ok(len);
         }
-        lz4_flex::block::decompress_into_with_dict(self.bytes, out, history).map_err(|error| corrupt(error.to_string()))
+        let count = if history.is_empty() {
+            lz4_flex::block::decompress_into(self.bytes, out)
+        } else {
+            lz4_flex::block::decompress_into_with_dict(self.bytes, out, history)
+        };
+        count.map_err(|error| corrupt(error.to_string()))
     }
 }
 
@@ -377,9 +399,7 @@ pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, table: &mut CompressTable) {
 
 impl Read for Reader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.position == self.end && (self.frame.is_some() || !self.rest.is_empty()) {
-            self.step()?;
-        }
+        self.fill()?;
         let mut ready = &self.buffer[self.position..self.end];
         let count = ready.read(out)?;
         self.position += count;

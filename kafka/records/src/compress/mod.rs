@@ -11,6 +11,7 @@
 //! | 3 | lz4 | from producers one frame of independent blocks, in stored batches any frames | one frame, independent blocks of 64 KiB |
 //! | 4 | zstd | one or more frames | one frame |
 
+mod chunks;
 mod codecs;
 mod gzip;
 mod lz4;
@@ -19,6 +20,7 @@ mod snappy_block;
 mod transcode;
 mod zstd;
 
+pub(crate) use chunks::Chunks;
 pub use codecs::Codecs;
 pub(crate) use lz4::break_header_checksum;
 pub(crate) use transcode::Encoder;
@@ -190,7 +192,7 @@ enum Source<'a> {
     None(&'a [u8]),
     Gzip(Box<gzip::Reader<'a>>),
     Snappy(snappy::Reader<'a>),
-    Lz4(Box<lz4::Reader<'a>>),
+    Lz4(lz4::Reader<'a>),
     Zstd(zstd::Reader<'a>),
 }
 
@@ -205,8 +207,8 @@ impl<'a> Decoder<'a> {
             Codec::None => Source::None(input),
             Codec::Gzip => Source::Gzip(Box::new(gzip::reader(input))),
             Codec::Snappy => Source::Snappy(snappy::Reader::new(input, cap_bytes)),
-            Codec::Lz4 => Source::Lz4(Box::new(lz4::Reader::new(input, lz4::Reading::Everything))),
-            Codec::Zstd => Source::Zstd(zstd::reader(input)?),
+            Codec::Lz4 => Source::Lz4(lz4::Reader::new(input, lz4::Reading::Everything)),
+            Codec::Zstd => Source::Zstd(zstd::Reader::new(input)?),
         };
         let cap_bytes = if codec == Codec::Zstd { zstd::cap(input, cap_bytes) } else { cap_bytes };
         Ok(Decoder { codec, source, left_bytes: cap_bytes, cap_bytes })
@@ -217,7 +219,7 @@ impl<'a> Decoder<'a> {
     pub fn for_consumers(codec: Codec, input: &'a [u8], cap_bytes: usize) -> Result<Self, CompressError> {
         let mut decoder = Decoder::new(codec, input, cap_bytes)?;
         if codec == Codec::Lz4 {
-            decoder.source = Source::Lz4(Box::new(lz4::Reader::new(input, lz4::Reading::Kafka)));
+            decoder.source = Source::Lz4(lz4::Reader::new(input, lz4::Reading::Kafka));
         }
         Ok(decoder)
     }
@@ -227,7 +229,7 @@ impl<'a> Decoder<'a> {
     pub fn for_magic_0(codec: Codec, input: &'a [u8], cap_bytes: usize) -> Result<Self, CompressError> {
         let mut decoder = Decoder::new(codec, input, cap_bytes)?;
         if codec == Codec::Lz4 {
-            decoder.source = Source::Lz4(Box::new(lz4::Reader::of_magic_0(input)));
+            decoder.source = Source::Lz4(lz4::Reader::of_magic_0(input));
         }
         Ok(decoder)
     }

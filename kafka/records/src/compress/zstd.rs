@@ -6,7 +6,10 @@
 //! more than the plain bytes handed out. Where the window is larger than decompression may hold, those are capped instead: such
 //! a batch is fine as long as it is not large. The frames behind the first may then have no larger window than it.
 
-use ::zstd::zstd_safe::{self, CCtx};
+use std::cell::Cell;
+use std::io::{self, Read};
+
+use ::zstd::zstd_safe::{self, CCtx, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
 use super::{Codec, CompressError, held_bytes_max};
 
@@ -17,14 +20,84 @@ const SINGLE_SEGMENT: u8 = 0x20;
 /// Kafka's default (`compression.zstd.level`), and the library's.
 const LEVEL_DEFAULT: i32 = 3;
 
-pub(super) type Reader<'a> = ::zstd::stream::read::Decoder<'static, &'a [u8]>;
+/// A thread keeps no context with a larger history. This is the window of the default level.
+const SPARE_HISTORY_BYTES_MAX: u64 = 2 << 20;
 
-pub(super) fn reader(input: &[u8]) -> Result<Reader<'_>, CompressError> {
-    let typed = |error| CompressError::from_io(Codec::Zstd, error);
-    let mut decoder = Reader::with_buffer(input).map_err(typed)?;
-    let window_log_max = if is_heavy(input) { WINDOW_LOG_MAX } else { held_bytes_max(input.len()).ilog2() };
-    decoder.window_log_max(window_log_max).map_err(typed)?;
-    Ok(decoder)
+thread_local! {
+    /// Creating a context costs as much as decompressing a few records.
+    static SPARE: Cell<Option<Context>> = const { Cell::new(None) };
+}
+
+struct Context {
+    library: DCtx<'static>,
+    /// The largest history that it has allocated; `u64::MAX` if that is unknown.
+    history_bytes: u64,
+}
+
+impl Context {
+    /// The library notices a match beyond a frame's window only if its history is no longer than that. Consumers would fail on
+    /// such a frame, so a context is reused only if it accepts no more than a new one.
+    fn for_input(input: &[u8]) -> Context {
+        let (window, content) = (window_bytes(input), content_bytes(input));
+        if zstd_safe::find_frame_compressed_size(input) != Ok(input.len()) {
+            return Context { library: DCtx::create(), history_bytes: u64::MAX };
+        }
+
+        let history_bytes = window.min(content);
+        let spare = SPARE.try_with(Cell::take).ok().flatten();
+        match spare.filter(|spare| spare.history_bytes <= window || content <= window) {
+            Some(spare) => Context { history_bytes: history_bytes.max(spare.history_bytes), ..spare },
+            None => Context { library: DCtx::create(), history_bytes },
+        }
+    }
+}
+
+/// Decodes one or more frames.
+pub(super) struct Reader<'a> {
+    rest: &'a [u8],
+    /// Absent only while it is dropped.
+    context: Option<Context>,
+    is_between_frames: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(input: &'a [u8]) -> Result<Self, CompressError> {
+        let mut context = Context::for_input(input);
+        let window_log_max = if is_heavy(input) { WINDOW_LOG_MAX } else { held_bytes_max(input.len()).ilog2() };
+        context.library.reset(ResetDirective::SessionOnly).map_err(corrupt)?;
+        context.library.set_parameter(DParameter::WindowLogMax(window_log_max)).map_err(corrupt)?;
+        Ok(Reader { rest: input, context: Some(context), is_between_frames: false })
+    }
+}
+
+impl Read for Reader<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let Some(Context { library, .. }) = &mut self.context else { unreachable!("a reader has a context") };
+        while !(out.is_empty() || (self.is_between_frames && self.rest.is_empty())) {
+            let (mut input, mut output) = (InBuffer::around(self.rest), OutBuffer::around(out));
+            self.is_between_frames = library.decompress_stream(&mut output, &mut input).map_err(corrupt)? == 0;
+            self.rest = &self.rest[input.pos()..];
+            if output.pos() > 0 {
+                return Ok(output.pos());
+            } else if self.rest.is_empty() && !self.is_between_frames {
+                return Err(CompressError::Truncated { codec: Codec::Zstd }.into());
+            }
+        }
+        Ok(0)
+    }
+}
+
+impl Drop for Reader<'_> {
+    fn drop(&mut self) {
+        if let Some(context) = self.context.take().filter(|it| it.history_bytes <= SPARE_HISTORY_BYTES_MAX) {
+            // The thread may be ending.
+            let _ = SPARE.try_with(|spare| spare.set(Some(context)));
+        }
+    }
+}
+
+fn corrupt(code: zstd_safe::ErrorCode) -> CompressError {
+    CompressError::corrupt(Codec::Zstd, zstd_safe::get_error_name(code))
 }
 
 /// The cap for an input whose first frame wants much to be held.
@@ -32,18 +105,26 @@ pub(super) fn cap(input: &[u8], cap_bytes: usize) -> usize {
     if is_heavy(input) { cap_bytes.min(held_bytes_max(input.len())) } else { cap_bytes }
 }
 
-/// Whether the first frame's window is larger than decompression may hold. RFC 8878, 3.1.1.1: magic, descriptor, and then either
-/// the window's exponent and mantissa, or none and the content's size in its place.
+/// Whether the first frame's window is larger than decompression may hold.
 fn is_heavy(input: &[u8]) -> bool {
-    let Some((descriptor, rest)) = input.get(4..).and_then(|rest| rest.split_first()) else { return false };
-    let window = match rest {
-        [byte, ..] if descriptor & SINGLE_SEGMENT == 0 => {
+    window_bytes(input) > 1 << held_bytes_max(input.len()).ilog2()
+}
+
+/// The first frame's window. RFC 8878, 3.1.1.1: magic, descriptor, and then either the window's exponent and mantissa, or none
+/// and the content's size in its place.
+fn window_bytes(input: &[u8]) -> u64 {
+    match *input {
+        [_, _, _, _, descriptor, byte, ..] if descriptor & SINGLE_SEGMENT == 0 => {
             let base = 1_u64 << (10 + (byte >> 3));
             base + base / 8 * u64::from(byte & 7)
         }
-        _ => ::zstd::zstd_safe::get_frame_content_size(input).ok().flatten().unwrap_or(0),
-    };
-    window > 1 << held_bytes_max(input.len()).ilog2()
+        _ => zstd_safe::get_frame_content_size(input).ok().flatten().unwrap_or(0),
+    }
+}
+
+/// The first frame's decompressed size; `u64::MAX` if its header does not have it.
+fn content_bytes(input: &[u8]) -> u64 {
+    zstd_safe::get_frame_content_size(input).ok().flatten().unwrap_or(u64::MAX)
 }
 
 pub(super) type Writer = ::zstd::stream::write::Encoder<'static, Vec<u8>>;
@@ -62,4 +143,49 @@ pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, context: &mut CCtx<'static>)
     out.resize(at + zstd_safe::compress_bound(input.len()), 0);
     let len = context.compress(&mut out[at..], input, LEVEL_DEFAULT).expect("the room is what the library asks for");
     out.truncate(at + len);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{compress, decompress_capped};
+    use super::*;
+
+    fn spare_history_bytes() -> Option<u64> {
+        let spare = SPARE.take();
+        let bytes = spare.as_ref().map(|it| it.history_bytes);
+        SPARE.set(spare);
+        bytes
+    }
+
+    #[test]
+    fn a_context_is_reused_after_an_error_and_dropped_after_a_large_window() {
+        let packed = compress(Codec::Zstd, None, &[7; 5_000]);
+        assert!(decompress_capped(Codec::Zstd, &packed, 10).is_err());
+        assert_eq!(spare_history_bytes(), Some(2 << 20));
+
+        let reader = Reader::new(&packed).unwrap();
+        assert_eq!(spare_history_bytes(), None);
+        drop(reader);
+        assert_eq!(decompress_capped(Codec::Zstd, &packed, 5_000), Ok(vec![7; 5_000]));
+
+        decompress_capped(Codec::Zstd, &compress(Codec::Zstd, Some(19), b"large"), 5).unwrap();
+        assert_eq!(spare_history_bytes(), None);
+    }
+
+    #[test]
+    fn a_match_beyond_the_window_is_not_resolved_from_the_history_of_an_earlier_batch() {
+        let noise = Vec::from_iter(
+            (0..60_000_u64).flat_map(|n| twox_hash::XxHash32::oneshot(0, &n.to_le_bytes()).to_le_bytes()),
+        );
+        let plain = [&noise[..], &noise, &noise].concat();
+        let honest = compress(Codec::Zstd, None, &plain);
+        // The window shrinks from 2 MiB to 128 KiB, and the matches reach back 240,000 bytes.
+        let mut forged = honest.clone();
+        forged[5] = 7 << 3;
+
+        let fresh = decompress_capped(Codec::Zstd, &forged, plain.len());
+        assert!(fresh.as_ref() != Ok(&plain));
+        assert!(decompress_capped(Codec::Zstd, &honest, plain.len()).as_ref() == Ok(&plain));
+        assert!(decompress_capped(Codec::Zstd, &forged, plain.len()) == fresh);
+    }
 }

@@ -6,13 +6,12 @@
 
 use super::Magic;
 use super::message::{self, LOG_APPEND_TIME, Message, PREFIX_LEN};
-use crate::batch::check::{self, BUFFER_BYTES};
+use crate::batch::check;
 use crate::batch::error::BatchError;
 use crate::batch::fields::{self, Flaw};
 use crate::batch::varint::Cursor;
 use crate::batch::{BatchView, Limits, NO_TIMESTAMP, TimestampType, iter_batches};
-use crate::compress::{Codec, Encoder, break_header_checksum};
-use std::io::BufReader;
+use crate::compress::{Chunks, Codec, Encoder, break_header_checksum};
 
 /// What a set may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +180,7 @@ impl Inner<'_> {
     fn compress(&self, limits: &Limits) -> Result<Option<Compressed>, BatchError> {
         let batch = self.batch;
         let plain = check::plain(batch, limits)?;
-        let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, plain));
+        let mut cursor = Cursor::new(Chunks::new(plain));
         let mut set = Encoder::new(self.codec, None);
         let append_time = (batch.timestamp_type() == TimestampType::LogAppendTime).then_some(batch.max_timestamp());
         let attributes = flags(batch, self.magic);

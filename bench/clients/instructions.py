@@ -1,12 +1,13 @@
 """User-space instructions per produce request, counted by callgrind over all threads of a one-shard broker.
 
-usage: python3 bench/clients/instructions.py [--idempotent] [--records N] [--validate] [--partitions N] [--profile FILE]
+usage: python3 bench/clients/instructions.py [--idempotent] [--codec NAME] [--records N] [--validate] [--partitions N] [--profile FILE]
 
 Needs valgrind and `cargo build --release -p node -p bench`. By default a batch has one 100-byte record, and `bench produce`
 sends one partition per request, on 16 connections with 32 requests in flight each. The count excludes startup and a warm-up.
 It includes the work per turn, so it varies a little with the number of requests in a turn.
 
 For the cost of validating schema ids, compare `--idempotent` with and without `--validate`. Both send the same bytes.
+With `--codec`, records are JSON events of 400 bytes. For the cost of decompressing and validating them, compare with `--trusted`.
 """
 import argparse
 import contextlib
@@ -33,6 +34,8 @@ CONNECTIONS = 16
 #: The most that an idempotent producer may have in flight.
 IDEMPOTENT_DEPTH = 5
 SCHEMA_ID = 1
+#: The size by which `bench produce` counts the JSON events of a batch.
+EVENT_BYTES = 400
 PRODUCE, METADATA, INIT_PRODUCER_ID = 0, 3, 22
 #: Where a Produce response has its first partition's error, not counting the number of partitions.
 FIRST_ERROR_CODE = 4 + 1 + 1 + 16 + 4
@@ -51,6 +54,7 @@ def broker(options: argparse.Namespace, home: pathlib.Path, address: str) -> Ite
     command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home}/profile", options.ringlog, "start",
                "--io", "posix", "--shards", "1", "--listen", address, "--data-dir", home / "data"]
     configs = [("confluent.value.schema.validation", "true")] if options.validate else []
+    configs += [("compression.validate", "false")] if options.trusted else []
     with open(home / "log", "w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         try:
             deadline = time.monotonic() + 60
@@ -146,8 +150,9 @@ def produce_idempotently(options: argparse.Namespace, address: str, seconds: int
 
 
 def produce(options: argparse.Namespace, address: str, seconds: int) -> None:
+    shape = ["--codec", options.codec, "--batch", options.records * EVENT_BYTES] if options.codec else ["--batch", 1, "--record", 100]
     run(options.bench, "produce", "--bootstrap", address, "--topic", TOPIC, "--partitions", options.partitions,
-        "--connections", CONNECTIONS, "--depth", 32, "--batch", 1, "--record", 100, "--warm-up", 0, "--seconds", seconds)
+        "--connections", CONNECTIONS, "--depth", 32, *shape, "--warm-up", 0, "--seconds", seconds)
 
 
 def record_count(options: argparse.Namespace, address: str) -> int:
@@ -164,12 +169,16 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=1, help="partitions of the topic")
     parser.add_argument("--idempotent", action="store_true",
                         help="send as Java does: Produce v13, idempotent, 5 in flight, every partition in each request")
-    parser.add_argument("--records", type=int, default=1, help="records in each batch; needs --idempotent")
+    parser.add_argument("--records", type=int, default=1, help="records in each batch; needs --idempotent or --codec")
+    parser.add_argument("--codec", choices=["gzip", "snappy", "lz4", "zstd"], help="compress the batches; not with --idempotent")
+    parser.add_argument("--trusted", action="store_true", help="the topic has compression.validate=false")
     parser.add_argument("--validate", action="store_true", help="the topic validates the schema ids of values; needs --idempotent")
     parser.add_argument("--profile", help="keep the profile in this file, for callgrind_annotate")
     options = parser.parse_args()
-    if (options.validate or options.records > 1) and not options.idempotent:
-        parser.error("--validate and --records need --idempotent")
+    if options.codec and options.idempotent:
+        parser.error("--codec and --idempotent exclude each other")
+    if not options.idempotent and (options.validate or (options.records > 1 and not options.codec)):
+        parser.error("--validate needs --idempotent, and --records needs that or --codec")
 
     address = f"127.0.0.1:{ports.free_port()}"
     with tempfile.TemporaryDirectory() as directory, broker(options, home := pathlib.Path(directory), address) as pid:

@@ -52,6 +52,7 @@ impl Restore {
             me.client_id = RESTORE_CLIENT_ID;
             me.until(PATIENCE_MS, Scene::check_whole).await?;
             Actor::spawn(&me.scene, "the nemesis", nemesis::strike);
+            Actor::spawn(&me.scene, "the truces", hold_faults_at_times);
             self.write(&mut me).await?;
 
             me.scene.is_held.set(true);
@@ -254,6 +255,17 @@ fn new_scene(old: &Scene) -> Checked<Rc<Scene>> {
         to.put_now(&key, from.object(&key).unwrap_or_default(), &Condition::None)?;
     }
     Ok(Rc::new(scene))
+}
+
+/// A step of the restore may need every node, so its deadline must include a time without faults.
+async fn hold_faults_at_times(me: Actor) -> Checked {
+    let began = me.now();
+    while !me.scene.is_ending.get() {
+        let phase = me.now().since(began).as_millis() as u64 / (PATIENCE_MS / 3);
+        me.scene.is_held.set(phase % 2 == 1);
+        me.sleep(100).await;
+    }
+    Ok(())
 }
 
 async fn send(me: &mut Actor, steps: &[RestoreStep]) -> Checked {

@@ -175,11 +175,11 @@ mod tests {
     #[test]
     fn a_match_beyond_the_window_is_not_resolved_from_the_history_of_an_earlier_batch() {
         let noise = Vec::from_iter(
-            (0..60_000_u64).flat_map(|n| twox_hash::XxHash32::oneshot(0, &n.to_le_bytes()).to_le_bytes()),
+            (0..150_000_u64).flat_map(|n| twox_hash::XxHash32::oneshot(0, &n.to_le_bytes()).to_le_bytes()),
         );
-        let plain = [&noise[..], &noise, &noise].concat();
+        let plain = [&noise[..], &noise].concat();
         let honest = compress(Codec::Zstd, None, &plain);
-        // The window shrinks from 2 MiB to 128 KiB, and the matches reach back 240,000 bytes.
+        // The window shrinks from 2 MiB to 128 KiB, and the matches reach back 600,000 bytes.
         let mut forged = honest.clone();
         forged[5] = 7 << 3;
 

@@ -105,18 +105,6 @@ def test_a_missing_directory_gets_the_records_that_are_newer_than_the_checkpoint
     assert records(node.client, "t") == before
 
 
-def test_a_missing_directory_that_no_checkpoint_lists_comes_back_from_the_backup(node):
-    tiered.write(node.client, "t", range(5))
-    await_journaled(node.address, "t", 5)
-    before = records(node.client, "t")
-    node.kill()
-    shutil.rmtree(node.folder / "t-0")
-
-    node.start()
-    wait_for(lambda: "t-0 was found empty" in node.said())
-    assert records(node.client, "t") == before
-
-
 def test_a_missing_directory_of_a_compacted_log_is_repaired_from_a_compacted_copy(tmp_path, directory_bucket):
     configs = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"}
     with tiered.single_node(directory_bucket, BACKUP | {"remote.log.backup.enable": "false", "log.cleaner.backoff.ms": 100}, data=tmp_path / "data") as node:

@@ -110,7 +110,7 @@ impl<S: Storage> Broker<S> {
 
         self.apply_image_to_cluster(&old);
         if !std::mem::replace(&mut self.has_image, true) {
-            self.partitions.finish_startup();
+            self.partitions.store_mut().forget_absent_logs();
             if self.shard == CONTROLLER {
                 warn_of_disabled_retention(&self.image);
             }

@@ -73,8 +73,6 @@ impl<S: Storage> Partitions<S> {
         if let Some(recovered) = recovered {
             partition.producers = recovered.producers;
             partition.snapshots.handle_recovery(recovered.snapshot_offset, partition.offsets.local_start());
-        } else if self.recovered.may_lack_logs() {
-            partition.repair.mark_unaccounted();
         }
         self.report(key, Change::Opened { image, topic, health });
 

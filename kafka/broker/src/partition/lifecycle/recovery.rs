@@ -35,8 +35,6 @@ pub(in crate::partition) struct RecoveredState {
     checkpoint: HighWatermarks,
     /// See [`Broker::note_crash`](crate::Broker::note_crash).
     has_crashed: bool,
-    /// The partitions of the first metadata image are open.
-    has_started: bool,
 }
 
 #[derive(Debug)]
@@ -78,11 +76,6 @@ impl RecoveredState {
         self.logs.values_mut().map(|unopened| &mut unopened.producers)
     }
 
-    /// Whether a partition that is opened now may have had a log that recovery has not found, and no checkpoint lists.
-    pub(super) fn may_lack_logs(&self) -> bool {
-        self.has_crashed && !self.has_started
-    }
-
     pub(super) fn logs(&self) -> impl Iterator<Item = (&PartitionKey, &UnopenedLog)> {
         self.logs.iter()
     }
@@ -116,12 +109,6 @@ impl<S: Storage> Partitions<S> {
     /// The last shutdown was not clean, so any log may have lost its tail.
     pub(crate) fn mark_all_logs_suspect(&mut self) {
         self.recovered.has_crashed = !marks::planted!("follower: trust a log after a crash");
-    }
-
-    /// The partitions of the first metadata image are open, so any further one is new to this broker.
-    pub(crate) fn finish_startup(&mut self) {
-        self.recovered.has_started = true;
-        self.store.forget_absent_logs();
     }
 
     /// Recovery has truncated this partition's log, or missed its newest segment.

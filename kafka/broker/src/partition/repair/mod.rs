@@ -92,8 +92,6 @@ pub(crate) struct RepairState {
     pending_log_start: Option<Offset>,
     /// The log's directory is missing, so all its records are to come from the bucket.
     is_rebuilding: bool,
-    /// Neither its directory nor a checkpoint was found after a crash, so only the bucket knows whether the log had records.
-    is_unaccounted: bool,
     /// A reassignment waits for this replica to verify its log.
     is_awaited_by_reassignment: bool,
     /// This log has records that its leader lacks, and is about to be set aside with this reason.
@@ -101,10 +99,6 @@ pub(crate) struct RepairState {
 }
 
 impl RepairState {
-    pub(super) fn mark_unaccounted(&mut self) {
-        self.is_unaccounted = true;
-    }
-
     pub(super) fn is_scheduled(&self) -> bool {
         self.progress.is_some()
     }

@@ -1,5 +1,5 @@
 //! A leader that was elected uncleanly first copies the committed records that only the bucket has, as a follower would from
-//! its leader. So does an empty one that may have lost records, and an only replica whose repair
+//! its leader. So does an empty one whose remote state file shows that it has lost records, and an only replica whose repair
 //! has ended at a checkpoint, which may be older than the backup.
 //!
 //! ```text
@@ -408,7 +408,6 @@ impl<S: Storage> Repairs<'_, S> {
         }
 
         partition.status.finish_catch_up(log_end);
-        partition.repair.is_unaccounted = false;
         let log_start = catch_up.log_start.map(|offset| offset.min(log_end));
         partition.repair.pending_log_start = log_start.filter(|offset| *offset > partition.offsets.log_start());
         for owner in partition.purgatory.take_replays() {
@@ -442,16 +441,12 @@ impl<C> Partition<C> {
         }
     }
 
-    /// Whether the log is empty, although its stored summary has later records, or it is an only replica that has vanished in a
-    /// crash. Without such evidence a producer never waits for the bucket.
+    /// Whether the log is empty, although its stored summary has later records. Without such evidence a producer never waits for
+    /// the bucket.
     fn has_lost_uploaded_records(&self) -> bool {
         // The offsets of an unwritable log show nothing, and it accepts no producer.
-        if self.status.health() >= Health::Unwritable || !self.offsets.is_empty() {
-            return false;
-        }
-        let summary = self.tiered().and_then(|remote| remote.summary());
-        summary.is_some_and(|it| it.offsets.end > self.offsets.log_end().0)
-            || (self.repair.is_unaccounted && !self.metadata.is_replicated())
+        let summary = self.tiered().filter(|_| self.status.health() < Health::Unwritable).and_then(|it| it.summary());
+        self.offsets.is_empty() && summary.is_some_and(|it| it.offsets.end > self.offsets.log_end().0)
     }
 
     /// Whether the log is tiered, and its next records are in extents.

@@ -172,3 +172,15 @@ fn a_producer_is_evictable_only_once_it_has_expired() {
     producers.record(&seq(0, 10, 19), 10, 5, 1000);
     assert!(!is_evictable(&producers, 999), "the time of this append is known");
 }
+
+#[test]
+fn older_batches_are_added_only_if_the_known_ones_continue_them() {
+    let whole = after(3);
+    for (known, duplicate_at) in [(None, Some(10)), (Some(seq(0, 30, 39)), Some(10)), (Some(seq(0, 0, 9)), None)] {
+        let mut producers = Producers::default();
+        known.iter().for_each(|batch| producers.record(batch, 30, 5, 1000));
+        producers.add_batches_below(&whole, 30);
+        let found = producers.check(&seq(0, 10, 19)).map(|found| found.map(|batch| batch.base_offset));
+        assert_eq!(found, Ok(duplicate_at), "{known:?}");
+    }
+}

@@ -49,7 +49,7 @@ impl<S: Storage> Tiering<'_, S> {
             }
             Ok(Response::Resumed(resumed)) => snapshot::decode(&resumed.producers).map_err(|error| error.to_string()),
             Err(failure @ (Failure::Corrupt(_) | Failure::NotCovered(_))) => Err(failure.to_string()),
-            _ => return self.require_manifest(key),
+            _ => return self.retry_from_manifest(key),
         };
 
         let (name, index) = (&partition.name, key.index);

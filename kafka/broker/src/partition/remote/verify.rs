@@ -171,13 +171,20 @@ impl<S: Storage> Tiering<'_, S> {
         }
     }
 
-    /// Reads the manifest after a backoff, and again until that succeeds.
+    /// Reads the manifest until that succeeds.
     pub(super) fn require_manifest(&mut self, key: PartitionKey) {
         if let Some(remote) = self.replicas.table.get_mut(&key).and_then(Partition::tiered_mut) {
             remote.check.is_required = true;
-            remote.check.backoff.extend(self.replicas.now_ms);
             self.check_manifest(key);
         }
+    }
+
+    /// A request that has followed a read of the manifest has failed, so both are repeated after a backoff.
+    pub(super) fn retry_from_manifest(&mut self, key: PartitionKey) {
+        if let Some(remote) = self.replicas.table.get_mut(&key).and_then(Partition::tiered_mut) {
+            remote.check.backoff.extend(self.replicas.now_ms);
+        }
+        self.require_manifest(key);
     }
 
     pub(super) fn handle_manifest_check_due(&mut self, key: PartitionKey) {

@@ -213,6 +213,7 @@ impl Scene {
             let (id, phase) = (node.id, node.process.as_ref().map(|process| process.phase()));
             let is_member = self.plan.is_single() || image.is_active(id);
             ensure!(phase == Some(Phase::Serving) && is_member, "node {id} does not serve, in {phase:?}");
+            ensure!(node.process.as_ref().is_none_or(|it| !it.is_stop_requested()), "node {id} is about to stop");
             ensure!(node.version() == image.version(), "node {id} has old metadata");
             let is_skewed = node.image().is_some_and(|own| own.health().suffers(Sickness::ClockSkew));
             ensure!(!is_skewed, "the clock of node {id} is skewed");

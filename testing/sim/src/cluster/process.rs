@@ -216,6 +216,11 @@ impl Process {
         self.lifecycle.request_stop();
     }
 
+    /// A stop may wait for a restore point, and the process serves meanwhile.
+    pub(crate) fn is_stop_requested(&self) -> bool {
+        self.lifecycle.is_stop_requested()
+    }
+
     /// Gives a turn to every shard that has something to do; false when none had.
     pub fn step(&mut self, world: &SimWorld) -> bool {
         let first = self.rng.below(self.members.len() as u64) as usize;

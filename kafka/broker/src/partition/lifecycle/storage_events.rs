@@ -73,6 +73,13 @@ impl<S: Storage> Partitions<S> {
         }
         let leaders_limit = peers.backup_limit.filter(|_| !partition.status.is_leader());
         let backup_limit = leaders_limit.unwrap_or_else(|| partition.backup_compaction_limit());
+        if backup_limit == Offset::MAX && partition.is_backed_up() && partition.status.is_leader() {
+            tracing::warn!(
+                "{}-{}: compaction no longer waits for the backup, which is behind",
+                partition.name,
+                key.index
+            );
+        }
         let Offset(upto) = partition.compactable_end(self.features.region(), self.now_ms).min(backup_limit);
         let Offset(kept_from) = peers.first_dirty.min(partition.backup_tombstone_limit());
         self.store.set_peers_first_dirty_offset(partition.log, kept_from);

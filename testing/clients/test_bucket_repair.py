@@ -173,7 +173,7 @@ def test_skip_corrupt_gives_up_only_what_the_bucket_lacks(node, directory_bucket
     node.start()
     planned = skip_corrupt(node, "--dry-run").out
     assert b"would lose 7 offsets (34 to 40)" in planned and b"the bucket has 5 offsets (34 to 38)" in planned, planned
-    skip_corrupt(node)
+    assert b"the bucket had 5 offsets (34 to 38)" in skip_corrupt(node).out
     tiered.write(node.client, "t", range(1))
     assert records(node.client, "t") == [*before, (0, 41, None, tiered.value(0))]
 

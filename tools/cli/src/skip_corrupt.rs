@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Each check of the result reads the leader's log.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// After this long, the operator is told why an inspection may be slow.
+const SLOW_INSPECTION: Duration = Duration::from_secs(20);
 
 /// `ringlog skip-corrupt`.
 #[derive(Clone, Debug, Args)]
@@ -47,7 +49,15 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
     }
 
     let progress = Progress::begin(signs(io), format!("reading every replica of {name}"));
-    let replicas = take_step(&mut client, name, &state.replicas, &Step::Inspect)?;
+    let mut notice_at = Some(Instant::now() + SLOW_INSPECTION);
+    let replicas = take_step_with(&mut client, name, &state.replicas, &Step::Inspect, || {
+        if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
+            io.notice(
+                "still reading. A large log takes long, and so does a bucket that fails, for which the brokers wait several \
+                 minutes: see `ringlog cluster status`",
+            );
+        }
+    })?;
     drop(progress);
     if replicas.iter().all(|replica| !replica.is_damaged) {
         writeln!(io.out, "{name} has no corrupt batch.")?;
@@ -76,10 +86,15 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
         writeln!(io.out, "{name} would lose {}.", offsets(&lost))?;
         return if lost.is_empty() { Ok(()) } else { in_bucket::report_skip(&mut client, name, &lost, io) };
     }
+    // Afterwards the bucket also has the gaps that replace the lost batches.
+    let stored = if lost.is_empty() { None } else { in_bucket::find_among(&mut client, name, &lost, io) };
     let progress = Progress::begin(signs(io), format!("rewriting the damaged segments of {name}"));
     take_step(&mut client, name, &brokers, &Step::Skip(lost.clone()))?;
     drop(progress);
     writeln!(io.out, "{name} has lost {}, which consumers skip.", offsets(&lost))?;
+    if let Some(stored) = stored.filter(|stored| !stored.is_empty()) {
+        writeln!(io.out, "Of these, the bucket had {}. Those that could be verified are back.", offsets(&stored))?;
+    }
     if !lost.is_empty() {
         io.notice("the damaged segments are kept: see `ringlog strays list`");
     }
@@ -94,6 +109,17 @@ fn describe(client: &mut Client, name: &TopicPartition) -> Result<Partition, Fai
 
 /// Has these brokers take a step together, and waits until all have finished.
 fn take_step(client: &mut Client, name: &TopicPartition, brokers: &[i32], step: &Step) -> Result<Vec<Damage>, Failure> {
+    take_step_with(client, name, brokers, step, || {})
+}
+
+/// The same, and calls `on_wait` between polls.
+fn take_step_with(
+    client: &mut Client,
+    name: &TopicPartition,
+    brokers: &[i32],
+    step: &Step,
+    mut on_wait: impl FnMut(),
+) -> Result<Vec<Damage>, Failure> {
     let (is_skip, mut step) = (matches!(step, Step::Skip(_)), step.clone());
     loop {
         let mut replicas = Vec::new();
@@ -115,6 +141,7 @@ fn take_step(client: &mut Client, name: &TopicPartition, brokers: &[i32], step: 
             crate::failure::all(failures.collect())?;
             return Ok(replicas.into_iter().map(|(_, replica)| replica).collect());
         }
+        on_wait();
         std::thread::sleep(POLL_INTERVAL);
         step = Step::Poll;
     }

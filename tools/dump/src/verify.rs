@@ -210,9 +210,14 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
         let rest = if set_aside.is_empty() { "nothing was changed" } else { "nothing is given up" };
         let _ = writeln!(io::stdout(), "{}: no segment is missing, {rest}", folder.display());
     }
-    let is_preview_of_loss = mode == Mode::DryRun && !given_up.is_empty();
+    let has_loss = !given_up.is_empty();
     print_given_up(&folder, given_up, mode);
-    if is_preview_of_loss {
+    if has_loss && mode == Mode::Apply {
+        eprintln!(
+            "ringlog: the bucket was not checked. If the node has a backup, `ringlog restore --topic {topic} --as NAME --at TIME` \
+             copies the records that it had before"
+        );
+    } else if has_loss {
         eprintln!(
             "ringlog: the bucket was not checked, because this command has no bucket settings. With a backup or tiered \
              storage, start the broker instead, which repairs the partition from the bucket. `ringlog skip-corrupt {name} \

@@ -60,7 +60,8 @@ impl fmt::Display for Advice {
         f.write_str(match self {
             Advice::RestoreSegment => {
                 "these records are not served, and if they are the log's last, nothing is appended; put the file back from a \
-                 replica or a backup, or start the broker and give them up with `ringlog skip-corrupt`"
+                 replica or a backup, or start the broker, which repairs what other replicas or the bucket have, and give up the rest \
+                 with `ringlog skip-corrupt`"
             }
             Advice::RestoreMissing => {
                 "nothing is appended to the partition; put its missing files back from a replica or a backup, or give their records up \

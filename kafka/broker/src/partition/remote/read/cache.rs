@@ -315,6 +315,7 @@ impl<C: Chunk> BlockCache<C> {
     /// bucket.
     fn record_miss(&mut self, key: PartitionKey, remote: Range<i64>, now_ms: u64) -> CacheRead<C> {
         let offset = remote.start;
+        self.narrow_failed_slot(key, offset);
         let previous = self.find(key, offset - 1).and_then(|(_, slot)| Some((slot.block()?, slot.window)));
         let previous_window = previous.map(|(_, window)| window);
         let hint = previous.and_then(|(block, _)| block.following.first()).filter(|it| it.offsets.start == offset);
@@ -339,6 +340,16 @@ impl<C: Chunk> BlockCache<C> {
 
         self.read_ahead(key, offset - 1..remote.end, window, now_ms);
         if has_failed { CacheRead::Failed } else { CacheRead::Miss }
+    }
+
+    /// A download asks for the first offset of its slot, which may have been deleted since the slot was queued. So after a
+    /// failure, the slot begins where its reader is.
+    fn narrow_failed_slot(&mut self, key: PartitionKey, offset: i64) {
+        let has_failed = |slot: &Slot<C>| slot.failure_count > 0 && matches!(slot.content, Content::Queued { .. });
+        let found = self.find(key, offset).filter(|(_, slot)| has_failed(slot)).map(|(slot_key, _)| slot_key);
+        if let Some(slot) = found.and_then(|slot_key| self.slots.remove(&slot_key)) {
+            self.slots.insert((key, offset), slot);
+        }
     }
 
     /// Queues or retains up to `window` blocks within `remote` after its first one, as far as the reader's share of memory allows.

@@ -276,6 +276,27 @@ fn a_failure_is_reported_once_and_retried_after_a_backoff() {
 }
 
 #[test]
+fn a_reader_gets_the_rest_of_a_block_whose_first_records_were_deleted() {
+    let mut rig = Rig::new(UNLIMITED);
+    rig.load(&[0]);
+    rig.read(0, range(BLOCK_OFFSETS, 0));
+
+    let log_start = BLOCK_OFFSETS + 2;
+    for _ in 0..10 {
+        for download in rig.schedule() {
+            if download.offset < log_start {
+                rig.cache.handle_download(&download, None, rig.now_ms);
+            } else {
+                rig.complete(&download);
+            }
+        }
+        rig.now_ms += 1_000;
+        rig.read(0, range(log_start, 0));
+    }
+    assert_eq!(offsets_of(&rig.read(0, range(log_start, 0))), Some(vec![log_start]));
+}
+
+#[test]
 fn a_download_from_before_a_truncation_is_discarded() {
     let mut rig = Rig::new(UNLIMITED);
     rig.read(0, range(0, 0));

@@ -201,6 +201,13 @@ impl Scene {
         self.image().topic_by_id(key.topic).is_some()
     }
 
+    /// A client is about to request the deletion of a topic.
+    pub(crate) fn record_deletion_request(&self, name: &str) {
+        if let Some(topic) = self.image().topic(name) {
+            self.truth.borrow_mut().catalog.deletions_ms.entry(topic.id).or_insert(self.world.wall_ms());
+        }
+    }
+
     /// Holds the replicas of a partition against the truth.
     pub(crate) fn inspect(&self, key: PartitionKey) -> Checked {
         self.truth.borrow_mut().inspect(key, &self.nodes.borrow())

@@ -14,6 +14,8 @@ pub(crate) type Resource = (i8, String);
 pub(crate) struct Catalog {
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) configs: BTreeMap<Resource, Config>,
+    /// When each topic's deletion was first requested, in wall clock milliseconds.
+    pub(crate) deletions_ms: BTreeMap<Uuid, i64>,
 }
 
 pub(crate) struct Topic {

@@ -243,6 +243,7 @@ fn created(me: &mut Actor, name: &str) {
 
 async fn delete(me: &mut Actor, name: &str) -> Checked {
     update(me, name, |topic| topic.state = TopicState::Deleting);
+    me.scene.record_deletion_request(name);
     if me.scene.plan.is_single() {
         // Aims between the metadata record and the removal of the last directory.
         single_node::crash_soon(&me.scene, &mut me.rng, 40);

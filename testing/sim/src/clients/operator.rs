@@ -51,6 +51,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
             return admin::create(me, &spec).await.map(drop);
         }
         Feature::TopicChanges if me.rng.below(3) == 0 => {
+            me.scene.record_deletion_request(PASSING_TOPIC);
             me.send(to, 5, &DeleteTopicsRequest { timeout_ms, ..requests::delete_topic(PASSING_TOPIC) });
         }
         Feature::Reassignments => {

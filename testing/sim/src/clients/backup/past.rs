@@ -76,6 +76,11 @@ impl Timeline {
 
         for (key, earlier) in before {
             let Some(wanted) = after.get(key).map(|later| later.start..earlier.end) else { continue };
+            // A deletion takes effect at some time between its request and its commit.
+            let deletion_ms = scene.truth.borrow().catalog.deletions_ms.get(&key.topic).copied();
+            if deletion_ms.is_some_and(|ms| ms <= at_ms) && !restore.logs.contains_key(key) {
+                continue;
+            }
             let truth = scene.log(*key);
             let log = restore.logs.get(key).ok_or_else(|| format!("past lost: it lacks {}", truth.name))?;
             let mut checkpoint = restore.backup.checkpoint.partitions.iter();

@@ -339,6 +339,11 @@ impl Log {
         self.tiering != Tiering::Never
     }
 
+    /// Whether an operator may disable tiering, and so delete what was uploaded.
+    pub(super) fn may_lose_its_tier(&self) -> bool {
+        self.tiering == Tiering::Revocable
+    }
+
     /// Whether an uploaded record leaves the manifest only by the log start offset.
     pub(super) fn keeps_its_tier(&self) -> bool {
         matches!(self.tiering, Tiering::Lasting { .. }) && !self.was_weak && !self.is_damaged

@@ -207,7 +207,9 @@ impl Truth {
             self.tiers.entry(key).or_default().observe_replicas(key, nodes);
         }
         // The cluster would copy it anew, and so hide the fault.
-        for node in nodes.iter().filter(|node| !node.may_be_damaged) {
+        // If tiering is disabled and enabled again, a leader whose metadata lags may clear a manifest that a follower relies on.
+        let is_excused = |node: &Node| node.may_be_damaged || (log.may_lose_its_tier() && node.lacks_start(key));
+        for node in nodes.iter().filter(|node| !is_excused(node)) {
             ensure!(
                 node.replica(key).is_none_or(|it| it.is_well) && !node.lacks_start(key),
                 "damaged: {} on node {}, whose disk works",

@@ -151,6 +151,10 @@ impl<S: Storage> Tiering<'_, S> {
                 leader.handle_written();
                 self.accept_summary(key, summary);
             }
+            // A deposed leader's write has landed since the resume, so the manifest has records that this session has not compared.
+            (CallKind::Trim, Response::Summary(summary), Some(session)) if session.is_behind(&summary) => {
+                return Err(Failure::Conflict);
+            }
             (CallKind::Trim, Response::Summary(summary), Some(session)) => {
                 session.handle_trimmed(summary.clone());
                 leader.handle_written();

@@ -214,6 +214,11 @@ impl Session {
         self.is_cleaning = false;
     }
 
+    /// Whether a manifest has records that were neither there at the resume, nor uploaded since.
+    pub(super) fn is_behind(&self, summary: &Summary) -> bool {
+        summary.offsets.end > self.submitted_end
+    }
+
     pub(super) fn handle_trimmed(&mut self, summary: Summary) {
         self.is_cleaning = false;
         self.summary = summary;

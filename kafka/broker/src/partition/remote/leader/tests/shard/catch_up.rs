@@ -179,3 +179,20 @@ fn during_a_restore_a_leader_that_knows_only_its_log_start_offset_adopts_the_man
     shard.advance(60_000);
     assert_eq!((shard.partitions.table[&KEY].offsets.log_end(), shard.extents()), (Offset(4), vec![0, 2]));
 }
+
+#[test]
+fn an_extent_that_a_deposed_leader_adds_after_the_resume_is_trimmed_too() {
+    let mut old = Shard::new(MemoryBucket::new(), 0);
+    old.write_segments(1);
+    let mut shard = Shard::new(old.bucket.clone(), 1);
+    shard.advance(60_000);
+    old.write_segments(1);
+    assert_eq!(shard.extents(), [0, 2]);
+
+    let batch = records(shard.now.wall_ms, &["value"]);
+    (0..2).for_each(|_| shard.append(&batch));
+    shard.advance(0);
+    shard.partitions.advance_log_start(KEY, 4);
+    (0..10).for_each(|_| shard.advance(60_000));
+    assert_eq!((shard.log_start(), shard.extents()), (4, vec![]));
+}

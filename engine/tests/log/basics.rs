@@ -301,6 +301,36 @@ fn a_moved_log_ends_up_in_the_last_requested_directory() {
 }
 
 #[test]
+fn a_moved_log_keeps_no_segment_below_its_start() {
+    let [here, there] = ["/data", "/data2"].map(Path::new);
+    // DeleteRecords arrives at each step of the move.
+    for turns in 0..500 {
+        let world = world(1);
+        world.write_file("/data2/.keep", &[]).unwrap();
+        let mut rig = Rig::simulated(&world, &small(), limits());
+        let dirs = [here, there].map(|path| ShardDir { path: path.to_owned(), incarnation: 1 });
+        *rig.set() = LogSet::new(rig.io.clone(), limits(), 0, dirs.to_vec());
+        let id = rig.create("t-0", small());
+        rig.write_many(id, 2, 1, 40_000);
+        rig.pass(100);
+
+        rig.set().relocate(id, there).unwrap();
+        rig.turns(turns);
+        let has_moved = rig.set().future_log(id).is_none();
+        rig.set().advance_log_start(id, 1);
+        rig.pass(1_000);
+
+        let files = world.fs_list().into_iter().map(|(path, _)| path);
+        let segments = Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "log")));
+        assert_eq!(segments, [there.join("t-0/00000000000000000001.log")], "after {turns} turns");
+        if has_moved {
+            return;
+        }
+    }
+    panic!("the move never ended");
+}
+
+#[test]
 fn recovery_returns_a_snapshot_and_the_batches_after_it() {
     on_a_new_log(|mut rig, id, reboot| {
         for n in 0..60 {

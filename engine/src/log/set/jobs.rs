@@ -219,5 +219,6 @@ impl LogSet {
         }
         self.logs.put_back(log);
         self.schedule_checkpoint_now(id);
+        self.delete_segments_below_start(id);
     }
 }

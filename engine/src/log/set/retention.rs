@@ -107,7 +107,7 @@ impl LogSet {
 
         if choice.remove == 0 {
             warn_of_future_timestamp(log, self.wall);
-            // An earlier check may have skipped a segment that compaction was replacing.
+            // An earlier check may have skipped a segment that was being compacted or moved.
             return is_oldest_obsolete(log);
         }
 
@@ -131,7 +131,8 @@ impl LogSet {
 
     /// Moves those segments from the log to its list of obsolete segments.
     fn detach_segments_below_start(&mut self, id: LogId) {
-        let Some(log) = self.logs.get_mut(id) else { return };
+        // A switch to another log directory has already chosen the segments that it takes along.
+        let Some(log) = self.logs.get_mut(id).filter(|log| !log.status.is_switching()) else { return };
         while is_oldest_obsolete(log) {
             let is_replacing =
                 |oldest: &Segment| log.replacing.as_ref().is_some_and(|range| range.contains(&oldest.base));

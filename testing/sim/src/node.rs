@@ -133,6 +133,11 @@ impl Node {
         Ok(Step::Ended(ended))
     }
 
+    /// The next step discards its process.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| !process.lives(&self.machine) || process.phase() == Phase::Ended)
+    }
+
     pub(crate) fn request_stop(&mut self) {
         self.process.iter_mut().for_each(Process::request_stop);
     }

@@ -168,6 +168,9 @@ impl Loop {
         for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&self.second.1) {
             ACTING.set((now, node.host_id));
             node.is_troubled |= scene.plan.is_garbled;
+            if node.is_ending() && scene.plan.far_nodes == 0 {
+                scene.truth.borrow_mut().observe_last_starts(node);
+            }
             match node.step(now)? {
                 Step::Idle => continue,
                 Step::Ran => {}

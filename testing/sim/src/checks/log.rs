@@ -458,6 +458,11 @@ impl Log {
         self.start.max(self.undone_start)
     }
 
+    /// An offset above what may be deleted excuses nothing.
+    pub(super) fn note_undone_start(&mut self, start: i64) {
+        self.undone_start = self.undone_start.max(start.min(self.deletable));
+    }
+
     /// The batch and the index of the record at each offset.
     fn restored_ids(&self, batches: &[u8]) -> Checked<BTreeMap<i64, (BatchKey, u32)>> {
         let mut ids = BTreeMap::new();

@@ -198,6 +198,15 @@ impl Truth {
         Ok(())
     }
 
+    /// A log start offset that was set since the last inspection may be lost with the process, but already be in the backup.
+    pub(crate) fn observe_last_starts(&mut self, node: &Node) {
+        for (key, log) in &mut self.logs {
+            if let Some(replica) = node.replica(*key).filter(|it| it.is_well && it.leads) {
+                log.note_undone_start(replica.offsets.start);
+            }
+        }
+    }
+
     /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
     pub(crate) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
         let Some(state) = self.newest.partition(key).filter(|_| !self.has_foreign_logs) else { return Ok(()) };

@@ -38,7 +38,7 @@ impl Context {
     /// The library notices a match beyond a frame's window only if its history is no longer than that. Consumers would fail on
     /// such a frame, so a context is reused only if it accepts no more than a new one.
     fn for_input(input: &[u8]) -> Context {
-        let (window, content) = (window_bytes(input), content_bytes(input));
+        let (window, content) = (window_bytes(input), content_bytes(input).unwrap_or(u64::MAX));
         if zstd_safe::find_frame_compressed_size(input) != Ok(input.len()) {
             return Context { library: DCtx::create(), history_bytes: u64::MAX };
         }
@@ -58,6 +58,8 @@ pub(super) struct Reader<'a> {
     /// Absent only while it is dropped.
     context: Option<Context>,
     is_between_frames: bool,
+    /// The rest of the content size that the current frame declares, if it does.
+    declared_bytes: Option<u64>,
 }
 
 impl<'a> Reader<'a> {
@@ -66,17 +68,33 @@ impl<'a> Reader<'a> {
         let window_log_max = if is_heavy(input) { WINDOW_LOG_MAX } else { held_bytes_max(input.len()).ilog2() };
         context.library.reset(ResetDirective::SessionOnly).map_err(corrupt)?;
         context.library.set_parameter(DParameter::WindowLogMax(window_log_max)).map_err(corrupt)?;
-        Ok(Reader { rest: input, context: Some(context), is_between_frames: false })
+        let declared_bytes = content_bytes(input);
+        Ok(Reader { rest: input, context: Some(context), is_between_frames: false, declared_bytes })
+    }
+
+    /// The library skips this check if a frame ends with an empty block. The size of its buffer then decides whether it fails,
+    /// and a consumer's buffer may be smaller than ours.
+    fn check_content_size(&mut self, output_bytes: usize) -> Result<(), CompressError> {
+        if let Some(declared) = self.declared_bytes {
+            let rest = declared.checked_sub(output_bytes as u64).filter(|rest| *rest == 0 || !self.is_between_frames);
+            let differs = || CompressError::corrupt(Codec::Zstd, "a frame does not have its declared content size");
+            self.declared_bytes = Some(rest.ok_or_else(differs)?);
+        }
+        if self.is_between_frames {
+            self.declared_bytes = content_bytes(self.rest);
+        }
+        Ok(())
     }
 }
 
 impl Read for Reader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let Some(Context { library, .. }) = &mut self.context else { unreachable!("a reader has a context") };
         while !(out.is_empty() || (self.is_between_frames && self.rest.is_empty())) {
+            let Some(Context { library, .. }) = &mut self.context else { unreachable!("a reader has a context") };
             let (mut input, mut output) = (InBuffer::around(self.rest), OutBuffer::around(out));
             self.is_between_frames = library.decompress_stream(&mut output, &mut input).map_err(corrupt)? == 0;
             self.rest = &self.rest[input.pos()..];
+            self.check_content_size(output.pos())?;
             if output.pos() > 0 {
                 return Ok(output.pos());
             } else if self.rest.is_empty() && !self.is_between_frames {
@@ -118,13 +136,13 @@ fn window_bytes(input: &[u8]) -> u64 {
             let base = 1_u64 << (10 + (byte >> 3));
             base + base / 8 * u64::from(byte & 7)
         }
-        _ => zstd_safe::get_frame_content_size(input).ok().flatten().unwrap_or(0),
+        _ => content_bytes(input).unwrap_or(0),
     }
 }
 
-/// The first frame's decompressed size; `u64::MAX` if its header does not have it.
-fn content_bytes(input: &[u8]) -> u64 {
-    zstd_safe::get_frame_content_size(input).ok().flatten().unwrap_or(u64::MAX)
+/// The first frame's decompressed size, if its header has it.
+fn content_bytes(input: &[u8]) -> Option<u64> {
+    zstd_safe::get_frame_content_size(input).ok().flatten()
 }
 
 pub(super) type Writer = ::zstd::stream::write::Encoder<'static, Vec<u8>>;
@@ -170,6 +188,24 @@ mod tests {
 
         decompress_capped(Codec::Zstd, &compress(Codec::Zstd, Some(19), b"large"), 5).unwrap();
         assert_eq!(spare_history_bytes(), None);
+    }
+
+    #[test]
+    fn a_frame_must_have_its_declared_size_whatever_was_decoded_before() {
+        // A 2 MiB window, a raw block of 30,000 bytes, and an empty last block.
+        let frame = |declared: u32| {
+            let (header, block) = ([0x28, 0xb5, 0x2f, 0xfd, 0x80, 0x58], (30_000_u32 << 3).to_le_bytes());
+            [&header[..], &declared.to_le_bytes(), &block[..3], &[7; 30_000], &[1, 0, 0]].concat()
+        };
+        let decode_slowly = |input: &[u8]| {
+            decompress_capped(Codec::Zstd, &compress(Codec::Zstd, None, &[7; 5_000]), 5_000).unwrap();
+            let mut reader = Reader::new(input).unwrap();
+            std::iter::from_fn(|| Some(reader.read(&mut [0; 100]).ok()).filter(|it| *it != Some(0))).sum()
+        };
+        let sizes: [Option<usize>; 3] = [20_000, 30_000, 40_000].map(|declared| decode_slowly(&frame(declared)));
+        assert_eq!(sizes, [None, Some(30_000), None]);
+        assert_eq!(decode_slowly(&frame(30_000).repeat(2)), Some(60_000));
+        assert_eq!(decode_slowly(&[frame(30_000), frame(40_000)].concat()), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! lz4 frames. The blocks are lz4_flex's, or by level of effort lz4's own; the frame around them is read here, because a library that sizes its buffers from
+//! lz4 frames. The blocks are lz4_flex's, or for validation and by level of effort lz4's own; the frame around them is read here, because a library that sizes its buffers from
 //! the seven header bytes would give 8 MiB to whoever sends those, and because a frame without its end mark has to be an
 //! error. Written frames are what Kafka's `Lz4BlockOutputStream` writes: independent blocks of 64 KiB, no content checksum.
 //!
@@ -238,7 +238,10 @@ impl<'a> Reader<'a> {
             self.buffer.resize(start + room, 0);
         }
         let (history, plain) = self.buffer.split_at_mut(start);
-        let count = block.unpack(&mut plain[..room], history)?;
+        let count = match self.reading {
+            Reading::Kafka => block.unpack_as_kafka(&mut plain[..room])?,
+            Reading::Everything => block.unpack(&mut plain[..room], history)?,
+        };
         self.position = start;
         self.end = start + count;
         Ok(())
@@ -346,7 +349,21 @@ impl Block<'_> {
         } else {
             lz4_flex::block::decompress_into_with_dict(self.bytes, out, history)
         };
-        count.map_err(|error| corrupt(error.to_string()))
+        // The reference library accepts some blocks that lz4_flex does not, and they may have been stored.
+        count.or_else(|error| self.unpack_by_reference(out).map_err(|_| corrupt(error.to_string())))
+    }
+
+    /// Kafka's consumers use the reference library, which enforces the rules for the end of a block.
+    fn unpack_as_kafka(&self, out: &mut [u8]) -> Result<usize, CompressError> {
+        match if self.stored { self.unpack(out, &[])? } else { self.unpack_by_reference(out)? } {
+            0 => Err(corrupt("a block is empty, which Kafka's consumers take for the end")),
+            count => Ok(count),
+        }
+    }
+
+    fn unpack_by_reference(&self, out: &mut [u8]) -> Result<usize, CompressError> {
+        let room = i32::try_from(out.len()).unwrap_or(i32::MAX);
+        lz4::block::decompress_to_buffer(self.bytes, Some(room), out).map_err(|_| corrupt("a block is malformed"))
     }
 }
 
@@ -431,6 +448,27 @@ mod tests {
         assert_eq!(XxHash32::oneshot(0, b"a"), 0x550D_7456);
         assert_eq!(XxHash32::oneshot(0, b"abc"), 0x32D1_53FF);
         assert_eq!(XxHash32::oneshot(0, b"Nobody inspects the spammish repetition"), 0xE229_3B2F);
+    }
+
+    #[test]
+    fn a_block_is_valid_only_if_kafkas_consumers_read_it_and_then_stays_readable() {
+        let read = |block: &[u8], reading| {
+            let frame = [&HEADER[..], &(block.len() as u32).to_le_bytes(), block, &[0; 4]].concat();
+            Reader::new(&frame, reading).read_to_end(&mut Vec::new()).ok()
+        };
+        // 20 literals, a match of 8 bytes, and the last literals.
+        let block = |distance: u8, last: u8| {
+            [&[0xf4, 5][..], &[b'a'; 20], &[distance, 0, last << 4], &vec![b'b'; last.into()]].concat()
+        };
+        for (block, as_kafka, stored) in [
+            (block(1, 5), Some(33), Some(33)),
+            (block(1, 1), None, Some(29)),
+            (block(0, 5), Some(33), Some(33)),
+            (vec![0], None, Some(0)),
+        ] {
+            let sizes = (read(&block, Reading::Kafka), read(&block, Reading::Everything));
+            assert_eq!(sizes, (as_kafka, stored), "{block:?}");
+        }
     }
 
     /// Words in no order, so that looking longer finds more.

@@ -53,28 +53,25 @@ pub(crate) fn report_election(name: &TopicPartition, found: Found, io: &mut Io<'
     Ok(())
 }
 
-/// Those of the `lost` offsets that the bucket has. `None` if the partition has no bucket, or if that fails, which is reported.
+/// Those of the `lost` offsets that the bucket has, or why they are unknown. `None` if the partition has no bucket.
 pub(crate) fn find_among(
     client: &mut Client,
     name: &TopicPartition,
     lost: &[Range<i64>],
-    io: &mut Io<'_>,
-) -> Option<Vec<Range<i64>>> {
+) -> Option<Result<Vec<Range<i64>>, String>> {
     let found = find(client, std::slice::from_ref(name)).pop().flatten()?;
-    let report = |error: &String| {
-        io.notice(format!(
-            "the bucket could not be checked: {error}. If it has these records, wait until it works: the broker then repairs them"
-        ))
-    };
-    found.inspect_err(report).ok().map(|it| it.among(lost))
+    Some(found.map(|it| it.among(lost)))
 }
 
 /// Follows the line that says which offsets `skip-corrupt` would give up.
 pub(crate) fn report_skip(client: &mut Client, name: &TopicPartition, lost: &[Range<i64>], io: &mut Io<'_>) -> Outcome {
-    match find_among(client, name, lost, io) {
+    match find_among(client, name, lost) {
         None => {}
-        Some(stored) if stored.is_empty() => writeln!(io.out, "The bucket has none of them.")?,
-        Some(stored) => writeln!(
+        Some(Err(error)) => io.notice(format!(
+            "the bucket could not be checked: {error}. If it has these records, wait until it works: the broker then repairs them"
+        )),
+        Some(Ok(stored)) if stored.is_empty() => writeln!(io.out, "The bucket has none of them.")?,
+        Some(Ok(stored)) => writeln!(
             io.out,
             "Of these, the bucket has {}. A skip takes from there what it can verify. To be sure of them, first copy the \
              backup with `ringlog restore --topic {} --as NAME`.",

@@ -87,13 +87,24 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
         return if lost.is_empty() { Ok(()) } else { in_bucket::report_skip(&mut client, name, &lost, io) };
     }
     // Afterwards the bucket also has the gaps that replace the lost batches.
-    let stored = if lost.is_empty() { None } else { in_bucket::find_among(&mut client, name, &lost, io) };
+    let progress = Progress::begin(signs(io), format!("searching the bucket for {name}"));
+    let stored = if lost.is_empty() { None } else { in_bucket::find_among(&mut client, name, &lost) };
+    drop(progress);
+
     let progress = Progress::begin(signs(io), format!("rewriting the damaged segments of {name}"));
     take_step(&mut client, name, &brokers, &Step::Skip(lost.clone()))?;
     drop(progress);
     writeln!(io.out, "{name} has lost {}, which consumers skip.", offsets(&lost))?;
-    if let Some(stored) = stored.filter(|stored| !stored.is_empty()) {
-        writeln!(io.out, "Of these, the bucket had {}. Those that could be verified are back.", offsets(&stored))?;
+    match stored {
+        Some(Ok(stored)) if !stored.is_empty() => {
+            writeln!(io.out, "Of these, the bucket had {}. Those that could be verified are back.", offsets(&stored))?;
+        }
+        Some(Err(error)) => io.notice(format!(
+            "the bucket could not be checked: {error}. With a backup, `ringlog restore --topic {} --as NAME --at TIME` copies \
+             the records as they were before now",
+            name.topic
+        )),
+        Some(Ok(_)) | None => {}
     }
     if !lost.is_empty() {
         io.notice("the damaged segments are kept: see `ringlog strays list`");

@@ -192,7 +192,15 @@ impl<C> Partition<C> {
     pub(super) fn set_backup_hold(&self, store: &mut impl Storage, hold: Option<i64>) {
         store.set_backup_hold(self.log, hold);
         if let Some(remote) = self.remote.as_deref() {
-            remote.backup_hold.set(hold.map(Offset));
+            remote.backup_hold.set(hold.map_or(Offset::MAX, Offset));
+        }
+    }
+
+    /// The replica is no longer backed up from here. If it is again, compaction waits for the next hold.
+    pub(super) fn reset_backup_hold(&self, store: &mut impl Storage) {
+        store.set_backup_hold(self.log, None);
+        if let Some(remote) = self.remote.as_deref() {
+            remote.backup_hold.set(Offset(0));
         }
     }
 
@@ -201,7 +209,7 @@ impl<C> Partition<C> {
         match self.remote.as_deref().filter(|remote| remote.config().is_backed_up) {
             _ if marks::planted!("tiering: compaction overtakes the backup") => Offset::MAX,
             None => Offset::MAX,
-            Some(remote) if self.status.is_leader() => remote.backup_hold.get().unwrap_or(Offset::MAX),
+            Some(remote) if self.status.is_leader() => remote.backup_hold.get(),
             Some(_) => Offset(0),
         }
     }

@@ -190,7 +190,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
     fn retire_from_backup(&mut self, key: PartitionKey) {
         self.backup.retire(key, self.replicas.now_ms);
         if let Some(partition) = self.replicas.table.get(&key) {
-            partition.set_backup_hold(self.replicas.store, None);
+            partition.reset_backup_hold(self.replicas.store);
         }
     }
 

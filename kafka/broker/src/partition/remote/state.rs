@@ -38,8 +38,9 @@ pub(crate) struct RemoteLog {
     /// The upload hold: local retention deletes nothing at or above it. An older producer snapshot lowers the value
     /// that storage gets.
     hold: Offset,
-    /// A leader's backup hold. It is a cell, because changing the partition would keep an idle one awake.
-    pub(in crate::partition) backup_hold: Cell<Option<Offset>>,
+    /// A leader's backup hold, which is 0 until the backup has seen this leader. It is a cell, because changing the partition
+    /// would keep an idle one awake.
+    pub(in crate::partition) backup_hold: Cell<Offset>,
     /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
     pub(super) lost: Option<Range<Offset>>,
     pub(super) check: ManifestCheck,
@@ -68,7 +69,7 @@ impl RemoteLog {
             pending_writes: Vec::new(),
             confirmed_end: Offset(0),
             hold: Offset(0),
-            backup_hold: Cell::new(None),
+            backup_hold: Cell::new(Offset(0)),
             lost: None,
             check: ManifestCheck::default(),
             restart: Restart::Idle,

@@ -104,6 +104,11 @@ impl Shard {
     }
 
     fn apply(&mut self, records: &[Record]) {
+        self.apply_without_driving(records);
+        self.advance(0);
+    }
+
+    fn apply_without_driving(&mut self, records: &[Record]) {
         self.image = self.image.with(records, self.image.version() + records.len() as i64).unwrap();
         let (image, partitions) = (&self.image, &mut self.partitions);
         let topic = image.topic_by_id(KEY.topic).unwrap();
@@ -115,7 +120,6 @@ impl Shard {
             partitions.open(image, KEY, topic, &log, AppendRules::of(&topic.settings), leader_epoch);
         }
         partitions.apply_partition_state(KEY, topic, CompressedBatchRules::of(image, topic));
-        self.advance(0);
     }
 
     fn append(&mut self, batch: &[u8]) {

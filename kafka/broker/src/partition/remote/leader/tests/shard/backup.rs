@@ -87,6 +87,21 @@ fn a_new_leader_epoch_continues_the_stream_after_an_outage() {
 }
 
 #[test]
+fn a_leader_that_the_backup_has_not_seen_yet_compacts_nothing() {
+    let mut shard = Shard::with_backup();
+    shard.write_segments(1);
+    shard.advance(INTERVAL_MS + 1000);
+    let limit = |shard: &Shard| shard.partitions.table[&KEY].backup_compaction_limit();
+    assert_eq!(limit(&shard), Offset(2));
+
+    shard.apply(&[record::partition(KEY.topic, 0, vec![2, 1], 1)]);
+    shard.advance(HOUR_MS);
+    shard.apply_without_driving(&[record::partition(KEY.topic, 0, vec![1], 2)]);
+    assert!(shard.partitions.table[&KEY].status.is_leader());
+    assert_eq!(limit(&shard), Offset(0));
+}
+
+#[test]
 fn the_end_of_a_backup_deletes_nothing() {
     let mut shard = Shard::with_backup();
     shard.produce();

@@ -388,7 +388,8 @@ fn check_summary(summary: &Summary, own: &OwnLog, own_epoch_at: impl FnOnce(Offs
     }
 
     let (start, end) = (Offset(summary.offsets.start), Offset(summary.offsets.end).min(own.durable));
-    if start < end {
+    // A resume sets nothing aside for a difference among deleted records, so rejecting that would stop the uploads for good.
+    if start.max(own.log_start) < end {
         let last = Offset(end.0 - 1);
         let (own_epoch, is_local) = (own_epoch_at(last), last >= own.local_start);
         if (is_local || own_epoch.is_some()) && own_epoch != epoch_at(&summary.epochs, last) {

@@ -182,17 +182,31 @@ fn during_a_restore_a_leader_that_knows_only_its_log_start_offset_adopts_the_man
 
 #[test]
 fn an_extent_that_a_deposed_leader_adds_after_the_resume_is_trimmed_too() {
-    let mut old = Shard::new(MemoryBucket::new(), 0);
-    old.write_segments(1);
-    let mut shard = Shard::new(old.bucket.clone(), 1);
-    shard.advance(60_000);
-    old.write_segments(1);
-    assert_eq!(shard.extents(), [0, 2]);
+    // The new leader's session begins before the late write, or only after the deletion.
+    for resumes_early in [true, false] {
+        let mut old = Shard::new(MemoryBucket::new(), 0);
+        old.write_segments(1);
+        let mut shard = Shard::new(old.bucket.clone(), 1);
+        shard.advance(1_000);
+        shard.take_operations();
+        if resumes_early {
+            shard.is_disk_stalled = true;
+            shard.partitions.advance_log_start(KEY, 1);
+            shard.advance(60_000);
+            assert_eq!(shard.take_operations(), "resume");
+        }
+        old.write_segments(1);
+        assert_eq!(shard.extents(), [0, 2]);
 
-    let batch = records(shard.now.wall_ms, &["value"]);
-    (0..2).for_each(|_| shard.append(&batch));
-    shard.advance(0);
-    shard.partitions.advance_log_start(KEY, 4);
-    (0..10).for_each(|_| shard.advance(60_000));
-    assert_eq!((shard.log_start(), shard.extents()), (4, vec![]));
+        let batch = records(shard.now.wall_ms, &["value"]);
+        (0..2).for_each(|_| shard.append(&batch));
+        shard.advance(0);
+        shard.partitions.advance_log_start(KEY, 4);
+        shard.is_disk_stalled = false;
+        shard.advance(2 * 3_600_000);
+        assert_eq!((shard.log_start(), shard.extents()), (4, vec![]), "{resumes_early}: {}", shard.take_operations());
+
+        shard.write_segments(1);
+        assert_eq!(shard.extents(), [4]);
+    }
 }

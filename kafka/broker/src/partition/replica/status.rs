@@ -201,6 +201,11 @@ impl ReplicaStatus {
         self.truncation == TruncationState::Truncating
     }
 
+    /// A leader rejects its followers' fetches meanwhile, so their silence says nothing about the network.
+    pub(crate) fn is_preparing_log(&self) -> bool {
+        self.is_truncating() || self.is_catching_up()
+    }
+
     /// Whether the replica has been in the ISR since its log was recovered.
     pub(crate) fn has_been_in_isr(&self) -> bool {
         self.completeness == Completeness::Confirmed
@@ -250,9 +255,10 @@ impl ReplicaStatus {
     }
 
     /// The leader's own epoch begins at `log_end`.
-    pub(crate) fn finish_catch_up(&mut self, log_end: Offset) {
+    pub(crate) fn finish_catch_up(&mut self, log_end: Offset, now_ms: u64) {
         if let Role::CatchingUp(leader) = &mut self.role {
             leader.handle_truncation(log_end);
+            leader.restart_follower_timers(now_ms);
             self.role = Role::Leader(std::mem::take(leader));
         }
     }

@@ -133,6 +133,7 @@ impl<S: Storage> Partitions<S> {
     /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
     pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
         self.partitions_to_check()
+            .filter(|(_, it)| !it.status.is_preparing_log())
             .any(|(_, it)| it.status.as_leader().is_some_and(|leader| leader.is_isr_silent(for_ms, self.now_ms)))
     }
 }

@@ -407,7 +407,7 @@ impl<S: Storage> Repairs<'_, S> {
             );
         }
 
-        partition.status.finish_catch_up(log_end);
+        partition.status.finish_catch_up(log_end, self.replicas.now_ms);
         let log_start = catch_up.log_start.map(|offset| offset.min(log_end));
         partition.repair.pending_log_start = log_start.filter(|offset| *offset > partition.offsets.log_start());
         for owner in partition.purgatory.take_replays() {

@@ -110,6 +110,22 @@ fn an_empty_leader_waits_for_the_bucket_only_if_its_summary_has_records() {
 }
 
 #[test]
+fn a_catch_up_does_not_count_as_the_silence_of_followers() {
+    let mut shard = Shard::new(MemoryBucket::new(), 0);
+    let mut election = unclean_election(&[1, 2]);
+    let Record::Partition(state) = &mut election else { unreachable!() };
+    state.isr = vec![1, 2];
+    shard.apply(&[election]);
+
+    shard.advance(20_000);
+    assert!(!shard.partitions.has_silent_followers(5_000));
+    shard.finish_catch_up();
+    assert!(!shard.partitions.has_silent_followers(5_000));
+    shard.advance(5_000);
+    assert!(shard.partitions.has_silent_followers(5_000));
+}
+
+#[test]
 fn records_that_the_lost_leader_has_deleted_do_not_return() {
     let (mut old, mut shard) = (Shard::with_backup(), Shard::with_backup());
     old.write_segments(3);

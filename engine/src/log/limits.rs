@@ -114,8 +114,11 @@ pub const REPLAY_WINDOW_BYTES: usize = 16 << 20;
 /// The maximum size of a journal block, in bytes.
 pub(crate) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 
-/// The most journal blocks in flight.
+/// The most large journal blocks in flight.
 pub(crate) const JOURNAL_IN_FLIGHT: usize = 3;
+
+/// The most journal blocks of any size in flight to a disk with headroom.
+pub(crate) const JOURNAL_IN_FLIGHT_WITH_HEADROOM: u32 = 4;
 
 /// How long group commits wait for a full journal before they bypass it, in milliseconds.
 pub(crate) const JOURNAL_FULL_MS: u64 = 1000;

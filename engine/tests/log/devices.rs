@@ -6,6 +6,7 @@ use engine::internal::{Devices, FlushPolicy, accept_journal_loss};
 use engine::io::sim::{Chance, OpKind, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, LogName, StorageEvent};
 use engine::shard::Io;
+use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
@@ -166,6 +167,7 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
     let time_with = |overlap_bytes| {
         let mut policy = FlushPolicy::default();
         (policy.overlap_bytes, policy.journal_initial_bytes) = (overlap_bytes, 64 << 20);
+        policy.slow_write = Duration::MAX;
         let config = LogConfig { segment_bytes: 1 << 20, preallocate: true, ..config() };
         let mut process =
             Process::with_policy(policy, 1, 40, &config, &LogLimits { journal_bytes: 64 << 20, ..limits() });
@@ -193,6 +195,56 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
     };
     let (overlapping, serial) = (time_with(FlushPolicy::default().overlap_bytes), time_with(u64::MAX));
     assert!(overlapping * 3 < serial * 2, "{overlapping:?} against {serial:?}");
+}
+
+/// Appends a batch every `interval_us` to a disk that takes 2 ms per write. Returns the median latency in microseconds, and the
+/// share of group commits that bypassed the journal.
+fn paced_on_a_slow_disk(policy: FlushPolicy, bytes: usize, interval_us: u64) -> (u128, f64) {
+    let limits = LogLimits { journal_bytes: 64 << 20, ..limits() };
+    let mut process = Process::with_policy(policy, 1, 1, &config(), &limits);
+    process.world.faults(|faults| faults.disk_latency_ns = 2_000_000..2_000_001);
+    process.wake_every(Duration::from_micros(50));
+
+    let (mut next_at, mut pending, mut latencies) = (process.shards[0].io.now(), VecDeque::new(), Vec::new());
+    let mut halfway = None;
+    process.until("600 batches", |process| {
+        let (id, rig) = (process.logs[0], &mut process.shards[0]);
+        let (now, offsets) = (rig.io.now(), rig.set().offsets(id));
+        while let Some((_, at)) = pending.pop_front_if(|(offset, _)| *offset < offsets.durable) {
+            latencies.push(now.since(at).as_micros());
+        }
+        if now >= next_at {
+            rig.append(id, 1, bytes).unwrap();
+            pending.push_back((offsets.end, now));
+            next_at = now + Duration::from_micros(interval_us);
+        }
+        if latencies.len() >= 300 {
+            halfway.get_or_insert(rig.set().flush_stats());
+        }
+        latencies.len() >= 600
+    });
+
+    let (before, after) = (halfway.unwrap(), process.shards[0].set().flush_stats());
+    let (direct, journaled) = (after.to_segment - before.to_segment, after.journaled - before.journaled);
+    process.until("the last batch", |process| process.is_durable(0));
+    process.check_after_crash();
+    latencies[300..].sort_unstable();
+    (latencies[450], direct as f64 / (direct + journaled) as f64)
+}
+
+#[test]
+fn a_slow_disk_with_headroom_acknowledges_after_one_journal_write() {
+    let mut without = FlushPolicy::default();
+    without.slow_write = Duration::MAX;
+
+    for (bytes, interval_us) in [(1_000, 1_170), (16_000, 450)] {
+        let [(with, direct), (without, _)] =
+            [FlushPolicy::default(), without].map(|policy| paced_on_a_slow_disk(policy, bytes, interval_us));
+        assert!(with <= 2_500 && without >= 2_750 && direct == 0.0, "{bytes} bytes: {with} and {without} µs, {direct}");
+    }
+    // The simulated file system has no journal of its own, which makes a real write to a segment slower.
+    let direct = [FlushPolicy::default(), without].map(|policy| paced_on_a_slow_disk(policy, 70_000, 2_500).1);
+    assert_eq!(direct, [0.0, 1.0]);
 }
 
 #[test]

@@ -126,7 +126,8 @@ impl Devices {
             let journal = Journal::new(limits.journal(self.0.shards), limits.journal_flushes_min, self.0.policy);
             let (write_backs, release, doorbells) = Default::default();
             let state = Mutex::new(State { journal, write_backs, release, doorbells });
-            Arc::new(Device { state, scheduler: DiskScheduler::default(), overdue_bytes: AtomicU64::new(0) })
+            let scheduler = DiskScheduler::new(self.0.policy.slow_write);
+            Arc::new(Device { state, scheduler, overdue_bytes: AtomicU64::new(0) })
         };
         let device = Arc::clone(lock(&self.0.by_dir).entry(log_dir.to_owned()).or_insert_with(create));
 

@@ -4,6 +4,7 @@
 pub(crate) mod checkpoint_writer;
 pub(crate) mod descriptors;
 pub(crate) mod file_ops;
+pub(crate) mod headroom;
 pub(crate) mod names;
 pub(crate) mod open_file;
 pub(crate) mod scheduler;

@@ -7,11 +7,14 @@
 //! keep up with a saturating producer.
 //!
 //! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
+//! Since it sees every group commit, it also keeps the disk's [`Headroom`].
 
+use super::headroom::{Headroom, Sample, SyncedWrite};
 use crate::log::limits::BLOCK_BYTES;
 use crate::log::sharing::lock;
 use crate::shard::Io;
 use crate::time::Mono;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,10 +56,19 @@ impl Background {
 
 /// The scheduler of one log directory. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DiskScheduler(Arc<Mutex<State>>);
+pub(crate) struct DiskScheduler(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    /// [`Headroom::write_latency`] in nanoseconds, or 0. Every plan reads it, which must not take the lock.
+    headroom_ns: AtomicU64,
+}
 
 #[derive(Debug, Default)]
 struct State {
+    /// `None` if the scheduler serves only background work.
+    headroom: Option<Headroom>,
     flushes_in_flight: usize,
     /// The end of the last group commit, plus [`IDLE_AFTER`].
     idle_at: Mono,
@@ -74,39 +86,61 @@ struct State {
 pub(crate) struct InFlight {
     scheduler: DiskScheduler,
     began: Mono,
+    kind: Option<SyncedWrite>,
+    is_uncontended: bool,
 }
 
 impl DiskScheduler {
-    pub(crate) fn begin_group_commit(&self, now: Mono) -> InFlight {
-        lock(&self.0).flushes_in_flight += 1;
-        InFlight { scheduler: self.clone(), began: now }
+    /// A disk whose writes take at least `slow_write` may have [`Headroom`].
+    pub(crate) fn new(slow_write: Duration) -> DiskScheduler {
+        let state = State { headroom: Some(Headroom::new(slow_write)), ..State::default() };
+        DiskScheduler(Arc::new(Shared { state: Mutex::new(state), ..Shared::default() }))
+    }
+
+    /// `kind` is `None` for a write and an fsync that are separate operations.
+    pub(crate) fn begin_group_commit(&self, now: Mono, kind: Option<SyncedWrite>, has_write_backs: bool) -> InFlight {
+        let mut state = lock(&self.0.state);
+        let is_uncontended = state.flushes_in_flight == 0 && !has_write_backs;
+        state.flushes_in_flight += 1;
+        InFlight { scheduler: self.clone(), began: now, kind, is_uncontended }
+    }
+
+    /// The latency of one write, if the disk has [`Headroom`].
+    pub(crate) fn headroom(&self) -> Option<Duration> {
+        Some(Duration::from_nanos(self.0.headroom_ns.load(Ordering::Relaxed))).filter(|latency| !latency.is_zero())
     }
 
     /// The moving average of the group commits' latency.
     pub(crate) fn flush_latency(&self) -> Duration {
-        lock(&self.0).flush_latency
+        lock(&self.0.state).flush_latency
     }
 
     /// Waits until one background operation may start, and returns how many of `wanted_bytes` it should read or write:
     /// either all of them, or a multiple of the block size.
     pub(crate) async fn admit(&self, io: &Io, kind: Background, wanted_bytes: usize) -> usize {
-        let turn = lock(&self.0).next_turn(io.now(), kind, wanted_bytes);
+        let turn = lock(&self.0.state).next_turn(io.now(), kind, wanted_bytes);
         if let Some(turn) = turn {
             io.sleep_until(turn).await;
         }
-        lock(&self.0).take_slice(io.now(), kind, wanted_bytes)
+        lock(&self.0.state).take_slice(io.now(), kind, wanted_bytes)
     }
 }
 
 impl InFlight {
     /// The group commit has written `bytes`. Returns its latency.
     pub(crate) fn end(self, now: Mono, bytes: usize) -> Duration {
-        let (mut state, latency) = (lock(&self.scheduler.0), now.since(self.began));
+        let (mut state, latency) = (lock(&self.scheduler.0.state), now.since(self.began));
         assert!(state.flushes_in_flight > 0, "a flush ends once");
         state.flushes_in_flight -= 1;
         state.idle_at = now + IDLE_AFTER;
         state.flush_latency = (state.flush_latency * 7 + latency) / 8;
         state.credit_bytes = state.credit_bytes.map(|credit| (credit + bytes * CREDIT_PER_BYTE).min(CREDIT_BYTES_MAX));
+
+        if let (Some(headroom), Some(kind), 1..) = (&mut state.headroom, self.kind, bytes) {
+            headroom.observe(now, Sample { kind, bytes, latency, is_uncontended: self.is_uncontended });
+            let write_ns = headroom.write_latency().map_or(0, |latency| latency.as_nanos() as u64);
+            self.scheduler.0.headroom_ns.store(write_ns, Ordering::Relaxed);
+        }
         latency
     }
 }
@@ -151,8 +185,8 @@ mod tests {
     fn between_flushes(flush_us: u64, flush_bytes: usize, wanted_bytes: usize) -> (u128, usize) {
         let (scheduler, mut now, mut last) = (DiskScheduler::default(), Mono(0), (0, 0));
         for _ in 0..200 {
-            let group_commit = scheduler.begin_group_commit(now);
-            let mut state = lock(&scheduler.0);
+            let group_commit = scheduler.begin_group_commit(now, None, false);
+            let mut state = lock(&scheduler.0.state);
             let pause = state.pause(Background::Maintenance, wanted_bytes);
             last = (pause.as_nanos().div_ceil(1000), state.take_slice(now, Background::Maintenance, wanted_bytes));
             drop(state);
@@ -179,8 +213,8 @@ mod tests {
     #[test]
     fn an_idle_disk_is_not_throttled() {
         let scheduler = DiskScheduler::default();
-        scheduler.begin_group_commit(Mono(0)).end(Mono(1000), 0);
-        let mut state = lock(&scheduler.0);
+        scheduler.begin_group_commit(Mono(0), None, false).end(Mono(1000), 0);
+        let mut state = lock(&scheduler.0.state);
         assert_eq!(state.pause(Background::CatchUp, MIB), Duration::ZERO);
         assert_eq!(state.take_slice(Mono(1000), Background::CatchUp, MIB), MIB / 2);
         assert_eq!(state.take_slice(Mono(1000) + IDLE_AFTER, Background::CatchUp, MIB), MIB);

@@ -3,11 +3,27 @@
 //! plan.
 
 use super::LogSet;
+use super::dirs::DirState;
 use crate::log::config::LogId;
+use crate::log::disk::headroom::SyncedWrite;
+use crate::log::disk::scheduler::InFlight;
 use crate::log::state::Log;
 use crate::log::write::policy::{JournalAccess, Linger, Load, Plan, Wait};
 use crate::log::write::writer::{CreationState, SegmentWriter};
+use crate::time::Mono;
 use std::time::Duration;
+
+impl DirState {
+    pub(super) fn begin_group_commit(&self, now: Mono, kind: Option<SyncedWrite>) -> InFlight {
+        self.device.scheduler().begin_group_commit(now, kind, self.write_backs.is_running())
+    }
+
+    /// The latency of one write, if the disk has [headroom](crate::log::disk::headroom) and write-back keeps up.
+    pub(super) fn headroom(&self) -> Option<Duration> {
+        let is_late = || self.journal.status.is_write_back_late(self.journal.pins.summary().oldest);
+        self.device.scheduler().headroom().filter(|_| !is_late())
+    }
+}
 
 impl LogSet {
     /// Routes the batches that were appended since the last group commit to the journal or to their segment file, or
@@ -75,6 +91,7 @@ impl LogSet {
             is_flushing: writer.non_durable_bytes(log.needs_fsync()) > unsubmitted_bytes,
             bytes_per_s: log.activity.rate.momentary_bytes_per_s(self.now),
             journal,
+            has_headroom: dir.headroom().is_some(),
             is_page_cache_full: log.uses_page_cache() && dir.is_page_cache_full(),
             lingers_until: log.activity.linger.waits_until(self.now, || writer.unsubmitted_batches()),
         }

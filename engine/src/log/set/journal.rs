@@ -185,10 +185,10 @@ impl LogSet {
     /// Submits the records in the outbox, reports the shard's pins, and starts the journal I/O that is due.
     pub(super) fn poll_journal(&mut self, index: usize) {
         let (dir, now) = (&mut self.dirs[index], self.now);
-        let journal = &mut dir.journal;
-        if !std::mem::take(&mut journal.needs_poll) && journal.retry_at.is_none_or(|at| at > now) {
+        if !std::mem::take(&mut dir.journal.needs_poll) && dir.journal.retry_at.is_none_or(|at| at > now) {
             return;
         }
+        let (headroom, journal) = (dir.headroom(), &mut dir.journal);
         journal.retry_at = None;
 
         // Any shard may write the records of all shards. One that is shutting down writes only while it has records in
@@ -199,7 +199,7 @@ impl LogSet {
         let status = dir.device.with(|state, me| {
             state.journal.update_pins(me, pins);
             state.journal.submit(me, &mut journal.outbox);
-            state.journal.advance(me, can_write, now, &mut steps);
+            state.journal.advance(me, can_write, headroom, now, &mut steps);
             state.journal.status_for(me)
         });
 

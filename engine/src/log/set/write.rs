@@ -12,6 +12,7 @@ use super::ops::LogOp;
 use super::tasks::LogOutcome;
 use crate::io::{FileId, Op, OpenMode};
 use crate::log::config::{Durability, LogId};
+use crate::log::disk::headroom::SyncedWrite;
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::InFlight;
 use crate::log::disk::{file_ops, names};
@@ -79,7 +80,7 @@ impl LogSet {
     fn submit_writes(&mut self, log: &mut Log, index: usize, file: FileId) {
         let (id, base, options) = (log.id, log.writers[index].base, self.write_options(log, index));
         while let Some(plan) = log.writers[index].next_write(&options) {
-            let group_commit = self.begin_group_commit(log, index);
+            let group_commit = self.begin_group_commit(log, index, plan.synced.then_some(SyncedWrite::Segment));
 
             // The number of buffers in a vectored write is limited, so it may end before the plan does.
             let (mut bufs, end) = log.tail.write_slices(base, plan.range.clone(), options.direct);
@@ -144,14 +145,14 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return writer.end_sync(Some(upto));
         }
-        let group_commit = self.begin_group_commit(log, index);
+        let group_commit = self.begin_group_commit(log, index, None);
         self.ops.submit(&self.io, LogOp::Flush { id: log.id, base, upto }, group_commit, Op::SyncData { file });
     }
 
     /// Gives the writer's next operation priority over background I/O on its disk, if an acknowledgement waits for it.
-    fn begin_group_commit(&self, log: &Log, index: usize) -> Option<InFlight> {
+    fn begin_group_commit(&self, log: &Log, index: usize, kind: Option<SyncedWrite>) -> Option<InFlight> {
         let is_awaited = log.writers[index].blocks_acknowledgement() && !log.uses_page_cache();
-        is_awaited.then(|| self.dirs[log.dir.log_dir].device.scheduler().begin_group_commit(self.now))
+        is_awaited.then(|| self.dirs[log.dir.log_dir].begin_group_commit(self.now, kind))
     }
 
     /// The write of the bytes `range` to the segment at `base` has completed.

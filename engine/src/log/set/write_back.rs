@@ -42,6 +42,10 @@ pub(super) struct ShardWriteBacks {
 }
 
 impl ShardWriteBacks {
+    pub(super) fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     pub(super) fn request(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_queued, true) {
             self.queue.push_back(log.id);

@@ -9,6 +9,9 @@
 //!
 //! A log accumulates batches while the limit on bytes in flight to the journal is reached. A saturated disk therefore
 //! makes group commits larger, which moves them out of the journal and frees bandwidth.
+//!
+//! Those rules save bandwidth and IOPS. A slow disk with [headroom](crate::log::disk::headroom) needs neither saved, so
+//! every group commit that fits goes to the journal at once, where it waits for a single device write.
 
 use crate::log::config::Durability;
 use crate::log::limits::BLOCK_BYTES;
@@ -35,6 +38,8 @@ pub struct FlushPolicy {
     pub write_back_bytes: u64,
     /// The size of a new journal, which grows on demand.
     pub journal_initial_bytes: u64,
+    /// A disk whose writes take this long spends its spare capacity on latency.
+    pub slow_write: Duration,
 }
 
 impl Default for FlushPolicy {
@@ -46,6 +51,7 @@ impl Default for FlushPolicy {
             journal_in_flight_bytes_max: (1 << 20) + (256 << 10),
             write_back_bytes: 256 << 10,
             journal_initial_bytes: 8 << 20,
+            slow_write: Duration::from_micros(500),
         }
     }
 }
@@ -60,6 +66,8 @@ pub(crate) struct Load {
     pub(crate) is_flushing: bool,
     pub(crate) bytes_per_s: u64,
     pub(crate) journal: JournalAccess,
+    /// The disk is slow, and has capacity to spare.
+    pub(crate) has_headroom: bool,
     /// The page cache has more dirty data for this log directory than the disk keeps up with.
     pub(crate) is_page_cache_full: bool,
     /// The time until which the log [lingers](Linger) for more batches.
@@ -128,6 +136,7 @@ impl FlushPolicy {
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
         match load.lingers_until {
+            _ if load.has_headroom && load.journal == JournalAccess::Open => Plan::Journal,
             _ if is_large => Plan::Segment,
             _ if load.is_flushing && bypasses_journal => Plan::Wait(Wait::Flush),
             Some(until) => Plan::Wait(Wait::Batches(until)),
@@ -236,6 +245,7 @@ mod tests {
         is_flushing: false,
         bytes_per_s: 0,
         journal: JournalAccess::Open,
+        has_headroom: false,
         is_page_cache_full: false,
         lingers_until: None,
     };
@@ -244,7 +254,12 @@ mod tests {
     fn each_load_has_its_plan() {
         let (closed, allocating, soon) = (JournalAccess::Closed, JournalAccess::AfterAllocation, Mono(7));
         let unflushed = Load { durability: Durability::None, ..SMALL };
+        let roomy = Load { has_headroom: true, unsubmitted_bytes: 200 * KIB, ..SMALL };
         for (load, plan) in [
+            (Load { bytes_per_s: 40 << 20, lingers_until: Some(soon), ..roomy }, Plan::Journal),
+            (Load { journal: JournalAccess::AfterBacklog, ..roomy }, Plan::Segment),
+            (Load { journal: closed, ..roomy }, Plan::Segment),
+            (Load { durability: Durability::None, ..roomy }, Plan::PageCache),
             (SMALL, Plan::Journal),
             (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
             (Load { is_flushing: true, ..SMALL }, Plan::Journal),

@@ -13,6 +13,7 @@ use security::acl::ANONYMOUS;
 use security::{Keys, ListenerSecurity, Protocol};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use transport_quic::congestion::Congestion;
 
 const CONTROLLER_PORT: u16 = 9093;
@@ -225,6 +226,7 @@ pub(crate) fn flush_policy(seed: u64) -> FlushPolicy {
     policy.write_back_bytes = pick(rng, &[4 << 10, 32 << 10, policy.write_back_bytes]);
     policy.journal_initial_bytes = pick(rng, &[0, policy.journal_initial_bytes]);
     policy.journal_in_flight_bytes_max = pick(rng, &[0, 8 << 10, policy.journal_in_flight_bytes_max]);
+    policy.slow_write = pick(rng, &[Duration::ZERO, policy.slow_write, Duration::MAX]);
     policy
 }
 

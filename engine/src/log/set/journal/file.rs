@@ -3,6 +3,7 @@
 //! The journal's shared state decides which shard takes each [`Step`]. This module reports the results back to it.
 
 use crate::io::Op;
+use crate::log::disk::headroom::SyncedWrite;
 use crate::log::disk::names;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::limits::SHORTAGE_RETRY_MS;
@@ -135,7 +136,8 @@ impl LogSet {
             (Step::Write(at, block, records), JournalFile::Open(file)) => {
                 let op = Op::WriteSynced { file: file.id, at, bufs: vec![records.encode_block(block)] };
                 let purpose = LogOp::JournalWrite { dir: index, sequence: block.sequence, _file: Rc::clone(file) };
-                self.ops.submit(&self.io, purpose, Some(dir.device.scheduler().begin_group_commit(self.now)), op);
+                let group_commit = dir.begin_group_commit(self.now, Some(SyncedWrite::JournalBlock));
+                self.ops.submit(&self.io, purpose, Some(group_commit), op);
             }
             (Step::Grow { location, file_bytes, from, to }, JournalFile::Open(file)) => {
                 let (io, is_closing) = (self.io.clone(), Rc::clone(&self.is_closing));

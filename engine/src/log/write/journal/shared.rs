@@ -14,7 +14,9 @@ use super::queue::{Queue, RecordGroup, RecordTag};
 use super::ring::{BlockSlot, Ring};
 use super::status::{Completion, Phase, PinSummary, Status, Step};
 use crate::log::format::journal::block::Block;
-use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
+use crate::log::limits::{
+    JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_IN_FLIGHT_WITH_HEADROOM, JOURNAL_RETRY_MS,
+};
 use crate::log::sharing::ShardIndex;
 use crate::log::write::policy::{FlushPolicy, Spacing};
 use crate::time::Mono;
@@ -268,8 +270,15 @@ impl Journal {
     }
 
     /// Appends the actions that are due to `steps`. A shard that cannot write the file leaves the next block to a
-    /// shard with queued records.
-    pub(crate) fn advance(&mut self, me: ShardIndex, can_write: bool, now: Mono, steps: &mut Vec<Step>) {
+    /// shard with queued records. `headroom` is the latency of a write, if the disk has capacity to spare.
+    pub(crate) fn advance(
+        &mut self,
+        me: ShardIndex,
+        can_write: bool,
+        headroom: Option<Duration>,
+        now: Mono,
+        steps: &mut Vec<Step>,
+    ) {
         let oldest = self.shards.iter().filter_map(ShardState::oldest).min();
         match &mut self.state {
             State::Open(open) => open.ring.release_below(oldest.unwrap_or(u64::MAX)),
@@ -283,7 +292,7 @@ impl Journal {
         if !can_write {
             return self.delegate_next_block(me);
         }
-        while let Some(step) = self.next_block(me, now) {
+        while let Some(step) = self.next_block(me, headroom, now) {
             let is_write = matches!(step, Step::Write(..));
             steps.push(step);
             if !is_write {
@@ -352,17 +361,25 @@ impl Journal {
     }
 
     /// Builds the next block from the queue, if one is due and the ring has space for it.
-    fn next_block(&mut self, me: ShardIndex, now: Mono) -> Option<Step> {
+    fn next_block(&mut self, me: ShardIndex, headroom: Option<Duration>, now: Mono) -> Option<Step> {
         let State::Open(open) = &mut self.state else { return None };
 
         // Small blocks are written one at a time and spaced out, so that more records share a flush. Large blocks are
-        // written concurrently.
+        // written concurrently, and so are all on a disk with headroom.
         let (blocks_in_flight, is_large) =
             (open.ring.in_flight_blocks().len(), self.queue.bytes() >= self.policy.overlap_bytes);
-        let earliest = open.last_block_at + open.spacing.interval();
+        let (blocks_max, interval) = match headroom {
+            // Evenly spaced, because blocks that start together leave the next records to wait for a whole write.
+            Some(latency) if blocks_in_flight > 0 => {
+                (JOURNAL_IN_FLIGHT_WITH_HEADROOM as usize, latency / JOURNAL_IN_FLIGHT_WITH_HEADROOM)
+            }
+            Some(_) => (1, Duration::ZERO),
+            None => (if is_large { JOURNAL_IN_FLIGHT } else { 1 }, open.spacing.interval()),
+        };
+        let earliest = open.last_block_at + interval;
         open.timer_owner.take_if(|_| self.queue.is_empty());
         let first_len = match self.queue.first_block_len() {
-            _ if blocks_in_flight >= if is_large { JOURNAL_IN_FLIGHT } else { 1 } => return None,
+            _ if blocks_in_flight >= blocks_max => return None,
             Some(_) if !is_large && now < earliest => {
                 return (*open.timer_owner.get_or_insert(me) == me).then_some(Step::RetryAt(earliest));
             }
@@ -437,8 +454,7 @@ impl Journal {
             return None;
         }
 
-        // Write-back is late once the oldest pin has used up half of its slack. `urgency` counts that in thousandths.
-        open.is_write_back_late |= oldest.is_some_and(|oldest| status.urgency(oldest) > 500);
+        open.is_write_back_late |= status.is_write_back_late(oldest);
         let logs: usize = self.shards.iter().map(|shard| shard.pins.logs).sum();
         let wanted_interval_bytes = logs as u64 * self.policy.write_back_unit_bytes();
         let is_too_small = status.flush_interval_bytes() < wanted_interval_bytes;

@@ -59,6 +59,11 @@ impl Status {
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
         self.position.saturating_sub(oldest + self.flush_interval_bytes()) * 1000 / (self.bytes / 4).max(1)
     }
+
+    /// Whether the ring is full, or the pin at `oldest` has used up half of its slack.
+    pub(crate) fn is_write_back_late(&self, oldest: Option<u64>) -> bool {
+        self.blocked_below > 0 || oldest.is_some_and(|oldest| self.urgency(oldest) > 500)
+    }
 }
 
 /// The life cycle of the journal, as far as it matters to a shard.

@@ -1,0 +1,130 @@
+"""The median latency of acks=all on a slow volume, in units of one device write.
+
+usage: python3 bench/clients/write_latency.py DIRECTORY [--io DRIVER] [--seconds N]
+
+DIRECTORY must be on a volume whose writes take a millisecond or more. With tens of milliseconds, scheduling does not matter.
+Needs `cargo build --release -p node`. Each load has its own one-shard broker, one partition and one connection.
+"""
+import argparse
+import contextlib
+import mmap
+import os
+import pathlib
+import queue
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import instructions
+
+sys.path.insert(0, str(instructions.ROOT / "testing" / "clients"))
+import ports  # noqa: E402
+import raw  # noqa: E402
+
+RECORD_BYTES = 110
+#: The journal is created after 200 flushes, which take up to three writes each.
+WARM_UP_WRITES = 800
+
+
+class Load(NamedTuple):
+    name: str
+    batch_bytes: int
+    in_flight: int
+    #: Sends at this rate, instead of after each response.
+    batches_per_write: float | None = None
+
+
+LOADS = [
+    Load("one 1 KB batch at a time", 1_000, 1),
+    Load("one 60 KB batch at a time", 60_000, 1),
+    Load("1.7 batches of 1 KB per write", 1_000, 100, 1.7),
+    Load("five 16 KB batches in flight", 16_000, 5),
+    Load("one 70 KB batch at a time", 70_000, 1),
+]
+
+
+def device_write_seconds(directory: pathlib.Path) -> float:
+    """The median time of a durable, direct overwrite of one block."""
+    with tempfile.NamedTemporaryFile(dir=directory) as file, mmap.mmap(-1, 4096) as block:
+        descriptor, times = os.open(file.name, os.O_WRONLY | os.O_DIRECT | os.O_DSYNC), []
+        for _ in range(51):
+            began = time.monotonic()
+            os.pwrite(descriptor, block, 0)
+            times.append(time.monotonic() - began)
+        os.close(descriptor)
+    return statistics.median(times)
+
+
+@contextlib.contextmanager
+def broker(options: argparse.Namespace) -> Iterator[str]:
+    """Yields the address of a broker that has the topic."""
+    address = f"127.0.0.1:{ports.free_port()}"
+    with tempfile.TemporaryDirectory(dir=options.directory) as data:
+        command = [options.ringlog, "start", "--io", options.io, "--shards", "1", "--listen", address, "--data-dir", data]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+            try:
+                assert process.stdout
+                if not any(line.startswith("ready") for line in process.stdout):
+                    sys.exit(f"the broker did not start: {' '.join(map(str, command))}")
+                instructions.run(options.ringlog, "topics", "create", instructions.TOPIC, "-b", address)
+                yield address
+            finally:
+                process.kill()
+
+
+def latencies(address: str, load: Load, write_seconds: float, seconds: float) -> list[float]:
+    records = instructions.batch(producer_id=-1, sequence=-1, count=load.batch_bytes // RECORD_BYTES)
+    frame = instructions.produce_frame(instructions.find_topic_id(address), 1, records)
+    window, deadline = threading.Semaphore(load.in_flight), time.monotonic() + seconds
+    sent_at: queue.SimpleQueue[float | None] = queue.SimpleQueue()
+
+    def send(connection: socket.socket) -> None:
+        due = time.monotonic()
+        while window.acquire() and time.monotonic() < deadline:
+            if load.batches_per_write:
+                due += write_seconds / load.batches_per_write
+                time.sleep(max(0.0, due - time.monotonic()))
+            sent_at.put(time.monotonic())
+            connection.sendall(frame)
+        sent_at.put(None)
+
+    host, port = address.rsplit(":", 1)
+    with socket.create_connection((host, int(port)), 60) as connection:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        threading.Thread(target=send, args=[connection], daemon=True).start()
+        result = []
+        while (began := sent_at.get(timeout=60)) is not None:
+            code, = struct.unpack_from(">h", raw.response(connection).data, instructions.FIRST_ERROR_CODE + 1)
+            assert code == 0, f"Produce failed with error {code}"
+            result.append(time.monotonic() - began)
+            window.release()
+    return result
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, usage=argparse.SUPPRESS)
+    parser.add_argument("directory", type=pathlib.Path, help="on the volume to measure")
+    parser.add_argument("--ringlog", default=instructions.ROOT / "target/release/ringlog", help="the broker to measure")
+    parser.add_argument("--io", default="uring", help="the broker's I/O driver")
+    parser.add_argument("--seconds", type=float, default=5, help="the measured time of each load")
+    options = parser.parse_args()
+
+    write_seconds = device_write_seconds(options.directory)
+    print(f"one device write takes {write_seconds * 1000:.2f} ms")
+    for load in LOADS:
+        with broker(options) as address:
+            latencies(address, load, write_seconds, max(1, WARM_UP_WRITES * write_seconds))
+            measured = latencies(address, load, write_seconds, options.seconds)
+        megabytes_per_s = len(measured) * load.batch_bytes / options.seconds / 1e6
+        print(f"{load.name:<32}{statistics.median(measured) / write_seconds:5.2f} writes {megabytes_per_s:6.1f} MB/s", flush=True)
+
+
+if __name__ == "__main__":
+    main()

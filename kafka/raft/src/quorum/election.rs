@@ -150,6 +150,11 @@ impl Quorum {
         if granted && !asked.pre_vote && self.state.voted.is_none() {
             self.become_unattached(QuorumState { voted: Some(requester), ..self.state });
         }
+        // Followers of a silent leader time out together. If both won their pre-votes, each would vote for itself.
+        let is_preferred = end > self.log.end() || requester.id < self.config.local.id;
+        if granted && asked.pre_vote && is_preferred && self.state() == State::Prospective {
+            self.become_unattached(self.state);
+        }
         Ok(granted.into())
     }
 

@@ -255,6 +255,25 @@ fn a_leader_whose_port_is_closed_is_not_waited_for() {
 }
 
 #[test]
+fn followers_that_time_out_together_do_not_split_the_vote() {
+    let mut cluster = Cluster::new(3, 0);
+    let mut wasted_epochs = 0;
+    for _ in 0..50 {
+        let old = cluster.settle();
+        cluster.delay_ms_max = 10;
+        cluster.append(old).unwrap();
+        cluster.run(200);
+        let epoch = cluster[old].quorum.leader().epoch;
+
+        cluster.isolate(old);
+        cluster.until(|it| (1..=3).any(|id| id != old && it[id].quorum.state() == State::Leader));
+        wasted_epochs += (1..=3).map(|id| cluster[id].quorum.leader().epoch).max().unwrap() - epoch - 1;
+        cluster.heal();
+    }
+    assert_eq!(wasted_epochs, 0);
+}
+
+#[test]
 fn a_silent_node_delays_the_search_for_the_leader_by_at_most_the_fetch_timeout() {
     let mut cluster = Cluster::formatted(1, 3, 1);
     let timeouts = Timeouts { fetch_ms: 1_000, request_ms: 30_000, ..Timeouts::default() };

@@ -23,7 +23,7 @@ impl<S: Storage> Tiering<'_, S> {
             || image.running_backup().is_some()
             || (self.bucket.settings.has_bucket && may_have_leftovers(image, topic));
         if file.is_none() && !is_needed {
-            return;
+            return partition.snapshots.mark_complete();
         }
 
         // Without a file the log start offset is unknown. Its lower bound, 0, is safe: no follower deletes records and
@@ -48,6 +48,7 @@ impl<S: Storage> Tiering<'_, S> {
 
         self.state.awaiting_metadata.extend(is_metadata_stale.then_some(key));
         self.check_manifest_if_needed(key);
+        self.check_producers(key);
     }
 
     /// Applies a topic's settings to an open replica. Storage must get the log's configuration in the same turn.

@@ -127,10 +127,7 @@ impl<'a, S: Storage> Tiering<'a, S> {
     /// Reacts to a change of one replica.
     pub(super) fn handle(&mut self, key: PartitionKey, change: Change<'_>) {
         match change {
-            Change::Opened { image, topic, .. } => {
-                self.open_remote_log(image, key, topic);
-                self.check_producers(key);
-            }
+            Change::Opened { image, topic, .. } => self.open_remote_log(image, key, topic),
             Change::Recovered => self.check_producers(key),
             Change::Reconfigured { image, topic } => self.apply_remote_config(image, key, topic),
             Change::RoleChanged(_) => {

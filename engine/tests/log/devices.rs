@@ -198,7 +198,7 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
 }
 
 /// Appends a batch every `interval_us` to a disk that takes 2 ms per write. Returns the median latency in microseconds, and the
-/// share of group commits that bypassed the journal.
+/// share of group commits that bypassed the journal, after a warm-up.
 fn paced_on_a_slow_disk(policy: FlushPolicy, bytes: usize, interval_us: u64) -> (u128, f64) {
     let limits = LogLimits { journal_bytes: 64 << 20, ..limits() };
     let mut process = Process::with_policy(policy, 1, 1, &config(), &limits);
@@ -207,7 +207,7 @@ fn paced_on_a_slow_disk(policy: FlushPolicy, bytes: usize, interval_us: u64) -> 
 
     let (mut next_at, mut pending, mut latencies) = (process.shards[0].io.now(), VecDeque::new(), Vec::new());
     let mut halfway = None;
-    process.until("600 batches", |process| {
+    process.until("1,200 batches", |process| {
         let (id, rig) = (process.logs[0], &mut process.shards[0]);
         let (now, offsets) = (rig.io.now(), rig.set().offsets(id));
         while let Some((_, at)) = pending.pop_front_if(|(offset, _)| *offset < offsets.durable) {
@@ -218,18 +218,18 @@ fn paced_on_a_slow_disk(policy: FlushPolicy, bytes: usize, interval_us: u64) -> 
             pending.push_back((offsets.end, now));
             next_at = now + Duration::from_micros(interval_us);
         }
-        if latencies.len() >= 300 {
+        if latencies.len() >= 600 {
             halfway.get_or_insert(rig.set().flush_stats());
         }
-        latencies.len() >= 600
+        latencies.len() >= 1_200
     });
 
     let (before, after) = (halfway.unwrap(), process.shards[0].set().flush_stats());
     let (direct, journaled) = (after.to_segment - before.to_segment, after.journaled - before.journaled);
     process.until("the last batch", |process| process.is_durable(0));
     process.check_after_crash();
-    latencies[300..].sort_unstable();
-    (latencies[450], direct as f64 / (direct + journaled) as f64)
+    latencies[600..].sort_unstable();
+    (latencies[900], direct as f64 / (direct + journaled) as f64)
 }
 
 #[test]

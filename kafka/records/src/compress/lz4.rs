@@ -349,22 +349,50 @@ impl Block<'_> {
         } else {
             lz4_flex::block::decompress_into_with_dict(self.bytes, out, history)
         };
-        // The reference library accepts some blocks that lz4_flex does not, and they may have been stored.
-        count.or_else(|error| self.unpack_by_reference(out).map_err(|_| corrupt(error.to_string())))
+        count.map_err(|error| corrupt(error.to_string()))
     }
 
     /// Kafka's consumers use the reference library, which enforces the rules for the end of a block.
     fn unpack_as_kafka(&self, out: &mut [u8]) -> Result<usize, CompressError> {
-        match if self.stored { self.unpack(out, &[])? } else { self.unpack_by_reference(out)? } {
-            0 => Err(corrupt("a block is empty, which Kafka's consumers take for the end")),
-            count => Ok(count),
+        if self.stored {
+            return self.unpack(out, &[]);
+        }
+        let room = i32::try_from(out.len()).unwrap_or(i32::MAX);
+        match lz4::block::decompress_to_buffer(self.bytes, Some(room), out) {
+            Ok(0) => Err(corrupt("a block is empty, which Kafka's consumers take for the end")),
+            Ok(count) if !has_zero_offset(self.bytes) => Ok(count),
+            Ok(_) | Err(_) => Err(corrupt("a block is malformed")),
         }
     }
+}
 
-    fn unpack_by_reference(&self, out: &mut [u8]) -> Result<usize, CompressError> {
-        let room = i32::try_from(out.len()).unwrap_or(i32::MAX);
-        lz4::block::decompress_to_buffer(self.bytes, Some(room), out).map_err(|_| corrupt("a block is malformed"))
+/// Whether a block has a match at distance 0. The reference library decodes that to zeros, and other decoders fail on it.
+fn has_zero_offset(block: &[u8]) -> bool {
+    // A length of 15 in the token continues in the following bytes, up to one that is not 255.
+    let extend = |at: &mut usize| {
+        let mut len = 0;
+        while let Some(&byte) = block.get(*at) {
+            (*at, len) = (*at + 1, len + usize::from(byte));
+            if byte != u8::MAX {
+                break;
+            }
+        }
+        len
+    };
+
+    let mut at = 0;
+    while let Some(&token) = block.get(at) {
+        at += 1;
+        let literals = usize::from(token >> 4) + if token >> 4 == 15 { extend(&mut at) } else { 0 };
+        at += literals + 2;
+        if let Some([0, 0]) = block.get(at - 2..at) {
+            return true;
+        }
+        if token & 15 == 15 {
+            extend(&mut at);
+        }
     }
+    false
 }
 
 /// All plain bytes of `input`, straight into `out`; an error where they are more, too.
@@ -451,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_valid_only_if_kafkas_consumers_read_it_and_then_stays_readable() {
+    fn a_block_is_valid_only_if_every_consumer_reads_it() {
         let read = |block: &[u8], reading| {
             let frame = [&HEADER[..], &(block.len() as u32).to_le_bytes(), block, &[0; 4]].concat();
             Reader::new(&frame, reading).read_to_end(&mut Vec::new()).ok()
@@ -463,12 +491,16 @@ mod tests {
         for (block, as_kafka, stored) in [
             (block(1, 5), Some(33), Some(33)),
             (block(1, 1), None, Some(29)),
-            (block(0, 5), Some(33), Some(33)),
+            (block(0, 5), None, None),
             (vec![0], None, Some(0)),
         ] {
             let sizes = (read(&block, Reading::Kafka), read(&block, Reading::Everything));
             assert_eq!(sizes, (as_kafka, stored), "{block:?}");
         }
+
+        // Zeros in long literals and long matches are no offsets.
+        let plain = [&text()[..2_000], &[0; 700], &Vec::from_iter(0..=255_u8), &[0; 2], &text()[..3_000]].concat();
+        assert_eq!(read(&lz4_flex::block::compress(&plain), Reading::Kafka), Some(plain.len()));
     }
 
     /// Words in no order, so that looking longer finds more.

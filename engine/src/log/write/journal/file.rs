@@ -19,6 +19,7 @@ const FREE_SPACE_DIVISOR: u64 = 16;
 
 /// The paths of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Location {
     /// The file in the log directory: the journal itself, or a link to it.
     entry: PathBuf,

@@ -377,7 +377,8 @@ impl Journal {
             None => (if is_large { JOURNAL_IN_FLIGHT } else { 1 }, open.spacing.interval()),
         };
         let earliest = open.last_block_at + interval;
-        open.timer_owner.take_if(|_| self.queue.is_empty());
+        // The caller's timer is gone, and it sets one again only if it is told to.
+        open.timer_owner.take_if(|owner| *owner == me || self.queue.is_empty());
         let first_len = match self.queue.first_block_len() {
             _ if blocks_in_flight >= blocks_max => return None,
             Some(_) if !is_large && now < earliest => {
@@ -501,5 +502,63 @@ impl ShardState {
     fn oldest(&self) -> Option<u64> {
         let uncollected = self.completions.iter().find_map(|completion| completion.position);
         self.pins.oldest.into_iter().chain(uncollected).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::config::LogId;
+    use crate::log::format::journal::block::{RecordHeader, RecordKind};
+
+    const A: ShardIndex = ShardIndex(0);
+    const B: ShardIndex = ShardIndex(1);
+
+    fn open_journal() -> Journal {
+        let (file_bytes, location) = (8 << 20, Location::default());
+        let mut journal = Journal::new(Some(file_bytes), 1, FlushPolicy::default());
+        [A, B].into_iter().for_each(|shard| journal.join(shard));
+        journal.count_journal_demand(Mono(0));
+        journal.handle_created(Created {
+            location,
+            nonce: 1,
+            accepts_creation_records: true,
+            file_bytes,
+            bytes: file_bytes,
+        });
+        journal
+    }
+
+    fn submit(journal: &mut Journal, me: ShardIndex) {
+        let header =
+            RecordHeader { kind: RecordKind::Invalidation, topic_id: [1; 16], partition: 0, base: 0, position: 0 };
+        let mut group = RecordGroup::default();
+        group.push(LogId(0), header, None, |_| {});
+        journal.submit(me, &mut group);
+    }
+
+    fn advance(journal: &mut Journal, me: ShardIndex, headroom: Option<Duration>, now_us: u64) -> Option<Step> {
+        let mut steps = Vec::new();
+        journal.advance(me, true, headroom, Mono(now_us * 1000), &mut steps);
+        steps.pop()
+    }
+
+    #[test]
+    fn a_queued_record_keeps_a_timer_when_the_headroom_ends() {
+        let (mut journal, latency) = (open_journal(), Duration::from_millis(1));
+        for now_us in [1_000, 1_300] {
+            submit(&mut journal, B);
+            assert!(matches!(advance(&mut journal, B, Some(latency), now_us), Some(Step::Write(..))));
+        }
+        submit(&mut journal, A);
+        assert!(matches!(advance(&mut journal, A, Some(latency), 1_400), Some(Step::RetryAt(Mono(1_550_000)))));
+
+        // The timer finds a block in flight, and so sets no other.
+        journal.handle_block_written(1, latency);
+        assert!(advance(&mut journal, A, None, 1_550).is_none());
+
+        // A stall spaces the blocks. Only the writer of the last one is awake.
+        journal.handle_block_written(2, 100 * latency);
+        assert!(matches!(advance(&mut journal, B, None, 2_300), Some(Step::RetryAt(_))));
     }
 }

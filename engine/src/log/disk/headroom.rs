@@ -2,7 +2,7 @@
 //!
 //! Such a disk has *headroom*, which the [flush policy](crate::log::write::policy) spends on latency: it journals large group
 //! commits too, and overlaps journal blocks. An acknowledgement then waits for one device write instead of two or three. That
-//! pays until queueing has doubled the time of a write.
+//! pays until queueing adds half to the time of a write. Writing twice at most doubles it, so the limit must be lower than that.
 //!
 //! ```text
 //!   no headroom ── a window without queueing, after the backoff ──▶ headroom
@@ -133,7 +133,7 @@ impl Headroom {
         let window = std::mem::replace(&mut self.window, Window { began: now, ..Window::default() });
         let Some(baseline) = self.baseline.get() else { return };
         // A slow write on a disk that is mostly idle is an outlier, not a queue.
-        let is_queueing = window.busy > 2 * baseline.latency * window.samples && window.busy > length / 2;
+        let is_queueing = 2 * window.busy > 3 * baseline.latency * window.samples && window.busy > length / 2;
         match self.since {
             _ if baseline.device_latency() < self.slow_write => self.since = None,
             Some(since) if is_queueing => self.back_off(now, since),
@@ -196,8 +196,8 @@ mod tests {
         assert!(!disk.load(Sample { bytes: 1 << 20, ..LONE }, 5_000));
 
         assert!(disk.load(LONE, 1_000));
-        assert!(disk.load(CONTENDED, 1_900));
-        assert!((0..100).all(|_| !disk.load(CONTENDED, 2_100)));
+        assert!(disk.load(CONTENDED, 1_400));
+        assert!((0..100).all(|_| !disk.load(CONTENDED, 1_600)));
         assert!(disk.load(CONTENDED, 1_000));
     }
 

@@ -248,6 +248,23 @@ fn a_slow_disk_with_headroom_acknowledges_after_one_journal_write() {
 }
 
 #[test]
+fn headroom_stops_the_recycling_of_segments_only_for_logs_that_have_a_journal() {
+    for (journal_bytes, recycles) in [(8 << 20, false), (0, true)] {
+        let config = LogConfig { segment_bytes: 100_000, file_delete_delay_ms: 0, ..config() };
+        let mut process = Process::new(1, 1, &config, &LogLimits { journal_bytes, spare_rate_min: 0, ..limits() });
+        process.world.faults(|faults| faults.disk_latency_ns = 2_000_000..2_000_001);
+        (0..200).for_each(|_| process.write(0, 2_000));
+
+        let (id, rig) = (process.logs[0], &mut process.shards[0]);
+        rig.set().advance_log_start(id, 150);
+        rig.pass(200);
+        let files = process.world.fs_list();
+        assert!(files.iter().all(|(path, _)| !path.ends_with("00000000000000000000.log")));
+        assert_eq!(files.iter().any(|(path, _)| path.extension() == Some("recycled".as_ref())), recycles, "{files:?}");
+    }
+}
+
+#[test]
 fn a_truncation_waits_for_the_removal_of_a_failed_journal() {
     let mut process = Process::warmed_up(2, 4);
     process.world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));

@@ -192,7 +192,9 @@ impl LogSet {
         let uses_direct_io = self.io.caps().direct && !taken.uses_page_cache();
         let needs_space = !self.shortages.is_empty() || self.dirs[taken.dir.log_dir].eviction.is_space_low.get();
         // A recycled file cannot use the journal, in which alone small group commits overlap.
-        let prefers_journal = taken.config.may_journal && self.dirs[taken.dir.log_dir].headroom().is_some();
+        let dir = &self.dirs[taken.dir.log_dir];
+        let has_journal = taken.config.may_journal && !taken.dir.lacks_fallocate && dir.journal.accepts(1);
+        let prefers_journal = has_journal && dir.headroom().is_some();
         if !is_busy || !uses_direct_io || taken.dir.is_symlink || needs_space || prefers_journal {
             return 0;
         }

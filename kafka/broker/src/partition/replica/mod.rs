@@ -154,9 +154,12 @@ impl<C> Partition<C> {
     }
 
     /// Whether there has been an unclean election since the log was last compared with a leader's. The manifest cannot replace
-    /// that comparison, because a salvage changes no leader epoch.
-    pub(super) fn has_missed_unclean_election(&self) -> bool {
-        self.metadata.has_unclean_election_after(self.status.matched_epoch())
+    /// that comparison, because a salvage changes no leader epoch. A tiered replica deletes records by itself, so it also assumes
+    /// one among the elections that a metadata snapshot hides.
+    pub(super) fn may_have_missed_unclean_election(&self) -> bool {
+        let epoch = self.status.matched_epoch();
+        self.metadata.has_unclean_election_after(epoch)
+            || (!self.metadata.knows_elections_after(epoch) && self.tiered().is_some())
     }
 
     /// Updates storage's retention hold, which protects the records that replication still needs.
@@ -166,7 +169,7 @@ impl<C> Partition<C> {
     /// leaves the log start offset unchanged, but not while it may have the only copy of records that an election gave up.
     pub(super) fn update_replication_hold(&self, store: &mut impl Storage) {
         let applies_retention = self.status.is_leader()
-            || (self.tiered().is_some() && !self.has_missed_unclean_election())
+            || (self.tiered().is_some() && !self.may_have_missed_unclean_election())
             || marks::planted!("follower: apply retention by itself");
         let from = if applies_retention { self.offsets.high_watermark() } else { self.offsets.log_start() };
         store.set_replication_hold(self.log, from.0);

@@ -28,7 +28,7 @@ impl<S: Storage> Partitions<S> {
             partition.disk.allow_isr_membership();
             if state.leader >= 0 {
                 // A leader adds a follower at its first fetch, before the response that shows its data loss epoch.
-                let is_uncompared = state.leader != me && partition.has_missed_unclean_election();
+                let is_uncompared = state.leader != me && partition.may_have_missed_unclean_election();
                 let matched_epoch = if is_uncompared { partition.status.matched_epoch() } else { leader_epoch };
                 partition.status.confirm_in_sync(matched_epoch);
             }

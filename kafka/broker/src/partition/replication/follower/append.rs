@@ -36,7 +36,7 @@ pub(super) fn append_records<S: Storage>(
     now: Now,
 ) -> Result<(), FollowerError> {
     check_data_loss_epoch(partition, response, last_epoch)?;
-    let has_held_retention = partition.has_missed_unclean_election();
+    let has_held_retention = partition.may_have_missed_unclean_election();
     partition.status.confirm_log_matches(partition.metadata.leader_epoch());
     if has_held_retention {
         partition.update_replication_hold(store);

@@ -229,8 +229,15 @@ pub(crate) async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked 
 pub(crate) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
     let topic = topic_name(&me.scene, key)?;
     let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let (mut deadline, mut least_lag) = (me.now().plus_millis(PATIENCE_MS), i64::MAX);
     while state(&me.scene, key)?.replicas != target {
+        // A log of thousands of tiny segments takes long to copy, so the patience counts from the last gain on the leader.
+        let durable = |id: &i32| me.scene.replica(*id, key).map(|it| it.offsets.durable);
+        let lowest = target.iter().map(durable).min().flatten();
+        let lag = lowest.map_or(i64::MAX, |lowest| me.scene.log(key).committed - lowest);
+        if lag < least_lag {
+            (deadline, least_lag) = (me.now().plus_millis(PATIENCE_MS), lag);
+        }
         ensure!(me.now() < deadline, "stuck: {:?} does not move to {target:?}", state(&me.scene, key)?);
         let to = me.any_node();
         me.ask(to, 0, &request).await?;

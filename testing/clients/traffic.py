@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable, Iterator
 
 import kafka
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from servers import Broker
 
 # Recent, so that retention by time leaves the records alone.
@@ -78,10 +78,22 @@ def read_to_ends(client: dict, topic: str, ends: dict[int, int], seconds: float 
                 ends.pop(message.partition(), None)
 
 
+def high_watermark(consumer: Consumer, partition: TopicPartition) -> int:
+    """Waits for a leader that does not serve yet, as a fetch does. librdkafka leaves that retriable error to the caller here."""
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            return consumer.get_watermark_offsets(partition, 60)[1]
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION or time.monotonic() > deadline:
+                raise
+        time.sleep(0.05)
+
+
 def read_topic(client: dict, topic: str, partitions: int) -> Iterator[Message]:
     """The records up to the current high watermarks. With read_committed, it waits for transactions that are open below them."""
     with Consumer({**client, "group.id": "unused", "isolation.level": "read_uncommitted"}) as watcher:
-        ends = {index: watcher.get_watermark_offsets(TopicPartition(topic, index), 60)[1] for index in range(partitions)}
+        ends = {index: high_watermark(watcher, TopicPartition(topic, index)) for index in range(partitions)}
     return read_to_ends(client, topic, ends)
 
 

@@ -33,6 +33,8 @@ pub(crate) struct HistoryKeeper {
     /// The last report.
     report: Option<Sent>,
     is_reporting: bool,
+    /// Since the last renewal that got a verdict.
+    has_logged_refusal: bool,
     lacks_history: bool,
     /// The next token, and since when this broker has known it.
     pending: Option<(Token, u64)>,
@@ -85,6 +87,14 @@ impl HistoryKeeper {
 
     pub(crate) fn handle_result(&mut self, result: Result<Reply, Failure>, now_ms: u64) {
         let Some(token) = self.writing.take() else { unreachable!("each renewal has one result") };
+        // Every other request waits for a renewal, and then fails without knowing this reason.
+        if let Err(Failure::Refused(reason)) = &result
+            && !std::mem::replace(&mut self.has_logged_refusal, true)
+        {
+            tracing::warn!("the cluster's history cannot be renewed in the bucket, so uploads wait: {reason}");
+        }
+        self.has_logged_refusal &= result.is_err();
+
         self.last = if let Ok(Reply::History(verdict)) = result { Some((token, verdict)) } else { None };
         match self.last {
             None => self.due_ms = now_ms + RETRY_MS,

@@ -197,12 +197,13 @@ def test_a_leader_that_missed_a_deletion_serves_what_is_left_and_goes_on_uploadi
         wait_for(lambda: 0 not in tiered.extents(directory_bucket, "t"))
         cluster[1].kill()
         cluster.start_nodes(2)
-        wait_for(lambda: tiered.offset(cluster[2].address, "t", LATEST) == 25, seconds=120)
+        # An unclean leader continues from the bucket, which has all but the active segment.
+        wait_for(lambda: tiered.offset(cluster[2].address, "t", LATEST) == (60 if is_unclean else 25), seconds=120)
 
         if is_unclean:
-            tiered.write(cluster.client, "t", range(25, 45))
-            await_all_offloaded([cluster[2]], 40)
-        start, end = (20, 45) if is_unclean else (10, 25)
+            tiered.write(cluster.client, "t", range(60, 85))
+            await_all_offloaded([cluster[2]], 80)
+        start, end = (50, 85) if is_unclean else (10, 25)
         records = read_to_ends({**cluster.client, "auto.offset.reset": "earliest"}, "t", {0: end})
         assert [it.offset() for it in records] == list(range(start, end))
         assert tiered.offset(cluster[2].address, "t", EARLIEST) == start

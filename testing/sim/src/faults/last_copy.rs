@@ -231,7 +231,7 @@ pub(crate) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) 
     let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
     let (mut deadline, mut least_lag) = (me.now().plus_millis(PATIENCE_MS), i64::MAX);
     while state(&me.scene, key)?.replicas != target {
-        // A log of thousands of tiny segments takes long to copy, so the patience counts from the last gain on the leader.
+        // A log of thousands of tiny segments takes long to copy, so the timeout restarts whenever the lag shrinks.
         let durable = |id: &i32| me.scene.replica(*id, key).map(|it| it.offsets.durable);
         let lowest = target.iter().map(durable).min().flatten();
         let lag = lowest.map_or(i64::MAX, |lowest| me.scene.log(key).committed - lowest);

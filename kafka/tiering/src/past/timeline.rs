@@ -42,6 +42,8 @@ struct Timeline {
     bounds: Bounds,
     /// Each writer's entries, from its last candidate for the base to the first that is far enough.
     entries: BTreeMap<Writer, Vec<Entry>>,
+    /// The highest log start offset that the point's leader, or an earlier one, has written by the time.
+    deleted_below: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -78,7 +80,8 @@ enum Part {
 impl PastIndex {
     pub(crate) fn new(at_ms: i64, logs: impl IntoIterator<Item = (RemotePartition, Bounds)>) -> PastIndex {
         let mut timelines = BTreeMap::new();
-        timelines.extend(logs.into_iter().map(|(key, bounds)| (key, Timeline { bounds, entries: BTreeMap::new() })));
+        let empty = |bounds| Timeline { bounds, entries: BTreeMap::new(), deleted_below: 0 };
+        timelines.extend(logs.into_iter().map(|(key, bounds)| (key, empty(bounds))));
         PastIndex { at_ms, timelines, sections: Index::default() }
     }
 
@@ -109,7 +112,19 @@ impl PastIndex {
     /// `None` for a partition that the index was not read for.
     pub(crate) fn resolve(&self, partition: &RemotePartition, pool: &Pool) -> Option<Resolved> {
         let timeline = self.timelines.get(partition)?;
-        let (view, bounds) = (timeline.follow(self.at_ms, pool), timeline.bounds);
+        let mut view = timeline.follow(self.at_ms, pool);
+        let resolved = self.locate(partition, &view, timeline.bounds, pool);
+
+        // A point's log start offsets are older than the point, so the window may have passed a deletion in between. The
+        // log then begins after what is gone. It begins no later than necessary, because a footer's clock may be wrong.
+        let mut gaps = resolved.plan.missing.iter().filter(|gap| !pool.may_have_had(gap));
+        let Some(expired) = gaps.rfind(|gap| gap.start < timeline.deleted_below) else { return Some(resolved) };
+        view.advance_start(expired.end.min(timeline.deleted_below));
+        Some(self.locate(partition, &view, timeline.bounds, pool))
+    }
+
+    /// Finds the sections and the extents that have the parts of `view`.
+    fn locate(&self, partition: &RemotePartition, view: &View, bounds: Bounds, pool: &Pool) -> Resolved {
         let (start, at_point) = (view.offsets.start, bounds.moment(self.at_ms));
         let mut plan = Plan { offsets: start..start, extents: start..start, pieces: Vec::new(), missing: Vec::new() };
         let (mut extents, mut deleted) = (Vec::new(), Vec::new());
@@ -152,7 +167,7 @@ impl PastIndex {
         if let Some(end_max) = bounds.end_max {
             plan.truncate(end_max.max(bounds.high_watermark));
         }
-        Some(Resolved { plan, extents, deleted, certain_end: view.certain_end.max(bounds.high_watermark) })
+        Resolved { plan, extents, deleted, certain_end: view.certain_end.max(bounds.high_watermark) }
     }
 }
 
@@ -161,6 +176,10 @@ impl Timeline {
         let (bounds, entries) = (self.bounds, self.entries.entry(progress.writer).or_default());
         let begins_later = progress.writer.leader_epoch > bounds.leader_epoch || written_ms > bounds.written_ms;
         let is_later = entries.first().map_or(begins_later, |it| it.is_later);
+        if !is_later && written_ms <= at_ms {
+            self.deleted_below = self.deleted_below.max(progress.log_start);
+        }
+
         let own_end = (written_ms.saturating_sub(at_ms) > LOG_END_AGE_MS_MAX).then_some(progress.log_end);
         let later_end = entries.last().and_then(|last| last.later_end).or(own_end);
         let entry = Entry { progress, written_ms, is_later, later_end };
@@ -266,6 +285,16 @@ impl View {
         for run in &progress.runs {
             self.push(run.offsets.end, |offsets| Part::Run(Run { writer: run.writer, offsets }));
         }
+    }
+
+    /// Drops the offsets below `start`, which is within the view.
+    fn advance_start(&mut self, start: i64) {
+        self.offsets.start = start;
+        self.parts.retain_mut(|part| {
+            let (Part::Run(Run { offsets, .. }) | Part::Extents(offsets, _) | Part::Deleted(offsets, _)) = part;
+            offsets.start = offsets.start.max(start);
+            offsets.start < offsets.end
+        });
     }
 
     /// Adds a part up to `end`, unless the log has reached that.

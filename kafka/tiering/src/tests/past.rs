@@ -134,6 +134,29 @@ fn a_point_without_a_log_start_offset_does_not_follow_a_later_deletion() {
     assert_eq!(rig.restore_at(100), batches(0..6, 1));
 }
 
+/// The point has read the log start offset 0 before a deletion up to 7, which the window has passed since.
+#[test]
+fn expired_records_are_missing_only_if_they_were_deleted_after_the_time() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.cut(&rig, 0..4);
+    leader.write(&rig, [6, 9]);
+    leader.sequence = 199;
+    leader.progress.cover(7, 0);
+    leader.write(&rig, [10]);
+    rig.take_point(100, 1, 0..10, None);
+    assert_eq!(rig.restore_at(200), batches(0..10, 1));
+
+    [0, LATE_MS].into_iter().for_each(|now_ms| _ = rig.trim(1, Some(7), now_ms).unwrap());
+    rig.retire(300, 0);
+    rig.retire(900, 300);
+    assert_eq!(rig.past_log(199).log.plan.missing.last().map(|gap| gap.end), Some(6));
+    assert_eq!(rig.restore_at(200), batches(6..10, 1));
+
+    // The loss of records that were not deleted is still reported.
+    rig.world.store().delete_now(&rig.keys(".journal")[..1]);
+    assert_eq!(rig.past_log(200).log.plan.missing, Vec::from_iter(Some(7..9)));
+}
+
 #[test]
 fn extents_replace_the_expired_objects_of_an_old_base() {
     let (rig, mut leader) = (Rig::new(), Leader::new(1));

@@ -32,9 +32,9 @@ impl<S: Storage> Partitions<S> {
         let released = self.with_tiering(|tiering| tiering.hold_back_deletion(key, offset, is_urgent));
         let offset = if is_urgent { offset } else { released };
         if let Some(partition) = self.table.get_mut(&key) {
-            // Retention raises a tiered log's start offset before the new one is durable. The response must not report
-            // an older one.
-            let visible_start = partition.tiered().map_or(offset, |_| partition.offsets.log_start_before_loss());
+            // Retention and other requests raise the log start offset before the new one is durable. The response must
+            // not report an older one than consumers have seen.
+            let visible_start = partition.offsets.log_start_before_loss();
             partition.purgatory.await_low_watermark(offset.max(visible_start), reply_to);
         }
         self.advance_log_start(key, released.0);

@@ -117,6 +117,20 @@ impl Replicas {
         conn
     }
 
+    /// Queues a request for the next [`Replicas::advance`].
+    pub fn send(&mut self, conn: ConnId, frame: Vec<u8>) {
+        let state = &mut self.conns[conn.0 as usize];
+        let (seq, frame) = (state.next_request, MemoryChunk::from_vec(frame));
+        state.next_request += 1;
+        if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) {
+            state.fetches.push_back((seq, frame.clone()));
+            if state.fetches.len() > 1 {
+                return;
+            }
+        }
+        self.inputs.push_back((state.broker, Delivery::Input(Input::Frame { conn, seq, frame })));
+    }
+
     /// Sends a request, whose response must arrive without any time passing.
     pub fn ask(&mut self, conn: ConnId, frame: Vec<u8>) -> Outcome {
         self.send(conn, frame);
@@ -180,19 +194,6 @@ impl Replicas {
         }
         let events = self.brokers[index].store_mut().take_events();
         self.inputs.extend(events.into_iter().map(|event| (index, Delivery::Store(event))));
-    }
-
-    fn send(&mut self, conn: ConnId, frame: Vec<u8>) {
-        let state = &mut self.conns[conn.0 as usize];
-        let (seq, frame) = (state.next_request, MemoryChunk::from_vec(frame));
-        state.next_request += 1;
-        if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) {
-            state.fetches.push_back((seq, frame.clone()));
-            if state.fetches.len() > 1 {
-                return;
-            }
-        }
-        self.inputs.push_back((state.broker, Delivery::Input(Input::Frame { conn, seq, frame })));
     }
 
     fn respond(&mut self, conn: ConnId, seq: u64, frame: Vec<u8>) {

@@ -4,10 +4,10 @@
 
 use crate::calls::encoded;
 use broker::metadata::shard_of;
-use broker::testing::{Memory, Produced, Replicas, produce_frame, produced, records};
+use broker::testing::{Memory, Produced, Replicas, body_of, produce_frame, produced, records};
 use broker::{Broker, PartitionKey, ShardId};
-use protocol::Uuid;
-use protocol::messages::PartitionChangeRecord;
+use protocol::messages::{DeleteRecordsResponse, PartitionChangeRecord};
+use protocol::{ApiKey, Reader, Uuid};
 
 const ID: Uuid = Uuid([3; 16]);
 const FIRST: PartitionKey = PartitionKey { topic: ID, index: 0 };
@@ -93,6 +93,21 @@ fn idle_followers_stay_in_sync_and_get_changes_at_once() {
         change_first(cluster, PartitionChangeRecord { leader: 1, ..Default::default() });
         produce(cluster, shards.into(), 2..3);
     }
+}
+
+#[test]
+fn delete_records_reports_no_lower_log_start_offset_than_the_leader_has() {
+    let cluster = &mut at_rest(1, 12);
+    produce(cluster, 0, 0..2);
+
+    // The second request arrives before the followers have the new log start offset.
+    let (first, second) = (cluster.connect(0), cluster.connect(0));
+    cluster.send(first, encoded(2, &requests::delete_records("t", 0, 1)));
+    let outcome = cluster.ask(second, encoded(2, &requests::delete_records("t", 0, 0)));
+
+    let body = body_of(&outcome, ApiKey::DeleteRecords, 2);
+    let response = DeleteRecordsResponse::decode(&mut Reader::new(body), 2).unwrap();
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 1);
 }
 
 #[test]

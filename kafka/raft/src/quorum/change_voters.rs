@@ -11,6 +11,7 @@ use protocol::messages::{
 };
 
 use super::lead::Leader;
+use super::progress::of_majority;
 use super::role::Role;
 use super::{Origin, Quorum};
 use crate::clock::Now;
@@ -33,6 +34,8 @@ const BEHIND: Refusal = Refusal(ErrorCode::RequestTimedOut, "no replica with thi
 const UNCOMMITTED: Refusal = Refusal(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
 const TWO_NODES: Refusal =
     Refusal(ErrorCode::RequestTimedOut, "two nodes with this id are running; stop the one that is not to vote");
+const NO_RECORDS: Refusal =
+    Refusal(ErrorCode::RequestTimedOut, "too few of the other voters have replicated the log; start them first");
 const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
 const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
@@ -235,6 +238,15 @@ impl Quorum {
         }
         self.voters().find(key).ok_or(NOT_FOUND)?;
         let voters = self.voters().without(key.id).map_err(|_| LAST)?;
+
+        // A voter without records elects no voter that has some (`may_have_been_reformatted`), so a set that depends on
+        // its vote might never have a leader again. Kafka has neither rule.
+        let replicas = &self.ready_leader()?.replicas;
+        let flushed = |voter: ReplicaKey| {
+            if voter.names(self.config.local) { Some(self.flushed_offset) } else { replicas.progress(voter).end_offset }
+        };
+        of_majority(&voters, flushed).filter(|offset| *offset > 0).ok_or(NO_RECORDS)?;
+
         self.append_control(self.control_batch().voters(&voters));
         Ok(Step::Commit)
     }

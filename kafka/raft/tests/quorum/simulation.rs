@@ -36,6 +36,11 @@ fn committed_records_survive_every_fault() {
 }
 
 #[test]
+fn seeds_that_removed_a_voter_while_another_had_no_record() {
+    [34, 196, 202].into_iter().for_each(|seed| drop(simulate(seed)));
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let (first, second) = (simulate(1), simulate(1));
     assert!(first.sent.iter().map(|it| &it.request).eq(second.sent.iter().map(|it| &it.request)));

@@ -74,6 +74,24 @@ fn a_voter_that_was_formatted_again_elects_no_stale_one() {
 }
 
 #[test]
+fn a_removal_waits_until_a_majority_of_the_remaining_voters_has_records() {
+    let mut cluster = Cluster::formatted(1, 3, 0);
+    cluster.start(1);
+    cluster.until(|it| it[1].quorum.state() != State::Unattached);
+    cluster.start(2);
+    let leader = cluster.settle();
+    for id in [1, 2] {
+        assert_eq!(error_in(&cluster.ask(leader, &remove_voter(key(id)))), ErrorCode::RequestTimedOut);
+        assert_eq!(cluster.voter_ids(leader), [1, 2, 3]);
+    }
+
+    cluster.start(3);
+    cluster.settle();
+    cluster.run(100);
+    assert_eq!(error_in(&cluster.ask(leader, &remove_voter(key(2)))), ErrorCode::None);
+}
+
+#[test]
 fn two_voters_go_on_when_only_the_removed_one_knows_of_its_removal() {
     let mut cluster = Cluster::new(2, 0);
     cluster.isolate(1);

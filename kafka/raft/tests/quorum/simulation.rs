@@ -161,6 +161,17 @@ impl Run {
             if !self.loses_a_disk || self.lost_disk.is_some() || !node.quorum.voters().contains(node.config.local) {
                 return;
             }
+
+            // A voter without records may have been formatted again, so it counts as another lost disk.
+            let running = self.cluster.nodes.values().map(|it| (&it.config, &it.files));
+            let disks = running.chain(self.cluster.down.values().map(|(config, files)| (config, files)));
+            let others = disks.filter(|(it, _)| it.local.id != id && node.quorum.voters().contains(it.local));
+            if 2 * others.filter(|(_, files)| files.durable_end().offset > 0).count()
+                <= node.quorum.voters().iter().len()
+            {
+                return;
+            }
+
             self.lost_disk = Some(node.config.local);
             self.cluster.reached.insert("a voter lost its disk");
         }

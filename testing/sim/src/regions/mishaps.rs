@@ -11,7 +11,9 @@ use crate::scene::Scene;
 pub(super) async fn strike(me: &mut Actor) -> Checked {
     let sides = Vec::from_iter([0, 1].into_iter().filter(|side| ids(&me.scene, *side).len() > 1));
     for fault in [Feature::Wipe, Feature::WrongClock] {
-        if sides.is_empty() || !me.scene.plan.has(fault) {
+        // A follower copies the replication factor, so behind a single node it has one replica of each partition.
+        let is_only_copy = fault == Feature::Wipe && ids(&me.scene, 0).len() == 1;
+        if sides.is_empty() || is_only_copy || !me.scene.plan.has(fault) {
             continue;
         }
         let (side, was_held) = (me.pick(&sides), me.scene.is_held.replace(true));

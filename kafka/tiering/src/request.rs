@@ -105,6 +105,10 @@ pub enum Request {
     },
 }
 
+/// The `log` of an [`Operation::Resume`] whose leader has emptied its log to copy it again. It ends below any manifest, so all of
+/// that is set aside. With `0..0` the leader would adopt the manifest instead.
+pub const DISCARDED_LOG: Range<i64> = -1..-1;
+
 /// An operation on one partition. Only its leader sends those that have a `leader_epoch`.
 #[derive(Debug)]
 pub enum Operation {

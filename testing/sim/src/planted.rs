@@ -206,6 +206,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("region: leave group offsets behind the cut", &[]),
         ("region: compact what the follower lacks", &[]),
         ("region: compact what a failover may revoke", &[]),
+        ("region: keep the extents of revoked transactions", &[]),
     ]
 };
 
@@ -255,6 +256,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (histories::compaction_waits_for_the_backup, &["tiering: compaction overtakes the backup"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
+    (regions::failback::revoked_transaction_is_in_both_tiers, &["region: keep the extents of revoked transactions"]),
 ];
 
 /// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.

@@ -93,6 +93,7 @@ pub const MARKS: &[&str] = &[
     "region: a promotion was refused",
     "region: the old primary was demoted",
     "region: a tail was truncated",
+    "region: a failover revoked uploaded records",
 ];
 
 /// Marks that nothing has reached in this process.

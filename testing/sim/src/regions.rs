@@ -5,6 +5,7 @@
 //! With tiered storage both regions share one `bucket`. `mishaps` are the faults that need an operator.
 
 mod bucket;
+pub(crate) mod failback;
 mod job;
 mod mishaps;
 mod pipeline;

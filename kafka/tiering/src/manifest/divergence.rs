@@ -57,5 +57,6 @@ mod tests {
         check(0..200, &[(1, 20), (4, 60)], Some(50));
         check(60..200, &[(2, 40)], Some(60));
         check(0..5, &[(0, 0)], Some(5));
+        check(crate::request::DISCARDED_LOG, &[], Some(-1));
     }
 }

@@ -37,10 +37,10 @@ pub(super) struct Job {
     outputs: [i32; 2],
 }
 
-struct Record {
+pub(super) struct Record {
     offset: i64,
     key: String,
-    value: String,
+    pub(super) value: String,
 }
 
 /// A job's producer, until its first error.
@@ -234,7 +234,7 @@ async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>>
 }
 
 /// `None` after an error, or while a transaction is open.
-async fn read_all(me: &mut Actor, side: usize, at: (&str, i32)) -> Checked<Option<Vec<Record>>> {
+pub(super) async fn read_all(me: &mut Actor, side: usize, at: (&str, i32)) -> Checked<Option<Vec<Record>>> {
     let (mut all, mut offset, mut stalled_at) = (Vec::new(), 0, me.now());
     while let Some((records, next, end)) = read(me, side, at, offset).await? {
         all.extend(records);

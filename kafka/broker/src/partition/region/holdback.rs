@@ -168,8 +168,20 @@ impl<C> Partition<C> {
         if now_ms < since_ms + held_ms { end.min(first) } else { end }
     }
 
+    /// The offset below which records may be uploaded. An extent's list of aborted transactions cannot change.
+    pub(in crate::partition) fn uploadable_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
+        // A former primary has yet to learn of a failover that has happened: its tail, and the revocations that follow it.
+        // Baselines cover those only once the shadow topics exist, and do not wait for a divergent tail forever.
+        let awaits_source = self.region.observer().is_some_and(|observer| {
+            let is_behind = observer.source_end > Some(self.offsets.log_end());
+            !observer.matches_source
+                || (is_behind && region.baselines.stored.is_none() && self.producers.has_transactions())
+        });
+        if awaits_source { Offset(0) } else { self.final_end(region, now_ms) }
+    }
+
     /// The offset below which no failover or restore revokes a transaction. It is at most the last stable offset.
-    pub(in crate::partition) fn final_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
+    fn final_end(&mut self, region: &ShardRegion, now_ms: u64) -> Offset {
         // A restore appends its revocations last, so nothing is final until it ends.
         if self.region.is_restoring() {
             return Offset(0);

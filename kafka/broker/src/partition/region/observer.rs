@@ -36,6 +36,8 @@ pub(crate) struct Observer {
     pub(super) divergent_tail: Option<Offset>,
     /// The source's current leader has confirmed the divergence.
     pub(super) is_divergence_confirmed: bool,
+    /// The source has confirmed that it has the whole log.
+    pub(super) matches_source: bool,
     /// A divergent tail may be truncated.
     pub(super) may_truncate: bool,
 }
@@ -88,6 +90,7 @@ impl<C> Partition<C> {
         let Some(observer) = self.region.observer_mut() else { return DivergentTail::Truncate };
         let offset = offset.clamp(self.offsets.log_start(), self.offsets.log_end());
         let is_new = observer.divergent_tail.replace(offset) != Some(offset);
+        observer.matches_source = false;
         if observer.may_truncate || marks::planted!("region: truncate a tail without consent") {
             marks::reached!("region: a tail was truncated");
             return DivergentTail::Truncate;
@@ -102,6 +105,14 @@ impl<C> Partition<C> {
             );
         }
         DivergentTail::Keep
+    }
+
+    /// Records that an observer's source has found no divergence.
+    #[inline]
+    pub(in crate::partition) fn record_region_match(&mut self) {
+        if let Some(observer) = self.region.observer_mut() {
+            (observer.divergent_tail, observer.is_divergence_confirmed, observer.matches_source) = (None, false, true);
+        }
     }
 
     /// The log shares no record with its source's. If it ends in an earlier region generation than that of `request`, the source
@@ -180,7 +191,6 @@ impl<S: Storage> Regions<'_, S> {
             return;
         }
 
-        (observer.divergent_tail, observer.is_divergence_confirmed) = (None, false);
         observer.source_start = Offset(response.log_start_offset);
         self.release_log_start(key);
     }

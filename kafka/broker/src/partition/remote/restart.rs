@@ -247,7 +247,7 @@ impl<C> Partition<C> {
         }
 
         remote.check.upload_wait.forget_read();
-        remote.file.restart = None;
+        (remote.file.restart, remote.aligned_epoch) = (None, None);
         if remote.restart != Restart::Searching {
             remote.restart = Restart::Idle;
         }

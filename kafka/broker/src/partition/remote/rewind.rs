@@ -4,6 +4,10 @@
 //! An observer copies its source's whole log, so emptying it would copy and upload all history again. Instead its log
 //! [restarts](super::restart) at the end of an extent below the divergence, where the bucket has the producer state. Its next
 //! session cuts the manifest there. The log is emptied only if there is no such extent.
+//!
+//! The records that it copies again have the same leader epochs, but a failover may have revoked their transactions, and an extent's
+//! list of aborted transactions cannot change. So the manifest is *aligned* with the truncated log before the observer fetches, and a
+//! revocation of uploaded records counts as a divergence at the first of them.
 
 use super::epochs::epoch_at;
 use super::restart::{LogPosition, Restart};
@@ -85,6 +89,15 @@ impl<S: Storage> Tiering<'_, S> {
         }
     }
 
+    /// A leader's session has begun, so its summary is the manifest's, and ends within its log.
+    pub(super) fn record_manifest_aligned(&mut self, key: PartitionKey) {
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        let leader_epoch = partition.metadata.leader_epoch();
+        if let Some(remote) = partition.tiered_mut() {
+            remote.aligned_epoch = Some(leader_epoch);
+        }
+    }
+
     fn send_rewind_step(&mut self, key: PartitionKey, call: RewindCall) {
         let Some(remote) = self.replicas.table.get_mut(&key).and_then(Partition::tiered_mut) else { return };
         remote.restart = Restart::Searching;
@@ -100,6 +113,18 @@ impl<C> Partition<C> {
         self.region.may_truncate_tail()
             && offset > self.offsets.log_start()
             && self.tiered().is_some_and(|remote| remote.failed_rewind != Some(offset))
+    }
+
+    /// Whether this is an observer whose manifest may have records that its log or its summary lacks.
+    pub(in crate::partition) fn has_unaligned_manifest(&self) -> bool {
+        self.region.observer().is_some()
+            && self.tiered().is_some_and(|remote| remote.aligned_epoch != Some(self.metadata.leader_epoch()))
+    }
+
+    /// Whether this is an observer that has uploaded the record at `offset`. Its manifest must be aligned.
+    pub(in crate::partition) fn has_uploaded_as_observer(&self, offset: Offset) -> bool {
+        let summary = self.tiered().and_then(|remote| remote.summary());
+        self.region.observer().is_some() && summary.is_some_and(|summary| offset.0 < summary.offsets.end)
     }
 
     fn begin_rewind(&mut self, store: &mut impl Storage, resumed: Resumed) -> Result<(), String> {

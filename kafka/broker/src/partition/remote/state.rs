@@ -10,7 +10,7 @@ use super::file::StateFile;
 use super::restart::Restart;
 use super::verify::ManifestCheck;
 use crate::config::remote::RemoteTopicConfig;
-use crate::io::Offset;
+use crate::io::{LeaderEpoch, Offset};
 use crate::partition::PartitionKey;
 use crate::partition::replica::Partition;
 use crate::partition::replica::snapshots::ProducerSnapshots;
@@ -48,6 +48,8 @@ pub(crate) struct RemoteLog {
     pub(super) restart_backoff: Backoff,
     /// The bucket has no usable restart point below this divergence.
     pub(super) failed_rewind: Option<Offset>,
+    /// The leader epoch in which this replica has set aside what the manifest has beyond its log. A truncation clears it.
+    pub(super) aligned_epoch: Option<LeaderEpoch>,
 }
 
 /// A write of the state file, and what it allows once it is durable.
@@ -75,6 +77,7 @@ impl RemoteLog {
             restart: Restart::Idle,
             restart_backoff: Backoff::default(),
             failed_rewind: None,
+            aligned_epoch: None,
         }
     }
 

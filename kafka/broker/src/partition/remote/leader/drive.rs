@@ -20,7 +20,7 @@ use crate::partition::replica::Partition;
 use crate::partition::replica::status::Health;
 use crate::partition::table::Subscriber;
 use crate::store::Storage;
-use tiering::request::{NewExtent, Operation, Request};
+use tiering::request::{DISCARDED_LOG, NewExtent, Operation, Request};
 use tiering::summary::Summary;
 
 impl<S: Storage> Tiering<'_, S> {
@@ -42,6 +42,13 @@ impl<S: Storage> Tiering<'_, S> {
             Some(old) if old.term == term => old.leader,
             _ => TieringLeader::new(partition.resume_threshold(remote)),
         };
+        if partition.has_unaligned_manifest() {
+            if self.bucket.settings.has_bucket {
+                leader.require_session();
+            } else {
+                self.record_manifest_aligned(key);
+            }
+        }
         let backup = self.backup_view(now, key, &mut leader);
 
         // This comes first, so that the leader also sees the changes that it causes itself.
@@ -140,7 +147,11 @@ impl<S: Storage> Tiering<'_, S> {
                 );
                 // During a restore, a follower may have learned the log start offset and nothing else. Like a replica that
                 // has never had a record, it knows no better than the manifest.
-                let log = if log.is_empty() && partition.region.is_restoring() { 0..0 } else { log };
+                let log = match log.is_empty() {
+                    true if partition.region.is_restoring() => 0..0,
+                    true if partition.tiered().is_some() && partition.region.may_truncate_tail() => DISCARDED_LOG,
+                    _ => log,
+                };
                 (session, kind, Operation::Resume { leader_epoch, log, epochs })
             }
             (Step::PlanRetention(limits), Some(session)) => {
@@ -187,15 +198,14 @@ impl<S: Storage> Tiering<'_, S> {
         }
     }
 
-    /// Whether the segment waits for a repair, or for the other region. A region failover may revoke the transactions
-    /// above `final_end`, and an extent's list of aborted transactions cannot change.
+    /// Whether the segment waits for a repair, or for the other region.
     fn is_upload_blocked(&mut self, key: PartitionKey, plan: &ExtentPlan) -> bool {
         let Some(partition) = self.replicas.table.get_mut(&key) else { return true };
         let stable_end = partition.last_stable_offset().min(Offset(plan.segment.end));
         let damaged = self.replicas.store.damaged_offsets(partition.log).unwrap_or_default();
         // With a backup, the plan already ends at or below `final_end`.
         let is_backed_up = partition.remote.as_ref().is_some_and(|remote| remote.config().is_backed_up);
-        let is_held = !is_backed_up && partition.final_end(self.region, self.replicas.now_ms) < stable_end;
+        let is_held = !is_backed_up && partition.uploadable_end(self.region, self.replicas.now_ms) < stable_end;
         self.state.leaders.update_hold(key, is_held, self.replicas.now_ms);
         is_held || damaged.iter().any(|range| range.start < plan.segment.end && range.end > plan.read_start)
     }
@@ -248,10 +258,10 @@ impl<S: Storage> Tiering<'_, S> {
         let config = Some(*self.remote_log(key).config()).filter(|config| config.is_backed_up)?;
         let schedule = leader.schedule_mut();
 
-        // Calling `Partition::final_end` counts as a change of the partition, which would keep an idle one awake.
+        // Calling `Partition::uploadable_end` counts as a change of the partition, which would keep an idle one awake.
         let mut final_end = schedule.final_end();
         if final_end != self.replicas.table[&key].last_stable_offset().0 {
-            final_end = self.replicas.table.get_mut(&key)?.final_end(self.region, self.replicas.now_ms).0;
+            final_end = self.replicas.table.get_mut(&key)?.uploadable_end(self.region, self.replicas.now_ms).0;
         }
         let (partition, settings) = (&self.replicas.table[&key], &self.bucket.settings);
         let period_ms = extent_age_ms(settings.backup_interval_ms);

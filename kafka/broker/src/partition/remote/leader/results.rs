@@ -208,6 +208,7 @@ impl<S: Storage> Tiering<'_, S> {
                          remote.log.storage.url";
             return Err(Failure::Corrupt(cause.to_owned()));
         }
+        self.record_manifest_aligned(key);
         if is_enabled && summary.set_aside_bytes > known_set_aside_bytes {
             tracing::warn!(
                 "{name}-{index}: the bucket has {} bytes of records that an unclean leader election or a failback has \

@@ -2,7 +2,7 @@
 
 use super::FollowerError;
 use super::decide::{BatchAction, CompactionGap, IncomingBatch, Source, decide_batch};
-use super::truncate::truncate_fully;
+use super::truncate::{truncate_diverged, truncate_fully};
 use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
 use crate::metadata::region;
@@ -13,6 +13,7 @@ use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
+use protocol::region::revoked_from;
 use protocol::strays::{Cause, StrayReason};
 
 /// A batch of a fetch response, with what the follower needs to know both before and after its append.
@@ -38,6 +39,7 @@ pub(super) fn append_records<S: Storage>(
     check_data_loss_epoch(partition, response, last_epoch)?;
     let has_held_retention = partition.may_have_missed_unclean_election();
     partition.status.confirm_log_matches(partition.metadata.leader_epoch());
+    partition.record_region_match();
     if has_held_retention {
         partition.update_replication_hold(store);
     }
@@ -59,13 +61,35 @@ pub(super) fn append_records<S: Storage>(
         };
 
         let incoming = compare_with_log(store, partition, response, &batch, last_epoch, now);
-        match decide_batch(&incoming) {
-            BatchAction::Append => store.append_as_follower(partition.log, &batch.view)?,
-            action => return stop_appending(store, partition, response, &incoming, action),
+        let action = decide_batch(&incoming);
+        if action != BatchAction::Append {
+            return stop_appending(store, partition, response, &incoming, action);
         }
+        if let Some(first) = first_revoked_in_bucket(partition, &batch)? {
+            marks::reached!("region: a failover revoked uploaded records");
+            let epoch = partition.last_epoch(store);
+            return truncate_diverged(store, partition, response.partition_index, epoch, first).map(drop);
+        }
+        store.append_as_follower(partition.log, &batch.view)?;
         record_append(partition, &batch, now);
     }
     Ok(())
+}
+
+/// The first record that `batch` revokes, if an observer has uploaded it as committed. A primary does that once its follower region
+/// has been silent for long enough.
+fn first_revoked_in_bucket<C>(
+    partition: &Partition<C>,
+    batch: &FetchedBatch<'_>,
+) -> Result<Option<Offset>, FollowerError> {
+    let marker = batch.producer_batch.as_ref().and_then(|it| it.marker);
+    let Some(first) = marker.and_then(|marker| revoked_from(marker, batch.view.base_offset())) else { return Ok(None) };
+    if partition.has_unaligned_manifest() {
+        return Err(FollowerError::UnalignedManifest);
+    }
+    let first = Offset(first).max(partition.offsets.log_start());
+    let is_ignored = marks::planted!("region: keep the extents of revoked transactions");
+    Ok((partition.has_uploaded_as_observer(first) && !is_ignored).then_some(first))
 }
 
 /// Collects the facts from which [`decide_batch`] decides whether the batch may continue the log.

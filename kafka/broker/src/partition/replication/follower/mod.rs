@@ -47,6 +47,8 @@ enum FollowerError {
     LeaderLacksCommitted(Offset),
     #[error("it diverges at offset {0}, which is only in the bucket")]
     DivergedInRemoteTier(Offset),
+    #[error("a failover has aborted transactions that may be in the bucket, and it has not read its manifest yet")]
+    UnalignedManifest,
     #[error("its controller has not reached the other region yet")]
     UnknownRegionGeneration,
     /// A batch is corrupt, or its offset or leader epoch is below the log's last.
@@ -82,6 +84,10 @@ impl<S: Storage> Partitions<S> {
         }
         // After a truncation, a tiered replica appends nothing until its lower log start offset is durable.
         if partition.has_outdated_remote_state() || !timer.is_due(follower.backoff_until_ms()) {
+            return None;
+        }
+        // Otherwise an observer would copy records again before the bucket has set aside their old extents.
+        if partition.region.may_truncate_tail() && partition.has_unaligned_manifest() {
             return None;
         }
 

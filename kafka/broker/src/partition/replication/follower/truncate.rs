@@ -251,7 +251,9 @@ fn describe_divergence<S: Storage>(
         high_watermark: offsets.high_watermark(),
         compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
         unconfirmed_end: (!partition.status.has_been_in_isr()).then_some(offsets.recovered_end()),
-        splits_aborted_transaction: !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
+        // Only the bucket knows the aborted transactions below the local log.
+        splits_aborted_transaction: (partition.region.observer().is_some() && offsets.is_remote(offset))
+            || !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),
         has_followed_region: metadata.has_followed_region(),
         is_read_only: partition.region.is_read_only(),
         can_move_to_stray: metadata.can_move_to_stray(),

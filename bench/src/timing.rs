@@ -29,31 +29,37 @@ enum Target {
     Unit,
 }
 
-/// Every limit. `README.md` explains the metrics.
+/// Every limit.
 pub const WORKLOADS: &[Workload] = &[
+    // Startup with an empty log directory, and with 200 partitions after a stop or a kill.
     Workload { filter: "start_time::an_empty_broker", target: Target::Node("broker"), limits_ms: &[("start", 150)] },
     Workload {
         filter: "start_time::many_partitions",
         target: Target::Node("broker"),
         limits_ms: &[("restart", 1_000)],
     },
+    // Shutdown with a waiting fetch and a half-sent request.
     Workload { filter: "survival::signals_end", target: Target::Node("broker"), limits_ms: &[("stop", 2_000)] },
+    // The first JoinGroup without a properties file, and with Kafka's default delay of 3 s.
     Workload {
         filter: "groups::the_first_member",
         target: Target::Node("broker"),
         limits_ms: &[("first-join", 1_500), ("delayed-join", 8_000)],
     },
+    // A heartbeat that may be held for 20 s reports a rebalance, and three heartbeats that are not held.
     Workload {
         filter: "heartbeats::",
         target: Target::Node("broker"),
         limits_ms: &[("rebalance-noticed", 8_000), ("heartbeats", 8_000)],
     },
+    // On a stuck disk: a response that does not need it, the log line after a SIGTERM, and the exit after the second.
     Workload {
         filter: "slow::",
         target: Target::Node("disks"),
         limits_ms: &[("response", 2_000), ("stop-logged", 4_000), ("forced-exit", 8_000)],
     },
     Workload { filter: "bombs::bombs", target: Target::Node("hostile"), limits_ms: &[("bomb-refused", 50)] },
+    // A produce and a fetch beside hostile connections, and closing those that send one byte per second.
     Workload {
         filter: "crowd::",
         target: Target::Node("hostile"),
@@ -61,8 +67,10 @@ pub const WORKLOADS: &[Workload] = &[
     },
     Workload { filter: "flood::connections", target: Target::Node("hostile"), limits_ms: &[("p99", 5)] },
     Workload { filter: "flood::bursts", target: Target::Node("hostile"), limits_ms: &[("p99", 5)] },
+    // A fetch from disk beside consumers that never read their responses.
     Workload { filter: "readers::", target: Target::Node("hostile"), limits_ms: &[("cold-fetch", 500)] },
     Workload { filter: "client::connect::tests::", target: Target::Unit, limits_ms: &[("connect-timeout", 1_500)] },
+    // The load generator's busy time per second of a slow open loop, and the fifth percentile of its delivery latency.
     Workload {
         filter: "load::tests::",
         target: Target::Unit,

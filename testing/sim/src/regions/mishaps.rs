@@ -11,9 +11,7 @@ use crate::scene::Scene;
 pub(super) async fn strike(me: &mut Actor) -> Checked {
     let sides = Vec::from_iter([0, 1].into_iter().filter(|side| ids(&me.scene, *side).len() > 1));
     for fault in [Feature::Wipe, Feature::WrongClock] {
-        // A follower copies the replication factor, so behind a single node it has one replica of each partition.
-        let is_only_copy = fault == Feature::Wipe && ids(&me.scene, 0).len() == 1;
-        if sides.is_empty() || is_only_copy || !me.scene.plan.has(fault) {
+        if sides.is_empty() || !me.scene.plan.has(fault) {
             continue;
         }
         let (side, was_held) = (me.pick(&sides), me.scene.is_held.replace(true));
@@ -38,7 +36,13 @@ pub(super) async fn strike(me: &mut Actor) -> Checked {
 }
 
 async fn wipe(me: &mut Actor, side: usize) -> Checked {
-    let id = me.pick(&ids(&me.scene, side));
+    // A follower copies the replication factor, so behind a single node it has partitions with one replica.
+    let (image, mut candidates) = (image(&me.scene, side).unwrap_or_default(), ids(&me.scene, side));
+    candidates.retain(|id| image.partitions().all(|state| state.replicas != [*id]));
+    if candidates.is_empty() {
+        return Ok(());
+    }
+    let id = me.pick(&candidates);
     me.crash(id);
     me.await_stop(&[id]).await?;
     me.scene.node(id).wipe();

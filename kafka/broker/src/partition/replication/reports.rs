@@ -185,7 +185,9 @@ fn requests_handover_if_unreachable<C>(
 ) -> bool {
     let (for_ms, epoch) = (cluster.peer_timeout_ms(), partition.metadata.leader_epoch());
     let HandoverRateLimit { handover, resignation } = &mut partition.handover_rate_limit;
-    let (request, interval_ms) = match partition.status.as_leader() {
+    // A leader that is still preparing its log refuses its followers' fetches.
+    let leader = partition.status.as_leader().filter(|_| !partition.status.is_preparing_log());
+    let (request, interval_ms) = match leader {
         Some(leader) if leader.is_isr_silent(for_ms, now_ms) => (handover, HANDOVER_INTERVAL_MS),
         Some(leader) if leader.is_isolated(for_ms, now_ms) => (resignation, RESIGNATION_INTERVAL_MS),
         _ => {

@@ -291,7 +291,11 @@ fn add(client: &mut Client, primary: &ClusterArgs, from: &str, io: &mut Io<'_>) 
 fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     let before = following(client)?;
     state::set(client, &[(ROLE, "cutting")])?;
-    let outcome = watch(client, |state| state.copies.iter().all(|copy| copy.tail.is_none() && !copy.is_offline));
+    // A new leader knows of no tail until its first fetch.
+    let had_tail = |copy: &state::Copy| before.copy(&copy.topic, copy.partition).is_some_and(|it| it.tail.is_some());
+    let is_cut =
+        |copy: &state::Copy| copy.tail.is_none() && !copy.is_offline && (copy.peer_end.is_some() || !had_tail(copy));
+    let outcome = watch(client, |state| state.copies.iter().all(is_cut));
     state::set(client, &[(ROLE, "follower")])?;
     let (after, is_cut) = outcome?;
     for copy in before
@@ -308,7 +312,7 @@ fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
         Ok(())
     } else {
         Err(Failure::failed("not every divergent tail was truncated")
-            .hint("run it again when both regions are healthy and reach each other"))
+            .hint("run it again when both regions are healthy and reach each other, and their buckets"))
     }
 }
 

@@ -17,25 +17,28 @@ use std::rc::Rc;
 const PRIMARY: i32 = 1;
 const FOLLOWER: i32 = 2;
 const ID: &str = "writer";
+/// Of each stage of a run. Each record has a segment of its own.
+const RECORDS: usize = 4;
 /// Longer than a primary holds its uploads back for a silent follower.
 const LONG_SPLIT_MS: u64 = 3_700_000;
 
 /// The primary has uploaded the transaction, and still has it on disk.
 pub(crate) fn revoked_transaction_is_in_both_tiers() -> Checked {
-    run(LONG_SPLIT_MS, "100000000")
+    run(LONG_SPLIT_MS, "100000000", RECORDS)
 }
 
-fn run(split_ms: u64, local_bytes: &'static str) -> Checked {
+/// `old_count` records precede the transaction.
+fn run(split_ms: u64, local_bytes: &'static str, old_count: usize) -> Checked {
     let features = [Feature::Tiered].into();
     let plan = Plan { features, nodes: 2, voters: 1, far_nodes: 1, links: Links::Tcp, ..Plan::draw(1) };
     let scene = Rc::new(Scene::new(&plan));
     Actor::spawn(&scene, "the story", async move |mut me| {
-        let producer = follow_with_open_transaction(&mut me, local_bytes).await?;
+        let producer = follow_with_open_transaction(&mut me, local_bytes, old_count).await?;
         line(&me.scene, |link| link.is_cut = true);
         end(&mut me, producer).await?;
-        write_segments(&mut me, PRIMARY, "tail").await?;
+        write_segments(&mut me, PRIMARY, "tail", RECORDS).await?;
         fail_over(&mut me, 1).await?;
-        write_segments(&mut me, FOLLOWER, "new").await?;
+        write_segments(&mut me, FOLLOWER, "new", RECORDS).await?;
 
         for id in [PRIMARY, FOLLOWER] {
             me.scene.node(id).machine.forget_deadlines();
@@ -50,13 +53,13 @@ fn run(split_ms: u64, local_bytes: &'static str) -> Checked {
         me.sleep(5_000).await;
         set(&mut me, 0, &[(ROLE, "cutting")], |role| role == RegionRole::Cutting).await?;
         me.sleep(30_000).await;
-        check_same_records(&mut me).await
+        check_same_records(&mut me, old_count).await
     });
     crate::run::play(&scene, &mut |_| ())
 }
 
 /// Returns the producer, whose one record both regions have in a sealed segment.
-async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str) -> Checked<(i64, i16)> {
+async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_count: usize) -> Checked<(i64, i16)> {
     me.until(PATIENCE_MS, |scene| check_whole(scene, 0)).await?;
     me.sleep(3_000).await;
     let configs = [(ENABLE, "true"), ("local.retention.bytes", local_bytes), ("segment.ms", "200")];
@@ -68,18 +71,19 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str) -> Chec
         find_coordinator(me, 0, ID, key_type).await?;
         me.sleep(1_000).await;
     }
-    write_segments(me, PRIMARY, "old").await?;
-    let answer = me.ask(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
-    let producer = (answer.read().producer_id, answer.read().producer_epoch);
+    write_segments(me, PRIMARY, "old", old_count).await?;
 
     let peer = addresses(&me.scene, 0);
     set(me, 1, &[(ROLE, "follower"), (PEER, &peer)], RegionRole::follows).await?;
     await_baseline(me, 1).await?;
+
+    let answer = me.ask(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
+    let producer = (answer.read().producer_id, answer.read().producer_epoch);
     let builder = BatchBuilder::new().producer(producer.0, producer.1, 0).transactional();
     let batch = me.scene.batch(builder, None, Some(b"revoked"));
     let request = ProduceRequest { transactional_id: Some(ID.into()), ..requests::produce(STREAM, 0, &batch) };
     send(me, PRIMARY, 12, request).await?.ok_or("the transactional record is refused")?;
-    write_segments(me, PRIMARY, "shared").await?;
+    write_segments(me, PRIMARY, "shared", RECORDS).await?;
 
     let key = super::image(&me.scene, 0).and_then(|image| image.topic(STREAM)?.partition(0).map(key_of));
     let key = key.ok_or("no topic")?;
@@ -97,8 +101,8 @@ async fn end(me: &mut Actor, producer: (i64, i16)) -> Checked {
     Ok(())
 }
 
-async fn write_segments(me: &mut Actor, to: i32, value: &str) -> Checked {
-    for _ in 0..4 {
+async fn write_segments(me: &mut Actor, to: i32, value: &str, count: usize) -> Checked {
+    for _ in 0..count {
         me.sleep(400).await;
         let batch = me.scene.batch(BatchBuilder::new(), None, Some(value.as_bytes()));
         send(me, to, 9, requests::produce(STREAM, 0, &batch)).await?.ok_or("a record is refused")?;
@@ -106,8 +110,8 @@ async fn write_segments(me: &mut Actor, to: i32, value: &str) -> Checked {
     Ok(())
 }
 
-async fn check_same_records(me: &mut Actor) -> Checked {
-    let expected = ["old", "shared", "new"].map(|value| [value; 4]).concat();
+async fn check_same_records(me: &mut Actor, old_count: usize) -> Checked {
+    let expected = [vec!["old"; old_count], vec!["shared"; RECORDS], vec!["new"; RECORDS]].concat();
     for side in [0, 1] {
         let records = read_all(me, side, (STREAM, 0)).await?.ok_or("a region is unreadable")?;
         let values = Vec::from_iter(records.iter().map(|record| &*record.value));
@@ -124,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_demoted_primary_uploads_nothing_that_the_failover_has_revoked() {
-        run(0, "1").unwrap();
+        run(0, "1", RECORDS).unwrap();
     }
 
     #[test]
@@ -134,7 +138,12 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_copied_again_does_not_adopt_its_old_manifest() {
-        run(LONG_SPLIT_MS, "1").unwrap();
+    fn a_failback_rewinds_to_a_revoked_transaction_that_is_only_in_the_bucket() {
+        run(LONG_SPLIT_MS, "1", RECORDS).unwrap();
+    }
+
+    #[test]
+    fn a_log_that_is_copied_again_in_full_does_not_adopt_its_old_manifest() {
+        run(LONG_SPLIT_MS, "1", 0).unwrap();
     }
 }

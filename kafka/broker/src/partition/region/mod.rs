@@ -104,9 +104,9 @@ impl RegionState {
         self.observer().is_some_and(|observer| observer.is_frozen)
     }
 
-    /// Whether this is an observer whose divergent tail the operator has given up, and whose log no failover is reading.
+    /// Whether this is an observer whose tail the operator has given up or the source has too, and whose log no failover is reading.
     pub(super) fn may_truncate_tail(&self) -> bool {
-        self.observer().is_some_and(|observer| observer.may_truncate && !observer.is_frozen)
+        self.observer().is_some_and(|observer| (observer.may_truncate || observer.is_recopying) && !observer.is_frozen)
     }
 
     /// Forgets how far compaction and DeleteRecords may go, because those offsets may no longer refer to the same records.

@@ -40,6 +40,8 @@ pub(crate) struct Observer {
     pub(super) matches_source: bool,
     /// A divergent tail may be truncated.
     pub(super) may_truncate: bool,
+    /// It drops records that the source has too, in order to upload them again. That needs no consent.
+    pub(super) is_recopying: bool,
 }
 
 impl Observer {
@@ -112,6 +114,14 @@ impl<C> Partition<C> {
     pub(in crate::partition) fn record_region_match(&mut self) {
         if let Some(observer) = self.region.observer_mut() {
             (observer.divergent_tail, observer.is_divergence_confirmed, observer.matches_source) = (None, false, true);
+            observer.is_recopying = false;
+        }
+    }
+
+    /// Lets an observer truncate records that its source has confirmed, until its next successful fetch.
+    pub(in crate::partition) fn begin_region_recopy(&mut self) {
+        if let Some(observer) = self.region.observer_mut() {
+            observer.is_recopying = true;
         }
     }
 

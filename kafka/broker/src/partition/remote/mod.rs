@@ -137,7 +137,11 @@ impl<'a, S: Storage> Tiering<'a, S> {
             }
             Change::SegmentSealed => self.wake_leader(key),
             // An upload may cover records that are gone.
-            Change::Truncated | Change::Unwritable => self.reset_leader(key),
+            Change::Truncated => {
+                self.reset_leader(key);
+                self.check_manifest_after_failback(key);
+            }
+            Change::Unwritable => self.reset_leader(key),
             Change::UploadHoldReached => self.handle_upload_hold_reached(key),
             Change::RemoteStateDurable => self.handle_remote_state_durable(key),
             Change::PeersStartAt(start) => self.check_manifest_for_lost_segments(key, start),

@@ -7,12 +7,13 @@
 //!
 //! The records that it copies again have the same leader epochs, but a failover may have revoked their transactions, and an extent's
 //! list of aborted transactions cannot change. So the manifest is *aligned* with the truncated log before the observer fetches, and a
-//! revocation of uploaded records counts as a divergence at the first of them.
+//! revocation of uploaded records truncates the log to the first of them.
 
 use super::epochs::epoch_at;
 use super::restart::{LogPosition, Restart};
 use super::{Tiering, TieringCall};
 use crate::io::Offset;
+use crate::metadata::region::generation_of;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, snapshot};
 use crate::store::Storage;
@@ -61,6 +62,8 @@ impl<S: Storage> Tiering<'_, S> {
         let is_current =
             partition.is_serving() && partition.log_position() == call.position && partition.region.may_truncate_tail();
         let (name, log_start) = (partition.name.clone(), partition.offsets.log_start());
+        let is_usable = matches!(&result, Ok(Response::Resumed(resumed))
+            if Offset(resumed.offset) <= call.divergence && partition.has_final_outcomes_below(resumed));
         let Some(remote) = partition.tiered_mut().filter(|remote| remote.restart == Restart::Searching) else { return };
         remote.restart = Restart::Idle;
         if !is_current {
@@ -68,12 +71,10 @@ impl<S: Storage> Tiering<'_, S> {
         }
 
         let outcome = match result {
-            Ok(Response::Resumed(resumed)) if Offset(resumed.offset) <= call.divergence => {
-                partition.begin_rewind(self.replicas.store, resumed)
-            }
+            Ok(Response::Resumed(resumed)) if is_usable => partition.begin_rewind(self.replicas.store, resumed),
             Ok(_) | Err(Failure::NotCovered(_)) => match call.step_back(log_start) {
                 Some(next) => return self.send_rewind_step(key, next),
-                None => Err("no extent ends below the tail".to_owned()),
+                None => Err("no extent ends below the tail and its transactions".to_owned()),
             },
             Err(Failure::Corrupt(cause)) => Err(cause),
             Err(failure) => {
@@ -86,6 +87,13 @@ impl<S: Storage> Tiering<'_, S> {
         if let (Err(reason), Some(remote)) = (outcome, partition.tiered_mut()) {
             tracing::warn!("{name}-{} is re-replicated in full: {reason}", key.index);
             remote.failed_rewind = Some(call.divergence);
+        }
+    }
+
+    /// A follower region's leader may have set aside extents below the truncation offset too, so its followers check what is left.
+    pub(super) fn check_manifest_after_failback(&mut self, key: PartitionKey) {
+        if self.replicas.table.get(&key).is_some_and(|it| it.region.is_read_only() && !it.status.is_leader()) {
+            self.require_manifest(key);
         }
     }
 
@@ -127,14 +135,19 @@ impl<C> Partition<C> {
         self.region.observer().is_some() && summary.is_some_and(|summary| offset.0 < summary.offsets.end)
     }
 
+    /// The extents record how each transaction ended here, and the source may have ended an open one differently. After a
+    /// failover it has done so with a revocation, which the observer notices when it fetches that.
+    fn has_final_outcomes_below(&self, resumed: &Resumed) -> bool {
+        let epoch = epoch_at(&resumed.summary.epochs, Offset(resumed.offset - 1)).unwrap_or(0);
+        let source_epoch = self.region.observer().and_then(|observer| observer.source_epoch());
+        source_epoch.is_some_and(|source| generation_of(source.0) > generation_of(epoch))
+            || !snapshot::decode(&resumed.producers).is_ok_and(|it| it.transactions.open().next().is_some())
+    }
+
     fn begin_rewind(&mut self, store: &mut impl Storage, resumed: Resumed) -> Result<(), String> {
         let last = Offset(resumed.offset - 1);
         if self.epoch_at(store, last).is_none_or(|own| Some(own) != epoch_at(&resumed.summary.epochs, last)) {
             return Err("the leader epochs of its manifest differ from those of the log".to_owned());
-        }
-        // The extents record how such a transaction ended here, and the other region may have ended it differently.
-        if snapshot::decode(&resumed.producers).is_ok_and(|it| it.transactions.open().next().is_some()) {
-            return Err("a transaction in the bucket may end in the tail".to_owned());
         }
         let lowest = Offset(self.offsets.log_start().0 + 1);
         self.begin_restart(store, resumed, lowest).map_err(|error| error.to_string())

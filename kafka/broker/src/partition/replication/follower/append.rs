@@ -2,7 +2,7 @@
 
 use super::FollowerError;
 use super::decide::{BatchAction, CompactionGap, IncomingBatch, Source, decide_batch};
-use super::truncate::{truncate_diverged, truncate_fully};
+use super::truncate::{truncate_fully, truncate_revoked};
 use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN};
 use crate::metadata::region;
@@ -66,9 +66,7 @@ pub(super) fn append_records<S: Storage>(
             return stop_appending(store, partition, response, &incoming, action);
         }
         if let Some(first) = first_revoked_in_bucket(partition, &batch)? {
-            marks::reached!("region: a failover revoked uploaded records");
-            let epoch = partition.last_epoch(store);
-            return truncate_diverged(store, partition, response.partition_index, epoch, first).map(drop);
+            return truncate_revoked(store, partition, response.partition_index, first);
         }
         store.append_as_follower(partition.log, &batch.view)?;
         record_append(partition, &batch, now);

@@ -33,7 +33,30 @@ pub(super) fn truncate_diverged<S: Storage>(
     if partition.record_region_divergence(partition_index, offset).must_be_kept() {
         return Ok(0);
     }
+    truncate_at(store, partition, partition_index, (epoch, leader_end), offset)
+}
 
+/// Truncates an observer's log to `first`, from where a failover has revoked records that it has uploaded as committed.
+pub(super) fn truncate_revoked<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    partition_index: i32,
+    first: Offset,
+) -> Result<(), FollowerError> {
+    marks::reached!("region: a failover revoked uploaded records");
+    partition.begin_region_recopy();
+    let epoch = partition.last_epoch(store);
+    truncate_at(store, partition, partition_index, (epoch, first), first).map(drop)
+}
+
+/// `offset` is where this log and one in which `epoch` ends at `leader_end` begin to differ.
+fn truncate_at<S: Storage>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    partition_index: i32,
+    (epoch, leader_end): (LeaderEpoch, Offset),
+    offset: Offset,
+) -> Result<u64, FollowerError> {
     let truncation = decide_truncation(&describe_divergence(store, partition, epoch, offset));
     let recopy_reason = match truncation {
         Truncation::Discard | Truncation::KeepTruncated => None,

@@ -33,6 +33,8 @@ impl Inner {
             if manifest.sequence == 0 {
                 return Ok(());
             }
+            // Even a trim that removes nothing fences the earlier leaders.
+            manifest.leader_epoch = ticket.leader_epoch();
 
             // The bucket already lists these as garbage, and no manifest takes garbage back. They are deleted before
             // the write that forgets them, so that a crash leaks nothing.

@@ -108,3 +108,11 @@ fn an_extent_without_timestamps_ages_from_its_upload() {
         assert!(matches!(planned, Ok(Response::LogStart(offset)) if offset == expected), "{planned:?}");
     }
 }
+
+#[test]
+fn a_trim_that_removes_nothing_fences_the_earlier_leaders() {
+    let rig = Rig::new();
+    rig.fill(3);
+    rig.trim(1, Some(0), 0).unwrap();
+    assert_eq!(rig.append(0, 6..8).unwrap_err(), Failure::Fenced);
+}

@@ -228,6 +228,9 @@ impl<S: Storage> Tiering<'_, S> {
         };
 
         let (mut session, partition) = (Session::new(id, summary, producers), &self.replicas.table[&key]);
+        if partition.metadata.leader_epoch().0 > 0 {
+            session.require_fence();
+        }
         let first_dirty = self.replicas.store.first_dirty_offset(partition.log);
         let expired_before_ms = wall_ms.saturating_sub(partition.rules.delete_retention_ms);
         if partition.rules.is_compacted()

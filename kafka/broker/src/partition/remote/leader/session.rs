@@ -57,6 +57,8 @@ pub(super) struct Session {
     reuploads: BTreeMap<i64, i64>,
     /// The end of the one that is being read.
     reupload_end: Option<i64>,
+    /// The session has not written yet, so an earlier leader's append can still land.
+    needs_fence: bool,
 }
 
 #[derive(Debug)]
@@ -96,6 +98,7 @@ impl Session {
             purged_since_ms: None,
             reuploads: BTreeMap::new(),
             reupload_end: None,
+            needs_fence: false,
         }
     }
 
@@ -115,6 +118,11 @@ impl Session {
     /// Whether an extent is being read or sent, other than for a long rewrite.
     pub(super) fn is_uploading(&self) -> bool {
         self.rewrite_from.is_none() && (self.append_count > 0 || !matches!(self.reading, Reading::Idle))
+    }
+
+    /// Makes the session write the manifest once records are deleted that an earlier leader may still be uploading.
+    pub(super) fn require_fence(&mut self) {
+        self.needs_fence = true;
     }
 
     /// Makes the session replace all extents with the local log.
@@ -190,7 +198,10 @@ impl Session {
             let has_deleted_records = self.summary.oldest.is_some_and(|oldest| {
                 if view.config.is_enabled { log_start > self.summary.offsets.start } else { log_start >= oldest.end }
             });
-            (has_deleted_records || has_garbage).then_some(Step::Trim(Some(log_start)))
+            // No upload of those records would find or fence such an extent, so it would stay.
+            let may_have_late_extent =
+                self.needs_fence && view.config.is_enabled && replicated_start > self.submitted_end;
+            (has_deleted_records || has_garbage || may_have_late_extent).then_some(Step::Trim(Some(log_start)))
         } else {
             let is_unused = replicated_start >= view.log_start.min(self.submitted_end);
             let is_due = if has_extents || self.summary.set_aside_bytes > 0 { is_unused } else { has_garbage };
@@ -207,7 +218,7 @@ impl Session {
     /// `Trim` was sent. The next one may follow at `next_ms`.
     pub(super) fn begin_trim(&mut self, next_ms: u64) {
         assert!(!self.is_cleaning, "one cleanup request is in flight at a time");
-        (self.is_cleaning, self.next_trim_ms) = (true, next_ms);
+        (self.is_cleaning, self.next_trim_ms, self.needs_fence) = (true, next_ms, false);
     }
 
     pub(super) fn handle_planned(&mut self) {
@@ -308,6 +319,6 @@ impl Session {
 
     pub(super) fn handle_appended(&mut self, summary: Summary) {
         self.append_count -= 1;
-        self.summary = summary;
+        (self.summary, self.needs_fence) = (summary, false);
     }
 }

@@ -255,3 +255,17 @@ fn the_replacement_of_the_last_extent_keeps_the_state_of_earlier_producers() {
         assert_eq!(snapshot::decode(&built.extent.producers).unwrap().active().count(), producer_count);
     }
 }
+
+#[test]
+fn a_leader_that_has_not_written_trims_once_when_records_are_deleted_before_their_upload() {
+    let mut script = Script::resumed(0..0);
+    script.session().require_fence();
+    assert_eq!(script.work().step, None);
+
+    script.view.raise_log_start(400);
+    script.view.replicated_start = 400;
+    assert_eq!(script.work().step, Some(Step::Trim(Some(0))));
+    script.session().begin_trim(0);
+    script.session().handle_trimmed(example_summary(0..0));
+    assert_eq!(script.work().step, None);
+}

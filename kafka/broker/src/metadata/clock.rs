@@ -63,10 +63,7 @@ impl MetadataImage {
         }
 
         let cluster_ms = offset_ms.saturating_add_unsigned(system.mono_ms);
-        let tolerance_ms = if is_skewed { 0 } else { CLOCK_TOLERANCE_MS };
-        let (earliest_ms, latest_ms) =
-            (cluster_ms.saturating_sub_unsigned(tolerance_ms), cluster_ms.saturating_add_unsigned(tolerance_ms));
-        Now { wall_ms: system.wall_ms.clamp(earliest_ms, latest_ms), ..system }
+        Now { wall_ms: trusted_wall_ms(system.wall_ms, cluster_ms, is_skewed), ..system }
     }
 
     /// Whether this node's clock is good enough to delete by.
@@ -83,9 +80,22 @@ impl MetadataImage {
     }
 }
 
+/// A clock that is beyond the tolerance is ignored. Limiting it to the tolerance would still move the node's time by that much.
+#[inline]
+fn trusted_wall_ms(system_ms: i64, cluster_ms: i64, is_skewed: bool) -> i64 {
+    if is_skewed || system_ms.abs_diff(cluster_ms) > CLOCK_TOLERANCE_MS { cluster_ms } else { system_ms }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_jump_beyond_the_tolerance_does_not_move_the_time() {
+        let times = [0, 939_999, 940_000, 1_060_000, 1_060_001].map(|ms| trusted_wall_ms(ms, 1_000_000, false));
+        assert_eq!(times, [1_000_000, 1_000_000, 940_000, 1_060_000, 1_000_000]);
+        assert_eq!(trusted_wall_ms(1_000_001, 1_000_000, true), 1_000_000);
+    }
 
     #[test]
     fn only_a_jump_forward_beyond_the_tolerance_counts() {

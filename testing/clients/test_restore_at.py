@@ -120,7 +120,8 @@ def test_a_topic_that_is_newer_than_the_restore_point_comes_back_in_place_of_its
         ours("backup", "-b", node.address)
         assert "did not exist" in restore("--dry-run", "--at", before, "--topic", "orders", code=5)
         for value, at in times.items():
-            restore("-b", node.address, "--at", at, "--topic", "orders", "--as", value.decode())
+            said = restore("-b", node.address, "--at", at, "--topic", "orders", "--as", value.decode())
+            assert value == b"second" or "Topic orders is newer than that point" in said
             assert values(node, value.decode()) == [value]
 
 

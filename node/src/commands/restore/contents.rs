@@ -42,6 +42,8 @@ pub(super) struct Contents {
     pub(super) journal_bytes_max: u64,
     /// The time whose state it is, unless that is the latest.
     pub(super) at_ms: Option<i64>,
+    /// The ids of the topics whose settings are from after that time, because the restore point before it lacks them.
+    pub(super) newer_topics: Vec<[u8; 16]>,
 }
 
 /// One topic of a backup.
@@ -230,6 +232,7 @@ impl Contents {
             journal,
             journal_bytes_max: args.journal_buffer,
             at_ms: past.map(|past| past.at_ms),
+            newer_topics: past.map(|past| past.newer_topics.clone()).unwrap_or_default(),
         };
         let (partitions, contents, connect) = (Vec::from_iter(partitions), Mutex::new(contents), || source.connect());
         let absent = match (&footers, directory) {

@@ -18,10 +18,20 @@ const ROWS_MAX: usize = 50;
 
 /// The bucket cannot show what the old cluster accepted after its last upload, so the loss is stated as a time.
 pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>) -> Outcome {
+    let is_restored = |id: [u8; 16]| contents.user_logs().any(|log| log.remote().topic.id == id);
     if let Some(at_ms) = contents.at_ms {
         let (id, at, point) = (contents.cluster_id(), exact_time(at_ms), exact_time(backup.taken_ms));
         writeln!(io.out, "This is the backup of cluster {id} as it was at {at}.")?;
         writeln!(io.out, "Its topics, settings and plain group offsets are those of the restore point of {point}.")?;
+        let newer = backup.snapshot.topics.iter().filter(|it| contents.newer_topics.contains(&it.id));
+        for topic in newer.filter(|it| is_restored(it.remote_id)) {
+            writeln!(
+                io.out,
+                "Topic {} is newer than that point, so its settings are from after {at}. Check that they lack the mistake \
+                 that you are undoing, such as a short retention.ms.",
+                topic.name
+            )?;
+        }
         let deleted = contents.user_logs().flat_map(|log| {
             log.origin
                 .deleted()
@@ -41,7 +51,6 @@ pub(super) fn print_backup(backup: &Backup, contents: &Contents, io: &mut Io<'_>
         "It may lack later writes. That cluster last wrote to the bucket {lag} after that time, and was due to write again within {}.",
         duration(backup.head.writer.interval_ms.div_ceil(1000))
     )?;
-    let is_restored = |id: [u8; 16]| contents.user_logs().any(|log| log.remote().topic.id == id);
     for deleted in backup.snapshot.deleted_topics.iter().filter(|it| is_restored(it.topic.remote_id)) {
         let (name, at) = (&deleted.topic.name, time::text(deleted.deleted_at_ms));
         writeln!(io.out, "Topic {name} was deleted at {at}. It has its records up to the last upload before that.")?;

@@ -301,9 +301,9 @@ fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     for copy in before
         .copies
         .iter()
-        .filter(|copy| after.copy(&copy.topic, copy.partition).is_some_and(|now| now.tail.is_none()))
+        .filter(|copy| after.copy(&copy.topic, copy.partition).is_some_and(|now| !now.is_offline && !now.has_tail()))
     {
-        if let Some(tail) = copy.tail {
+        if let Some(tail) = copy.tail.filter(|_| copy.has_tail()) {
             writeln!(io.out, "{}-{}: the offsets {tail} to {} are cut", copy.topic, copy.partition, copy.end - 1)?;
         }
     }

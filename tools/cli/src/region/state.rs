@@ -80,10 +80,16 @@ impl Copy {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
+    /// Whether it has records that the other region lacks. A tail that is cut is still reported until the next fetch.
+    pub(super) fn has_tail(&self) -> bool {
+        self.tail.is_some_and(|tail| tail < self.end)
+    }
+
     /// What keeps it from copying.
     fn trouble(&self) -> Option<String> {
         Some(match (self.tail, self.peer_end) {
             _ if self.is_offline => "no leader answers".to_owned(),
+            (Some(_), _) if !self.has_tail() => "is cut, and waits for its bucket or for the other region".to_owned(),
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
             _ if self.is_cut_off() => "the other region does not answer".to_owned(),
             _ if self.is_extra => "is deleted there, or was never there".to_owned(),
@@ -296,7 +302,7 @@ impl State {
         {
             writeln!(io.out, "\nwhat the other region does not have stays until you delete its topic here")?;
         }
-        if self.copies.iter().any(|copy| copy.tail.is_some()) {
+        if self.copies.iter().any(Copy::has_tail) {
             writeln!(
                 io.out,
                 "\nconsumers can read the tails; `ringlog region add --cut-tail` deletes them, and copying goes on"

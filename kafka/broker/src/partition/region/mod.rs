@@ -109,6 +109,11 @@ impl RegionState {
         self.observer().is_some_and(|observer| (observer.may_truncate || observer.is_recopying) && !observer.is_frozen)
     }
 
+    /// Whether this is an observer that copies records again. An empty one may have begun that before a restart.
+    pub(super) fn may_be_recopying(&self, is_empty: bool) -> bool {
+        self.observer().is_some_and(|observer| observer.is_recopying || (is_empty && observer.may_truncate))
+    }
+
     /// Forgets how far compaction and DeleteRecords may go, because those offsets may no longer refer to the same records.
     pub(super) fn reset_removal_limit(&mut self) {
         self.removal_limit = Holdback::default();

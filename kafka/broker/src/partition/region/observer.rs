@@ -40,7 +40,7 @@ pub(crate) struct Observer {
     pub(super) matches_source: bool,
     /// A divergent tail may be truncated.
     pub(super) may_truncate: bool,
-    /// It drops records that the source has too, in order to upload them again. That needs no consent.
+    /// It copies records again that it may have uploaded, so it must first set their extents aside.
     pub(super) is_recopying: bool,
 }
 
@@ -65,7 +65,8 @@ impl Observer {
         self.source_epoch.filter(|epoch| !self.is_frozen && !is_stale(*epoch) && !is_stalled)
     }
 
-    pub(in crate::partition) fn handle_truncation(&mut self) {
+    pub(in crate::partition) fn handle_truncation(&mut self, is_locally_empty: bool) {
+        self.is_recopying |= is_locally_empty && self.may_truncate;
         self.is_divergence_confirmed = false;
         (self.source_start, self.released_start, self.start_holdback) = Default::default();
     }

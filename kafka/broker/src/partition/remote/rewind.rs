@@ -6,7 +6,7 @@
 //! session cuts the manifest there. The log is emptied only if there is no such extent.
 //!
 //! The records that it copies again have the same leader epochs, but a failover may have revoked their transactions, and an extent's
-//! list of aborted transactions cannot change. So the manifest is *aligned* with the truncated log before the observer fetches, and a
+//! list of aborted transactions cannot change. So the manifest is *aligned* with the restarted log before the observer fetches, and a
 //! revocation of uploaded records truncates the log to the first of them.
 
 use super::epochs::epoch_at;

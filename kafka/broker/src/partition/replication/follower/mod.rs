@@ -87,7 +87,7 @@ impl<S: Storage> Partitions<S> {
             return None;
         }
         // Otherwise an observer would copy records again before the bucket has set aside their old extents.
-        if partition.region.may_truncate_tail() && partition.has_unaligned_manifest() {
+        if partition.region.may_be_recopying(offsets.is_empty()) && partition.has_unaligned_manifest() {
             return None;
         }
 

@@ -204,7 +204,7 @@ impl<S: Storage> Partitions<S> {
 
         // An observer follows another region but leads in this one, so its own followers must learn of the truncation.
         if let Some(observer) = partition.region.observer_mut() {
-            observer.handle_truncation();
+            observer.handle_truncation(partition.offsets.is_locally_empty());
             self.wake_delayed_fetches(key);
         }
 

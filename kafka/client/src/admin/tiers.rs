@@ -73,8 +73,8 @@ pub fn describe_outage(report: &Report) -> Option<String> {
 pub fn describe_set_aside(report: &Report) -> Option<String> {
     (report.set_aside_bytes > 0).then(|| {
         format!(
-            "leads partitions with {} in the bucket that an unclean leader election has set aside; `ringlog topics \
-             describe` shows which",
+            "leads partitions with {} in the bucket that a failback or an unclean leader election has set aside; \
+             `ringlog topics describe` shows which",
             bytes(report.set_aside_bytes)
         )
     })

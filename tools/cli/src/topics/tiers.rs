@@ -52,7 +52,9 @@ impl Tiers {
     /// The line for a partition with extents outside its log.
     pub(super) fn set_aside(&self, topic: &str, partition: i32) -> Option<String> {
         let size = bytes(self.get(topic, partition).map(|tiers| tiers.set_aside_bytes).filter(|size| *size > 0)?);
-        Some(format!("partition {partition} has {size} in the bucket that an unclean leader election has set aside"))
+        Some(format!(
+            "partition {partition} has {size} in the bucket that a failback or an unclean leader election has set aside"
+        ))
     }
 
     /// Null if they are unknown.

@@ -298,11 +298,9 @@ fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     let outcome = watch(client, |state| state.copies.iter().all(is_cut));
     state::set(client, &[(ROLE, "follower")])?;
     let (after, is_cut) = outcome?;
-    for copy in before
-        .copies
-        .iter()
-        .filter(|copy| after.copy(&copy.topic, copy.partition).is_some_and(|now| !now.is_offline && !now.has_tail()))
-    {
+    for copy in before.copies.iter().filter(|copy| {
+        after.copy(&copy.topic, copy.partition).is_some_and(|now| now.peer_end.is_some() && !now.has_tail())
+    }) {
         if let Some(tail) = copy.tail.filter(|_| copy.has_tail()) {
             writeln!(io.out, "{}-{}: the offsets {tail} to {} are cut", copy.topic, copy.partition, copy.end - 1)?;
         }
@@ -311,7 +309,13 @@ fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     if is_cut {
         Ok(())
     } else {
-        Err(Failure::failed("not every divergent tail was truncated")
+        let has_tails = after.copies.iter().any(state::Copy::has_tail);
+        let reason = if has_tails {
+            "not every divergent tail was truncated"
+        } else {
+            "not every partition is replicating again"
+        };
+        Err(Failure::failed(reason)
             .hint("run it again when both regions are healthy and reach each other, and their buckets"))
     }
 }

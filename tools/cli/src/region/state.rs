@@ -80,7 +80,7 @@ impl Copy {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
-    /// Whether it has records that the other region lacks. A tail that is cut is still reported until the next fetch.
+    /// Whether it has records that the other region lacks. A tail that was cut or has expired is reported until a fetch succeeds.
     pub(super) fn has_tail(&self) -> bool {
         self.tail.is_some_and(|tail| tail < self.end)
     }
@@ -89,7 +89,10 @@ impl Copy {
     fn trouble(&self) -> Option<String> {
         Some(match (self.tail, self.peer_end) {
             _ if self.is_offline => "no leader answers".to_owned(),
-            (Some(_), _) if !self.has_tail() => "is cut, and waits for its bucket or for the other region".to_owned(),
+            (Some(_), _) if !self.has_tail() => {
+                "has an empty tail, and waits for `ringlog region add --cut-tail` or, after that, for its bucket"
+                    .to_owned()
+            }
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
             _ if self.is_cut_off() => "the other region does not answer".to_owned(),
             _ if self.is_extra => "is deleted there, or was never there".to_owned(),
@@ -336,7 +339,11 @@ impl State {
         writeln!(io.out)?;
         let mut table = Table::new(&["PARTITION", "LOST FROM", "KNOWN LOST"]);
         self.copies.iter().for_each(|copy| {
-            table.row(vec![copy.name(), or_dash(copy.tail.or(copy.known_end())), or_dash(copy.lag())])
+            table.row(vec![
+                copy.name(),
+                or_dash(copy.tail.map(|tail| tail.min(copy.end)).or(copy.known_end())),
+                or_dash(copy.lag()),
+            ])
         });
         table.print(io.out)?;
         Ok(writeln!(

@@ -4,10 +4,11 @@ use crate::actor::{Actor, Task};
 use crate::checks::{Checked, Violation, ensure, key_of};
 use crate::cluster::process::NEVER;
 use crate::faults::single_node;
-use crate::node::{Ended, Step};
+use crate::node::{Ended, Node, Step};
 use crate::plan::{Feature, Links, Plan, pick};
 use crate::scene::Scene;
 use crate::{regions, story};
+use broker::PartitionKey;
 use engine::time::Mono;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -22,7 +23,11 @@ const INSPECT_MS: u64 = 50;
 /// Turns of a node within a virtual second before it counts as spinning.
 pub(crate) const TURNS_MAX: u64 = 20_000;
 
-/// The same for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
+/// Further turns for each record that a replica has appended in that second. A follower that catches up costs itself and its
+/// leader a fetch and an acknowledgement for every few records, as fast as its disk allows.
+const TURNS_PER_RECORD: u64 = 20;
+
+/// [`TURNS_MAX`] for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
 const BUSY_TURNS_MAX: u64 = 1_000_000;
 
 /// What a run did.
@@ -119,14 +124,39 @@ pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
 pub(crate) struct Loop {
     tasks: Vec<Task>,
     inspect_at: Mono,
-    /// The end of the current second, and the turns of each node before it.
-    second: (Mono, Vec<u64>),
+    /// The end of the current second, and the progress of each node before it.
+    second: (Mono, Vec<Progress>),
+}
+
+/// What a node has done so far.
+#[derive(Clone, Default)]
+struct Progress {
+    turns: u64,
+    log_ends: BTreeMap<PartitionKey, i64>,
+}
+
+impl Progress {
+    fn of(node: &Node) -> Progress {
+        let keys = node.image().into_iter().flat_map(|image| image.partitions().map(key_of));
+        let log_ends = keys.filter_map(|key| Some((key, node.replica(key)?.offsets.end))).collect();
+        Progress { turns: node.turns, log_ends }
+    }
+
+    /// The records that the node has appended since, to the logs that it had then.
+    fn appended_since(&self, node: &Node) -> u64 {
+        let growth = |(key, end): (&PartitionKey, &i64)| u64::try_from(node.replica(*key)?.offsets.end - end).ok();
+        self.log_ends.iter().filter_map(growth).sum()
+    }
 }
 
 impl Loop {
     /// Takes the scripts that have been spawned.
     pub(crate) fn new(scene: &Scene) -> Loop {
-        Loop { tasks: scene.spawned.take(), inspect_at: Mono(0), second: (Mono(0), vec![0; scene.plan.nodes]) }
+        Loop {
+            tasks: scene.spawned.take(),
+            inspect_at: Mono(0),
+            second: (Mono(0), vec![Progress::default(); scene.plan.nodes]),
+        }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -162,10 +192,10 @@ impl Loop {
         let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
         let (now, mut ran, mut last_end) = (scene.world.now(), false, None);
         if now >= self.second.0 {
-            self.second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
+            self.second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(Progress::of).collect());
         }
 
-        for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&self.second.1) {
+        for node in scene.nodes.borrow_mut().iter_mut() {
             ACTING.set((now, node.host_id));
             node.is_troubled |= scene.plan.is_garbled;
             if node.is_ending() && scene.plan.far_nodes == 0 {
@@ -191,8 +221,16 @@ impl Loop {
             if scene.plan.far_nodes == 0 {
                 promised(scene, scene.truth.borrow_mut().observe(node))?;
             }
-            ensure!(node.turns - before < turns_max, "spinning: node {}", node.id);
         }
+
+        let nodes = scene.nodes.borrow();
+        let progress = || nodes.iter().zip(&self.second.1);
+        for (node, before) in progress() {
+            let Some(excess) = (node.turns - before.turns).checked_sub(turns_max) else { continue };
+            let appended: u64 = progress().map(|(node, before)| before.appended_since(node)).sum();
+            ensure!(excess < TURNS_PER_RECORD * appended, "spinning: node {}", node.id);
+        }
+        drop(nodes);
 
         ACTING.set((now, 0));
         if let Some(ended) = last_end.filter(|_| scene.plan.is_single()) {

@@ -52,7 +52,11 @@ fn run(split_ms: u64, local_bytes: &'static str, old_count: usize) -> Checked {
         .await?;
         me.sleep(5_000).await;
         set(&mut me, 0, &[(ROLE, "cutting")], |role| role == RegionRole::Cutting).await?;
-        me.sleep(30_000).await;
+        me.sleep(20_000).await;
+
+        // Only a read from the bucket shows what its extents list as aborted.
+        me.ask(FOLLOWER, 1, &requests::set_configs(2, STREAM, &[("local.retention.bytes", "1")])).await?;
+        me.sleep(15_000).await;
         check_same_records(&mut me, old_count).await
     });
     crate::run::play(&scene, &mut |_| ())

@@ -24,7 +24,7 @@ pub struct Head {
 pub struct Writer {
     /// Random, and stored in the cluster's metadata. It tells the cluster from a later one with the same cluster id.
     pub backup_id: u64,
-    /// The cluster's `region.generation`.
+    /// The cluster's `region.generation`. A head keeps that of its restore point.
     pub generation: i32,
     /// The controller's epoch.
     pub controller_epoch: i32,

@@ -254,7 +254,12 @@ fn next_head(old: Option<Head>, writer: Writer, operation: &Operation) -> Result
         (Some(old), _) if old.writer.backup_id != writer.backup_id => Err(Denial::OtherCluster),
         (Some(Head { claim: Some(claim), .. }), _) => Err(Denial::Claimed(claim)),
         (Some(old), _) if old.writer.controller_epoch > writer.controller_epoch => Err(Denial::Deposed),
-        (Some(old), _) => Ok(Head { writer, sequence: old.sequence + 1, ..old }),
+        (Some(old), _) => {
+            // A restore judges transactions by the generation of its restore point, which can be from before a promotion.
+            let keeps_point = old.point.is_some() && !matches!(operation, Operation::Write(Some(_)));
+            let generation = if keeps_point { old.writer.generation } else { writer.generation };
+            Ok(Head { writer: Writer { generation, ..writer }, sequence: old.sequence + 1, ..old })
+        }
     }
 }
 

@@ -80,6 +80,15 @@ fn an_idle_cluster_writes_only_the_head() {
 }
 
 #[test]
+fn a_head_has_the_generation_of_its_restore_point() {
+    let (rig, promoted) = (begun(), Writer { generation: 2, ..WRITER });
+    for (operation, generation) in [(Operation::Begin, 0), (Operation::Write(None), 0), (point(20, Some(2)), 2)] {
+        write(&rig, promoted, operation).unwrap();
+        assert_eq!(read(&rig, 7).unwrap().unwrap().head.writer.generation, generation);
+    }
+}
+
+#[test]
 fn a_wrong_password_is_told_from_damage() {
     let rig = begun();
     assert!(matches!(read(&rig, 8), Err(Failure::Refused(text)) if text.contains("remote.log.backup.password")));

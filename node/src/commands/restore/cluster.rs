@@ -48,7 +48,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
 
     // A claim ends the old cluster's backup, so all other checks come first.
     let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
-    begin(&mut target, &backup, &contents, args, Mode::Validate)?;
+    begin(&mut target, (&backup, &contents), backup.head.writer.generation, args, Mode::Validate)?;
     check_excluded(&mut target, &args.exclude)?;
     if !args.force {
         check_not_superseded(source, &bucket, &backup, new_id)?;
@@ -81,7 +81,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let cut = contents.find_cut(source, &backup, signs)?;
     let directories = inherited_directories(source, &contents, signs)?;
 
-    begin(&mut target, &backup, &contents, args, Mode::Apply)?;
+    begin(&mut target, (&backup, &contents), cut.generation, args, Mode::Apply)?;
     metadata::restore_settings(&mut target, &backup.snapshot, args, io)?;
     inherit_manifests(&mut target, source, &contents, &cut, new_id, signs)?;
     create_topics(&mut target, &backup, factor_max, signs)?;
@@ -172,12 +172,15 @@ fn check_not_superseded(source: &Source, bucket: &BlockingService, backup: &Back
     .hint("--force restores the older backup once more"))
 }
 
-fn begin(target: &mut Target, backup: &Backup, contents: &Contents, args: &RestoreArgs, mode: Mode) -> Outcome {
-    let step = RestoreStep::Begin {
-        source: contents.name(),
-        generation: backup.head.writer.generation,
-        fingerprint: contents.fingerprint(backup),
-    };
+/// Closes the target to clients, and raises its generation above `generation`.
+fn begin(
+    target: &mut Target,
+    (backup, contents): (&Backup, &Contents),
+    generation: i32,
+    args: &RestoreArgs,
+    mode: Mode,
+) -> Outcome {
+    let step = RestoreStep::Begin { source: contents.name(), generation, fingerprint: contents.fingerprint(backup) };
     let resource = step.encode_for(if args.drill { RestorePurpose::Drill } else { RestorePurpose::Takeover });
     metadata::send_encoded(target, vec![resource], mode, "the restore").map_err(|error| match error.code() {
         Some(ErrorCode::TopicAlreadyExists) => Failure::failed(format!("{}; nothing was changed", error.words()))

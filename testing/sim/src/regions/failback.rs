@@ -29,7 +29,16 @@ pub(crate) fn revoked_transaction_is_in_both_tiers() -> Checked {
 
 /// `old_count` records precede the transaction.
 fn run(split_ms: u64, local_bytes: &'static str, old_count: usize) -> Checked {
-    let features = [Feature::Tiered].into();
+    run_and(&[Feature::Tiered], (split_ms, local_bytes, old_count), async |_| Ok(()))
+}
+
+/// `finish` runs once the old primary follows the new one.
+fn run_and(
+    features: &[Feature],
+    (split_ms, local_bytes, old_count): (u64, &'static str, usize),
+    finish: impl AsyncFnOnce(&mut Actor) -> Checked + 'static,
+) -> Checked {
+    let features = features.iter().copied().collect();
     let plan = Plan { features, nodes: 2, voters: 1, far_nodes: 1, links: Links::Tcp, ..Plan::draw(1) };
     let scene = Rc::new(Scene::new(&plan));
     Actor::spawn(&scene, "the story", async move |mut me| {
@@ -57,7 +66,8 @@ fn run(split_ms: u64, local_bytes: &'static str, old_count: usize) -> Checked {
         // Only a read from the bucket shows what its extents list as aborted.
         me.ask(FOLLOWER, 1, &requests::set_configs(2, STREAM, &[("local.retention.bytes", "1")])).await?;
         me.sleep(15_000).await;
-        check_same_records(&mut me, old_count).await
+        check_same_records(&mut me, old_count).await?;
+        finish(&mut me).await
     });
     crate::run::play(&scene, &mut |_| ())
 }
@@ -127,6 +137,7 @@ async fn check_same_records(me: &mut Actor, old_count: usize) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::backup::await_restore;
 
     const REVOKED_IN_BUCKET: &str = "region: a failover revoked uploaded records";
 
@@ -149,5 +160,17 @@ mod tests {
     #[test]
     fn a_log_that_is_copied_again_in_full_does_not_adopt_its_old_manifest() {
         run(LONG_SPLIT_MS, "1", 0).unwrap();
+    }
+
+    #[test]
+    fn the_backup_of_a_demoted_primary_is_restored_with_what_it_has_tiered_since() {
+        run_and(&[Feature::Tiered, Feature::Backup], (0, "1", RECORDS), async |me| {
+            let image = crate::regions::image(&me.scene, 0).ok_or("no metadata")?;
+            let has_caveat =
+                |is_consistent| if is_consistent { Err("the restore has no caveat".into()) } else { Ok(()) };
+            let restore = await_restore(me, &image, |restore| Ok(has_caveat(restore.is_consistent()))).await?;
+            restore.carry_out(&me.scene, async |_| Ok(()))
+        })
+        .unwrap();
     }
 }

@@ -8,23 +8,31 @@ use super::choose::{Revocation, choose};
 use super::evidence::{Evidence, Kind, Log};
 use crate::PartitionKey;
 use crate::config::resource::ResourceType;
-use crate::metadata::region::{GENERATION, generation_of};
+use crate::metadata::region::{GENERATION, GENERATION_MAX, generation_of};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, record};
 use protocol::Uuid;
 use protocol::batch::{iter_batches, patch};
 use protocol::btree::CollectBTree;
 use protocol::region::revocation;
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tiering::backup::{Backup, GroupCheckpoint, GroupOffset};
+
+const FOLLOWED: &str = "the cluster has followed another region since its last restore point, so some partitions are \
+                        far ahead of the others and of the group offsets. That region's backup may be newer";
 
 /// Calling order: [`CutFinder::new`], [`CutFinder::read`] for all of [`CutFinder::unread`], then [`CutFinder::finish`].
 #[derive(Debug)]
 pub struct CutFinder<'a> {
     backup: &'a Backup,
-    /// The backup's topics, in the generation of the new cluster.
+    /// The backup's topics, in a generation above that of every batch.
     image: MetadataImage,
     evidence: Evidence,
+    /// The highest of the restore point and of the batches that were read.
+    generation: i32,
+    /// The logs that have changed since the restore point. Their last batches are read for their generation.
+    changed: BTreeSet<PartitionKey>,
 }
 
 /// What makes a restored cluster consistent.
@@ -36,6 +44,8 @@ pub struct BackupCut {
     pub first_revoked: BTreeMap<PartitionKey, i64>,
     /// The offsets of all groups. None exceeds the end of its partition.
     pub groups: Vec<GroupCheckpoint>,
+    /// The highest region generation in the backup. The new cluster must rise above it.
+    pub generation: i32,
     /// Where the cut falls short.
     pub caveats: Vec<String>,
 }
@@ -70,24 +80,42 @@ impl<'a> CutFinder<'a> {
             };
             evidence.logs.insert(*key, Log { kind, bounds, start, end, copied_end: end, next, ..Log::default() });
         }
-        Ok(CutFinder { backup, image, evidence })
+
+        let mut changed =
+            evidence.logs.iter().filter(|(_, log)| log.start < log.end).map(|(key, _)| *key).collect_set();
+        for partition in &backup.checkpoint.partitions {
+            let key = PartitionKey { topic: Uuid(partition.topic_id), index: partition.index };
+            if offsets.get(&key).is_some_and(|offsets| offsets.end == partition.high_watermark) {
+                changed.remove(&key);
+            }
+        }
+        Ok(CutFinder { backup, image, evidence, generation: backup.head.writer.generation, changed })
     }
 
     /// The offsets to read. Partitions can be read in any order, each from front to back.
     pub fn unread(&self) -> Vec<(PartitionKey, Range<i64>)> {
-        let unread = self.evidence.logs.iter().filter(|(_, log)| log.next < log.end);
-        unread.map(|(key, log)| (*key, log.next..log.end)).collect()
+        let ranges = self.evidence.logs.iter().map(|(key, log)| {
+            let start = if self.changed.contains(key) { log.next.min(log.end - 1) } else { log.next };
+            (*key, start..log.end)
+        });
+        ranges.filter(|(_, offsets)| !offsets.is_empty()).collect()
     }
 
     /// Takes in a partition's next batches.
     pub fn read(&mut self, key: PartitionKey, batches: &[u8]) -> Result<(), String> {
         for batch in iter_batches(batches) {
             let batch = batch.map_err(|error| error.to_string())?;
-            // An earlier restore or failover has settled these, and the transaction log knows nothing of them.
-            if generation_of(batch.leader_epoch()) < self.backup.head.writer.generation
-                && let Some(log) = self.evidence.logs.get_mut(&key).filter(|log| log.kind == Kind::Data)
-            {
-                log.next = log.next.max(batch.next_offset());
+            let generation = generation_of(batch.leader_epoch());
+            self.generation = self.generation.max(generation);
+            // The transaction log knows only the transactions of the restore point's generation.
+            if let Some(log) = self.evidence.logs.get_mut(&key).filter(|log| log.kind == Kind::Data) {
+                match generation.cmp(&self.backup.head.writer.generation) {
+                    // An earlier restore or failover has settled these.
+                    Ordering::Less => log.next = log.next.max(batch.next_offset()),
+                    Ordering::Equal => {}
+                    // The cluster has followed another region since. Markers count, and only open transactions are aborted.
+                    Ordering::Greater => log.bounds.settled_below = log.bounds.settled_below.max(batch.next_offset()),
+                }
             }
             let unreadable = |error| format!("the batch at offset {} is unreadable: {error}", batch.base_offset());
             self.evidence.read(&self.image, key, &batch).map_err(unreadable)?;
@@ -105,7 +133,11 @@ impl<'a> CutFinder<'a> {
         if marks::planted!("tiering: restore without revocations") {
             cut.revocations.clear();
         }
-        let mut result = BackupCut { groups: self.groups(cut.offsets), ..BackupCut::default() };
+        let mut result =
+            BackupCut { groups: self.groups(cut.offsets), generation: self.generation, ..BackupCut::default() };
+        if self.generation > self.backup.head.writer.generation {
+            result.caveats.push(FOLLOWED.to_owned());
+        }
         for Revocation { key, producer_id, epoch, first } in cut.revocations {
             let markers = result.revocations.entry(key).or_default();
             let offset = self.evidence.logs[&key].end + markers.len() as i64;
@@ -167,8 +199,8 @@ impl<'a> CutFinder<'a> {
 }
 
 fn image_of(backup: &Backup) -> Result<MetadataImage, crate::metadata::ApplyError> {
-    let (mut image, generation) = (MetadataImage::default(), backup.head.writer.generation.saturating_add(1));
-    image.apply(&record::config(ResourceType::Broker, "", GENERATION, Some(&generation.to_string())))?;
+    let mut image = MetadataImage::default();
+    image.apply(&record::config(ResourceType::Broker, "", GENERATION, Some(&GENERATION_MAX.to_string())))?;
     for topic in &backup.snapshot.topics {
         image.apply(&record::topic(&topic.name, Uuid(topic.id)))?;
         for config in &topic.configs {
@@ -199,8 +231,9 @@ mod tests {
 
     const KEY: PartitionKey = PartitionKey { topic: Uuid([1; 16]), index: 0 };
 
-    /// The cut of a log with one committed transaction at the offsets 0 and 1, in a backup without a transaction log.
-    fn cut(generation: i32, batch_generation: i32, high_watermark: i64) -> BackupCut {
+    /// The cut of a log with the first `end` batches of a committed transaction at the offsets 0 and 1, in a backup
+    /// without a transaction log.
+    fn cut(generation: i32, batch_generation: i32, high_watermark: i64, end: i64) -> BackupCut {
         let (topic_id, index) = (KEY.topic.0, KEY.index);
         let topic = Topic {
             name: "t".to_owned(),
@@ -228,8 +261,11 @@ mod tests {
         let mut marker = Marker { is_commit: true, coordinator_epoch: 0 }.to_batch(7, 0, 0);
         patch(&mut marker, 1, first_epoch(batch_generation));
 
-        let mut finder = CutFinder::new(&backup, &BTreeMap::from([(KEY, 0..2)])).unwrap();
-        finder.read(KEY, &[data.build(), marker].concat()).unwrap();
+        let mut finder = CutFinder::new(&backup, &BTreeMap::from([(KEY, 0..end)])).unwrap();
+        let batches = [data.build(), marker];
+        for (key, offsets) in finder.unread() {
+            finder.read(key, &batches[offsets.start as usize..offsets.end as usize].concat()).unwrap();
+        }
         finder.finish()
     }
 
@@ -238,9 +274,19 @@ mod tests {
         for (generation, batch_generation, high_watermark, expected) in
             [(0, 0, 0, Some(0)), (0, 0, 2, None), (1, 1, 0, Some(0)), (1, 0, 0, None)]
         {
-            let cut = cut(generation, batch_generation, high_watermark);
+            let cut = cut(generation, batch_generation, high_watermark, 2);
             assert_eq!(cut.first_revoked.get(&KEY).copied(), expected, "{generation} {batch_generation}");
             assert_eq!((cut.groups[0].offsets[0].offset, cut.caveats.len()), (2, 0));
+        }
+    }
+
+    #[test]
+    fn records_of_a_later_generation_raise_the_new_clusters_and_keep_their_commits() {
+        // The last log is shorter than the restore point promises, so nothing is above its baseline.
+        for (high_watermark, end, first_revoked) in [(0, 2, None), (0, 1, Some(0)), (5, 2, None)] {
+            let cut = cut(1, 3, high_watermark, end);
+            assert_eq!((cut.generation, cut.first_revoked.get(&KEY).copied()), (3, first_revoked));
+            assert_eq!(cut.caveats, [FOLLOWED]);
         }
     }
 }

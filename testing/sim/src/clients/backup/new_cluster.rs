@@ -17,6 +17,7 @@ use crate::scene::Scene;
 use broker::PartitionKey;
 use broker::internal::{EVER_TIERED, RESTORE_CLIENT_ID, RestoreStep};
 use broker::metadata::INTERNAL_TOPICS;
+use broker::metadata::region::generation_of;
 use broker::partition::ReplicaState;
 use protocol::ErrorCode;
 use protocol::batch::{Marker, NO_TIMESTAMP, iter_batches, patch};
@@ -70,7 +71,7 @@ impl Restore {
     }
 
     async fn write(&self, me: &mut Actor) -> Checked {
-        let (source, generation) = (self.directory.clone(), self.backup.head.writer.generation);
+        let (source, generation) = (self.directory.clone(), self.cut.generation);
         send(me, &[RestoreStep::Begin { source, generation, fingerprint: FINGERPRINT }]).await?;
         let mut inherited_ends = Vec::new();
         for (key, log) in self.user_logs() {
@@ -131,6 +132,13 @@ impl Restore {
     async fn read_back(&self, me: &mut Actor) -> Checked {
         for (key, log) in self.user_logs() {
             let wanted = records(&log.batches);
+            let last_epoch = iter_batches(&log.batches).flatten().map(|batch| batch.leader_epoch()).max();
+            ensure!(
+                last_epoch.is_none_or(|epoch| generation_of(epoch) < me.scene.image().generation()),
+                "{}-{} has the leader epoch {last_epoch:?}, which the new cluster can assign again",
+                log.topic,
+                key.index
+            );
             for id in me.scene.image().partition(key).ok_or("a partition is not restored")?.replicas.clone() {
                 let found = records(&fetch_all(me, id, key, log).await?);
                 let first = found.iter().zip(&wanted).position(|(found, wanted)| found != wanted);

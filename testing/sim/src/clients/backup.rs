@@ -137,7 +137,7 @@ pub(crate) async fn await_restore(
 }
 
 impl Restore {
-    /// Of the cluster that has `image`; `None` before its first restore point.
+    /// Of the cluster that has `image`; `None` before its first restore point, and while a failback has left it incomplete.
     pub(crate) fn latest(scene: &Scene, image: &MetadataImage) -> Checked<Option<Restore>> {
         let (service, directory) = (service_of(scene), History::of(image).directory);
         let Some(backup) = complete(service.read_backup(&directory, &scene.cipher))? else { return Ok(None) };
@@ -147,6 +147,10 @@ impl Restore {
         let mut logs = BTreeMap::new();
         for (key, partition) in partitions_of(&backup, &directory) {
             let log = complete(service.find_backup_log(&index, partition))?;
+            // A follower region is not backed up, so a tail that it truncates is missing until its next restore point.
+            if backup.head.writer.generation < image.generation() && !log.plan.missing.is_empty() {
+                return Ok(None);
+            }
             logs.insert(key, RestoredLog::read(scene, key, &service, log, None)?);
         }
         Restore::cut(directory, backup, logs).map(Some)

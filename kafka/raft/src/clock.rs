@@ -1,18 +1,18 @@
-//! Time and chance as the host gives them. Each deadline lives in the state that it belongs to.
+//! Time and randomness, both supplied by the host. Each deadline is stored in the state that it belongs to.
 
-/// Both clocks, as of this event.
+/// The monotonic and wall-clock time of an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Monotonic milliseconds: all deadlines.
+    /// Monotonic milliseconds, used for all deadlines.
     pub mono_ms: u64,
-    /// Milliseconds since the Unix epoch: timestamps of control records, and what DescribeQuorum shows.
+    /// Milliseconds since the Unix epoch, used for the timestamps of control records and DescribeQuorum.
     pub wall_ms: i64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Clock {
     pub(crate) now: Now,
-    /// The nearest deadline that was looked at and had not come. It is always ahead, so the host never spins.
+    /// The earliest unexpired deadline polled during this event. It is always in the future, so the host never spins.
     pub(crate) wake_ms: Option<u64>,
     random: u64,
 }
@@ -22,7 +22,7 @@ impl Clock {
         Clock { now, wake_ms: None, random: seed }
     }
 
-    /// Whether the deadline has come. If not, the host will wake the machine for it.
+    /// Returns whether the deadline has expired. If it has not, the host will wake the state machine for it.
     pub(crate) fn poll(&mut self, deadline_ms: u64) -> bool {
         let due = deadline_ms <= self.now.mono_ms;
         if !due {

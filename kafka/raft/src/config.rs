@@ -1,49 +1,50 @@
-//! What a replica is told at its start. Reading Kafka's properties is the host's job.
+//! A replica's startup configuration. The host derives it from Kafka's properties.
 
 use crate::recovery::StartError;
 use crate::voters::{Address, Endpoints, ReplicaKey, VoterSet};
 
-/// Who this replica is, and where it finds the others.
+/// A replica's identity, and how it finds its peers.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `cluster.id` of `meta.properties`.
     pub cluster_id: String,
-    /// `node.id`, and the `directory.id` of the folder with the metadata log.
+    /// `node.id`, and the `directory.id` of the metadata log directory.
     pub local: ReplicaKey,
-    /// The first of `controller.listener.names`: peers are called on their endpoint of this name.
+    /// The first of `controller.listener.names`. Requests go to each peer's endpoint for this listener.
     pub listener: String,
-    /// This node's advertised controller listeners. A node without any never stands for election.
+    /// This node's advertised controller listeners. Without any, only a sole static voter can become a candidate.
     pub endpoints: Endpoints,
-    /// `controller.quorum.voters`, with directory ids of zero. They count while neither log nor snapshot has voters.
+    /// `controller.quorum.voters`, with zero directory ids. They apply while neither log nor snapshot has a voter set.
     pub static_voters: VoterSet,
-    /// `controller.quorum.bootstrap.servers`. They and the known voters are asked for the leader in turn.
+    /// `controller.quorum.bootstrap.servers`. Leader discovery cycles through them and the known voters.
     pub bootstrap_servers: Vec<Address>,
-    /// `controller.quorum.auto.join.enable`: an observer adds itself to the voters, in place of an entry with its id.
+    /// `controller.quorum.auto.join.enable`: an observer adds itself to the voters, replacing an entry with its id.
     pub auto_join: bool,
-    /// With an empty log this node needs the votes of all. For voters that format themselves: those that lost their disks would found
-    /// the quorum anew.
+    /// With an empty log, this node needs the votes of all voters. It is meant for voters that format their own disks,
+    /// because a majority that had lost its disks would otherwise bootstrap a second quorum.
     pub founds_unanimously: bool,
-    /// Bytes of log or snapshot to ask for at a time. One batch of the log always comes, however large.
+    /// The maximum bytes per Fetch or FetchSnapshot. A Fetch always returns the first batch, however large.
     pub fetch_bytes_max: i32,
-    /// How long everything waits.
+    /// The timeouts and backoffs.
     pub timeouts: Timeouts,
-    /// Makes election timeouts differ; another one for each node and start.
+    /// Seeds the randomized election timeouts. It must differ between nodes and between starts.
     pub seed: u64,
 }
 
-/// The times of `controller.quorum.*`, with Kafka's defaults.
+/// The `controller.quorum.*` timeouts, with Kafka's defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     /// `election.timeout.ms`: an election lasts between one and two times this.
     pub election_ms: u64,
-    /// `election.backoff.max.ms`: the longest that a successor of a resigned leader lets others go first. A
-    /// shorter `election_ms` grows up to it while elections fail.
+    /// `election.backoff.max.ms`: the longest that a successor of a resigned leader delays its election. A shorter
+    /// `election_ms` grows up to this value while elections fail.
     pub election_backoff_ms_max: u64,
-    /// `fetch.timeout.ms`: a follower gives its leader up after this, a leader its majority after 1.5 times this.
+    /// `fetch.timeout.ms`: a follower gives up on its leader after this time. A leader resigns if no majority has
+    /// fetched for 1.5 times as long.
     pub fetch_ms: u64,
-    /// `request.timeout.ms`: a request without an answer has failed after this.
+    /// `request.timeout.ms`: a request fails if it has no response after this time.
     pub request_ms: u64,
-    /// `retry.backoff.ms`: the pause after a request that failed.
+    /// `retry.backoff.ms`: the delay before a failed request is retried.
     pub retry_backoff_ms: u64,
 }
 
@@ -68,9 +69,9 @@ impl Timeouts {
         self.fetch_ms.div_ceil(2)
     }
 
-    /// The timeout of a fetch in search of the leader. The search tries one node at a time, so a silent one delays it by this much.
-    /// A leader that takes longer than `fetch_ms` to respond could not be followed anyway.
-    pub(crate) fn search_ms(&self) -> u64 {
+    /// The timeout of a leader discovery fetch. Discovery tries one node at a time, so an unresponsive one delays it by
+    /// this much. A leader that takes longer than `fetch_ms` to respond could not be followed anyway.
+    pub(crate) fn discovery_timeout_ms(&self) -> u64 {
         self.fetch_ms.min(self.request_ms)
     }
 

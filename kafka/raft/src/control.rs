@@ -1,4 +1,4 @@
-//! The quorum's control records, read from batches and written into them. Other records are never opened.
+//! Decoding and encoding of the quorum's control records. Data records are never decoded.
 
 use protocol::batch::{BatchBuilder, BatchView, ControlRecord, Limits};
 use protocol::compress::Codec;
@@ -11,7 +11,7 @@ use protocol::{EncodeError, Reader, Writer};
 use crate::log::LogError;
 use crate::voters::{Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet, VotersError};
 
-/// What the control records of one batch say.
+/// The contents of one batch's control records.
 #[derive(Debug, Default)]
 pub(crate) struct Controls {
     pub(crate) kraft_version: Option<i16>,
@@ -52,15 +52,15 @@ impl Controls {
 }
 
 fn read_voter(voter: &records::Voter<'_>) -> Result<Voter, VotersError> {
-    let levels = &voter.k_raft_version_feature;
+    let supported = &voter.k_raft_version_feature;
     Ok(Voter {
         key: ReplicaKey { id: voter.voter_id, directory_id: voter.voter_directory_id },
         endpoints: Endpoints::new(voter.endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)))?,
-        kraft_versions: levels.min_supported_version..=levels.max_supported_version,
+        kraft_versions: supported.min_supported_version..=supported.max_supported_version,
     })
 }
 
-/// A control batch in the making. All records have version 0, as Kafka writes them.
+/// Builds a control batch. All records have version 0, as in Kafka.
 pub(crate) struct ControlBatch {
     builder: BatchBuilder,
     wall_ms: i64,

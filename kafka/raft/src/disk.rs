@@ -1,100 +1,103 @@
-//! The operations that the host does on files, and their queue.
+//! The disk operations that the host executes, and their queue.
 //!
-//! One operation is out at a time. So the host keeps no order, and a read never meets a cut.
+//! Only one operation is outstanding at a time. So the host need not order them, and a read never races a truncation.
 
 use std::collections::VecDeque;
 
 use crate::limits::DISK_QUEUE_MAX;
 use crate::log::OffsetAndEpoch;
 
-/// Work on the folder `__cluster_metadata-0`. All but `Append`, `WriteSnapshot` and `DeleteBefore` are durable when the
-/// host reports them done.
+/// An operation on the directory `__cluster_metadata-0`. All except `Append`, `WriteSnapshot` and `DeleteBefore` must
+/// be durable when the host reports their completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskOp {
-    /// Replace `quorum-state` by this text: write another file, flush it, rename it, flush the folder.
+    /// Replace `quorum-state` with this text: write a temporary file, flush it, rename it, and flush the directory.
     SaveState(String),
-    /// Add these whole batches to the log's end, as they are.
+    /// Append these complete batches to the log, unchanged.
     Append(Vec<u8>),
-    /// Make all of the log durable.
+    /// Make the whole log durable.
     Flush,
-    /// Cut the log back to this offset, at which a batch ends.
+    /// Truncate the log to this offset, which is a batch boundary.
     Truncate(i64),
-    /// Empty the log and let it start at this offset; older snapshots may go.
+    /// Empty the log and restart it at this offset. Older snapshots may be deleted.
     Reset(i64),
-    /// Segments and snapshots that end below this offset may go.
+    /// Segments and snapshots that end below this offset may be deleted.
     DeleteBefore(i64),
-    /// Read whole batches, flushed or not: the first one whatever its size, further ones while they fit.
+    /// Read complete batches, flushed or not: the first whatever its size, and further ones while they fit.
     Read {
-        /// Where a batch of the log begins.
+        /// The base offset of the first batch.
         offset: i64,
-        /// What must hold them.
+        /// The size limit.
         bytes_max: usize,
     },
     /// Read exactly these bytes of a snapshot.
     ReadSnapshot {
-        /// Which one.
+        /// The snapshot id.
         id: OffsetAndEpoch,
-        /// From where.
+        /// The byte position in the snapshot.
         position: u64,
-        /// How many.
+        /// The number of bytes.
         size_bytes: usize,
     },
-    /// Write into the one unfinished snapshot, which a start ignores.
+    /// Write to the partial snapshot. There is at most one, and startup ignores it.
     WriteSnapshot {
-        /// The file's size so far, or 0 to drop it and begin another.
+        /// The file's current size, or 0 to discard it and start a new one.
         position: u64,
-        /// The next piece.
+        /// The next chunk.
         bytes: Vec<u8>,
     },
-    /// Flush the unfinished snapshot, give it the name of this id, flush the folder.
+    /// Flush the partial snapshot, rename it after this id, and flush the directory.
     FinishSnapshot(OffsetAndEpoch),
 }
 
-/// Operations in order, each with what its completion means to the machine.
+/// A FIFO queue of operations, each with the action to take when it completes.
 #[derive(Debug)]
 pub(crate) struct DiskQueue<T> {
     waiting: VecDeque<(DiskOp, T)>,
-    out: Option<T>,
+    outstanding: Option<T>,
     done_count: u64,
-    /// What `done_count` will be once the last `SaveState` is done.
+    /// The value that `done_count` will have once the last `SaveState` has completed.
     saved_at_count: u64,
-    /// The same for the last operation that is no read.
+    /// The same for the last operation that is not a read.
     written_at_count: u64,
 }
 
 impl<T> DiskQueue<T> {
     pub(crate) fn new() -> Self {
-        DiskQueue { waiting: VecDeque::new(), out: None, done_count: 0, saved_at_count: 0, written_at_count: 0 }
+        DiskQueue { waiting: VecDeque::new(), outstanding: None, done_count: 0, saved_at_count: 0, written_at_count: 0 }
     }
 
-    pub(crate) fn push(&mut self, op: DiskOp, then: T) {
+    pub(crate) fn push(&mut self, op: DiskOp, completion: T) {
         if matches!((&op, self.waiting.back()), (DiskOp::SaveState(_), Some((DiskOp::SaveState(_), _)))) {
-            // The later state keeps every promise of the earlier one.
+            // The later state keeps every guarantee of the earlier one: it has a higher epoch, or only adds a vote or a
+            // leader.
             self.waiting.pop_back();
         }
-        let count = self.done_count + u64::from(self.out.is_some()) + self.waiting.len() as u64 + 1;
+        let count = self.done_count + u64::from(self.outstanding.is_some()) + self.waiting.len() as u64 + 1;
         match op {
             DiskOp::Read { .. } | DiskOp::ReadSnapshot { .. } => {}
             DiskOp::SaveState(_) => (self.saved_at_count, self.written_at_count) = (count, count),
             _ => self.written_at_count = count,
         }
-        self.waiting.push_back((op, then));
+        self.waiting.push_back((op, completion));
     }
 
-    /// The next operation, unless one is out.
+    /// Starts the next operation, unless one is outstanding.
     pub(crate) fn start(&mut self) -> Option<DiskOp> {
-        if self.out.is_some() {
+        if self.outstanding.is_some() {
             return None;
         }
-        let (op, then) = self.waiting.pop_front()?;
-        self.out = Some(then);
+        let (op, completion) = self.waiting.pop_front()?;
+        self.outstanding = Some(completion);
         Some(op)
     }
 
     pub(crate) fn finish(&mut self) -> T {
-        let Some(then) = self.out.take() else { panic!("the host reported a disk operation that was not out") };
+        let Some(completion) = self.outstanding.take() else {
+            panic!("the host reported a disk operation that was not out")
+        };
         self.done_count += 1;
-        then
+        completion
     }
 
     pub(crate) fn is_saving_state(&self) -> bool {

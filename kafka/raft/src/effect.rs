@@ -1,4 +1,4 @@
-//! Everything that the machine asks of its host or tells it. The operations on files are in `disk`.
+//! The state machine's outputs: actions for the host, and notifications. The disk operations are in `disk`.
 
 use protocol::ErrorCode;
 
@@ -8,11 +8,11 @@ use crate::log::{LogError, OffsetAndEpoch};
 use crate::message::{Reply, Request};
 use crate::voters::Address;
 
-/// The host's own name for a request that it received.
+/// The host's identifier for an inbound request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplyTo(pub u64);
 
-/// Who leads, as far as this replica knows.
+/// The leader and epoch, as far as this replica knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderAndEpoch {
     /// The leader's node id.
@@ -21,48 +21,48 @@ pub struct LeaderAndEpoch {
     pub epoch: i32,
 }
 
-/// One thing for the host to do or to know. Each may be acted on at once: what it depends on is durable.
+/// An action or notification for the host. It can be executed immediately, because what it depends on is durable.
 #[derive(Debug)]
 pub enum Effect {
-    /// Send a request in the newest version that both sides have. The machine keeps the timeout and tries again.
+    /// Send a request in the highest version that both sides support. The state machine handles timeouts and retries.
     Send {
         /// For [`handle_response`](crate::Quorum::handle_response).
         id: RequestId,
         /// The peer.
         to: Address,
-        /// What to ask.
+        /// The request.
         request: Request<'static>,
     },
-    /// Answer a request. Each gets exactly one answer.
+    /// Respond to a request. Each request gets exactly one response.
     Reply(ReplyTo, Reply),
-    /// Do this, then call [`handle_disk`](crate::Quorum::handle_disk).
+    /// Execute this operation, then call [`handle_disk`](crate::Quorum::handle_disk).
     Disk(DiskOp),
-    /// All records below this offset are committed and on this disk: apply them.
+    /// All records below this offset are committed and locally durable. Apply them.
     Committed(i64),
-    /// Replace all that was applied by this snapshot, which came from the leader.
+    /// Replace the applied state with this snapshot, which came from the leader.
     LoadSnapshot(OffsetAndEpoch),
-    /// The leader has changed. This node is named only once the host has applied all that earlier leaders wrote; from
-    /// then until the next such effect the host may append.
+    /// The leader or epoch has changed. This node is named only once the host has applied everything that earlier
+    /// leaders wrote. From then until the next such effect, the host may append.
     Leader(LeaderAndEpoch),
-    /// Something that an operator should read. The machine has refused it and goes on.
+    /// A fault to report to the operator. The state machine has rejected the offending message and continues.
     Alarm(Alarm),
     /// After [`shut_down`](crate::Quorum::shut_down): the quorum no longer needs this node.
     Stopped,
 }
 
-/// What no healthy quorum shows.
+/// A fault that does not occur in a healthy quorum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Alarm {
-    /// A peer refuses this node for a reason that will not pass by itself.
+    /// A peer rejects this node's requests with an error that is not transient.
     #[error("{} refuses this node's requests: {}{}", .0, .1, if *.1 == ErrorCode::ClusterAuthorizationFailed { "; add the principal that its log names to super.users" } else { "" })]
     Refused(Address, ErrorCode),
-    /// An answer does not belong to its request.
+    /// A response does not match its request.
     #[error("{0} sent a response that does not match the request")]
     Malformed(Address),
-    /// The leader has this node's id. No answer names it, so this node cannot follow it.
+    /// The leader has the same node id as this node. Its responses therefore name no leader, and it cannot be followed.
     #[error("the leader at {0} has this node's id")]
     Twin(Address),
-    /// Two nodes are said to lead one epoch.
+    /// Two different nodes are reported as the leader of one epoch.
     #[error("node {got} is reported as leader of epoch {epoch}, whose leader is node {expected}")]
     TwoLeaders {
         /// The epoch.
@@ -72,7 +72,7 @@ pub enum Alarm {
         /// The leader that was known.
         expected: i32,
     },
-    /// The leader's log lacks records that a replica knows as committed.
+    /// The leader's log lacks records that a replica knows to be committed.
     #[error("node {replica_id} has committed records up to offset {high_watermark} that the leader does not have")]
     CommittedDiverges {
         /// The replica: this node, or one that fetches from it.

@@ -1,4 +1,4 @@
-//! Forcing a voter set onto a stopped replica, after a majority of the voters has been lost for good.
+//! Forces a voter set onto a stopped replica, after a majority of the voters has been lost permanently.
 
 use crate::control::{ControlBatch, Controls};
 use crate::quorum_state::QuorumState;
@@ -6,15 +6,17 @@ use crate::voters::VoterSet;
 use crate::{DiskOp, OffsetAndEpoch};
 use protocol::batch::BatchView;
 
-/// Other survivors may know later epochs than this replica. They must follow it, not unseat it.
+/// The epoch increment of a forced recovery. Other survivors may know later epochs than this replica, and they must
+/// follow it rather than depose it.
 pub(crate) const EPOCH_GAP: i32 = 1_000;
 /// `kraft.version` and the voters.
 const FORCED_RECORDS: i64 = 2;
 
-/// The operations, in order, that make `voters` the quorum of a replica whose log ends at `log_end`, and its new end.
+/// Returns the operations, in order, that make `voters` the voter set of a replica whose log ends at `log_end`, and the
+/// new log end.
 ///
-/// This bypasses consensus: records that only the other voters had are lost. After any prefix of the operations the replica has either
-/// its old voters or the new ones.
+/// This bypasses consensus: records that only the other voters had are lost. After any prefix of the operations, the
+/// replica has either its old voter set or the new one.
 pub fn force_voters(
     state: &QuorumState,
     log_end: OffsetAndEpoch,
@@ -28,14 +30,15 @@ pub fn force_voters(
     ([DiskOp::SaveState(state.text(1, voters)), DiskOp::Append(batch), DiskOp::Flush], end)
 }
 
-/// Whether `first`, the first batch of its epoch, is that of [`force_voters`]. A leader's has a third record, for its election.
+/// Whether `first`, the first batch of its epoch, was written by [`force_voters`]. If an elected leader's first batch
+/// has the same two records, it also has a third, LeaderChange.
 pub fn is_forced(first: &BatchView<'_>) -> bool {
     i64::from(first.record_count()) == FORCED_RECORDS
         && Controls::read(first).is_ok_and(|it| it.kraft_version.is_some() && it.voters.is_some())
 }
 
-/// Whether only calls of [`force_voters`] have changed `state` since one of them began `epoch`. A repeated call saves a higher epoch
-/// before it appends anything.
+/// Whether only calls of [`force_voters`] have changed `state` since one of them began `epoch`. A repeated call saves a
+/// higher epoch before it appends anything.
 pub fn is_forced_state(state: &QuorumState, epoch: i32) -> bool {
     let is_repeated = state.leader_id.is_none()
         && state.voted.is_none()
@@ -48,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interrupted_repetition_is_told_from_an_election() {
+    fn an_interrupted_retry_is_distinguished_from_an_election() {
         for (epoch, leader_id, expected) in
             [(1006, None, true), (2006, None, true), (3006, None, true), (1007, None, false), (2006, Some(1), false)]
         {

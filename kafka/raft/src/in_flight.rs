@@ -1,42 +1,42 @@
-//! The requests that are out, and the pauses between them. Connections are the host's.
+//! In-flight requests, their timeouts and retry backoffs. The host manages the connections.
 
 use std::collections::BTreeMap;
 
 use crate::clock::Clock;
 use crate::voters::Address;
 
-/// The machine's name for a request that it sent. Each machine counts from 1, so none may get another's answers.
+/// Identifies an outbound request. Each state machine counts from 1, so it must never get another one's responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// Why a request has no answer.
+/// Why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// There was no connection, it broke, or the answer could not be decoded.
+    /// The connection could not be established or broke, or the response could not be decoded.
     Unreachable,
-    /// Nothing listens at the address: the process has ended.
+    /// The connection was refused, which means that the peer's process has exited.
     Refused,
-    /// The request cannot be encoded in any version that the peer has.
+    /// The request cannot be encoded in any version that the peer supports.
     UnsupportedVersion,
 }
 
-/// What a request is for; one of each is out at a time. Numbers are node ids.
+/// What a request is for. At most one request per purpose is in flight. The numbers are node ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
-    /// Log or snapshot.
+    /// Fetch or FetchSnapshot.
     Fetch,
     Vote(i32),
     BeginEpoch(i32),
     EndEpoch(i32),
-    /// Whether a voter can be reached at its new address.
+    /// ApiVersions, to check that a voter is reachable at its new address.
     Probe,
-    /// To change this node's entry in the voters.
+    /// A change to this node's own entry in the voter set.
     OwnEntry,
 }
 
 #[derive(Debug)]
 struct Slot {
-    /// `None` in a pause.
+    /// `None` during a backoff.
     request: Option<(RequestId, Address)>,
     deadline_ms: u64,
 }
@@ -52,7 +52,7 @@ impl InFlight {
         !self.slots.contains_key(&purpose)
     }
 
-    /// An earlier request of this purpose is forgotten.
+    /// Registers a request. It replaces an earlier one with the same purpose.
     pub(crate) fn start(&mut self, purpose: Purpose, to: Address, deadline_ms: u64) -> RequestId {
         self.sent_count += 1;
         let id = RequestId(self.sent_count);
@@ -60,28 +60,28 @@ impl InFlight {
         id
     }
 
-    /// `None` for a request that has timed out or was forgotten.
+    /// Returns `None` for a request that has timed out or was discarded.
     pub(crate) fn finish(&mut self, id: RequestId) -> Option<(Purpose, Address)> {
         let (&purpose, _) =
-            self.slots.iter().find(|(_, slot)| slot.request.as_ref().is_some_and(|(out, _)| *out == id))?;
+            self.slots.iter().find(|(_, slot)| slot.request.as_ref().is_some_and(|(sent, _)| *sent == id))?;
         Some((purpose, self.slots.remove(&purpose)?.request?.1))
     }
 
-    pub(crate) fn pause(&mut self, purpose: Purpose, deadline_ms: u64) {
+    pub(crate) fn back_off(&mut self, purpose: Purpose, deadline_ms: u64) {
         self.slots.insert(purpose, Slot { request: None, deadline_ms });
     }
 
-    /// Ends the pauses that are over, and gives the requests that have timed out.
+    /// Ends the expired backoffs, and returns the purposes of the requests that have timed out.
     pub(crate) fn expire(&mut self, clock: &mut Clock) -> Vec<Purpose> {
-        let over = self.slots.extract_if(.., |_, slot| clock.poll(slot.deadline_ms));
-        over.filter_map(|(purpose, slot)| slot.request.map(|_| purpose)).collect()
+        let expired = self.slots.extract_if(.., |_, slot| clock.poll(slot.deadline_ms));
+        expired.filter_map(|(purpose, slot)| slot.request.map(|_| purpose)).collect()
     }
 
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
         self.slots.values().map(|slot| slot.deadline_ms).min()
     }
 
-    pub(crate) fn forget_all(&mut self) {
+    pub(crate) fn discard_all(&mut self) {
         self.slots.clear();
     }
 }

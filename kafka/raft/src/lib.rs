@@ -1,9 +1,9 @@
-//! KRaft, the consensus under Kafka's metadata log, as a machine: events in, effects out.
+//! KRaft, the consensus protocol of Kafka's metadata log, as a state machine: events in, effects out.
 //!
-//! It is Raft by pulling (KIP-595): followers fetch, and the offset that they ask for acknowledges all below it. Snapshots
-//! are KIP-630, changes of voters KIP-853, pre-votes KIP-996. Start reading at [`Quorum`] and [`Effect`].
+//! KRaft is pull-based Raft (KIP-595): followers fetch, and the fetch offset acknowledges everything below it.
+//! Snapshots follow KIP-630, voter changes KIP-853, and pre-votes KIP-996. Start reading at [`Quorum`] and [`Effect`].
 //!
-//! Deliberately elsewhere, in the host: sockets, files, clocks, and the meaning of all records but control records.
+//! The host owns the sockets, files and clocks, and interprets all records other than control records.
 
 mod clock;
 mod config;

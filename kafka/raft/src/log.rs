@@ -1,6 +1,6 @@
-//! What the machine knows of the log: where batches end, their epochs, the voters at each offset, the snapshots.
+//! The in-memory index of the log: batch boundaries and epochs, the voter set at each offset, and the snapshots.
 //!
-//! This is the log as it will be once the disk has done what is queued. The bytes are the host's.
+//! It describes the log as it will be once the queued disk operations have completed. The host stores the bytes.
 
 use protocol::DecodeError;
 use protocol::batch::{BatchError, BatchView, ControlError};
@@ -10,19 +10,19 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::snapshot::Snapshot;
 use crate::voters::{VoterSet, VotersError};
 
-/// Where a log, a batch or a snapshot ends; a snapshot's id. Of two logs the greater one is more up to date.
+/// The end of a log, batch or snapshot, and also a snapshot's id. Of two logs, the greater is more up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetAndEpoch {
     /// The epoch of the last record; 0 if there is none.
     pub epoch: i32,
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub offset: i64,
 }
 
 /// Why bytes cannot be part of the log or of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
-    /// They are no batch, or its checksum is wrong.
+    /// The bytes are not a batch, or its checksum is wrong.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A batch is too large.
@@ -38,10 +38,10 @@ pub enum LogError {
         /// Where the log ends.
         end: OffsetAndEpoch,
     },
-    /// A batch is newer than the leader that sent it.
+    /// A batch has a later epoch than the leader that sent it.
     #[error("a batch of epoch {0}, which is later than the requested epoch")]
     LaterEpoch(i32),
-    /// Kafka never compresses control records, and opening them would cost more than their bytes.
+    /// Kafka never compresses control records, and decompressing them could take far more memory than their size.
     #[error("a compressed control batch")]
     CompressedControl,
     /// A control record's key cannot be read.
@@ -53,20 +53,20 @@ pub enum LogError {
     /// A Voters record is invalid.
     #[error(transparent)]
     Voters(#[from] VotersError),
-    /// The quorum has a level that this program does not.
+    /// The quorum has a `kraft.version` that this build does not support.
     #[error("kraft.version {0}, expected 0 or 1")]
     KraftVersion(i16),
-    /// A snapshot is not whole.
+    /// A snapshot is incomplete or malformed.
     #[error("a snapshot {0}")]
     Snapshot(&'static str),
 }
 
-/// The level and voters that count from a batch's end on, committed or not.
+/// The `kraft.version` and voter set that are in effect from the end of a batch, committed or not.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Membership {
     pub(crate) since_offset: i64,
     pub(crate) kraft_version: i16,
-    /// `None`: the static voters count.
+    /// `None` if the static voters apply.
     pub(crate) voters: Option<VoterSet>,
 }
 
@@ -80,29 +80,30 @@ impl Membership {
     }
 }
 
-/// How a follower's log stands to this one.
+/// How a follower's log relates to this one.
 #[derive(Debug)]
 pub(crate) enum Comparison {
+    /// The follower's log is a prefix of this one.
     Prefix,
-    /// The last epoch that both may share ends here.
+    /// The logs have diverged. The last epoch that they may share ends here in this log.
     Diverging(OffsetAndEpoch),
-    /// What it needs, or what would show where the two part, is only in this snapshot.
+    /// The records that the follower needs, or the point of divergence, are only in this snapshot.
     Snapshot(OffsetAndEpoch),
 }
 
 #[derive(Debug)]
 pub(crate) struct Log {
-    /// The log's start, then the end of each batch. Never empty; offsets rise and epochs never fall.
+    /// The log start, then the end of each batch. It is never empty. Offsets increase, and epochs never decrease.
     ends: Vec<OffsetAndEpoch>,
-    /// Oldest first. Never empty: the first is in force at the log's start.
+    /// Oldest first. It is never empty: the first is in effect at the log start.
     memberships: Vec<Membership>,
-    /// Ids and bytes, oldest first; there is one at the log's start unless that is 0. The bootstrap snapshot is not listed.
+    /// Ids and sizes, oldest first. There is one at the log start unless that is 0. The bootstrap snapshot is omitted.
     snapshots: Vec<(OffsetAndEpoch, u64)>,
     pub(crate) static_voters: VoterSet,
 }
 
 impl Log {
-    /// The empty log behind a snapshot.
+    /// An empty log that starts at the end of `snapshot`.
     pub(crate) fn new(snapshot: Snapshot, static_voters: VoterSet) -> Self {
         let snapshots = if snapshot.id.offset > 0 { vec![(snapshot.id, snapshot.size_bytes)] } else { Vec::new() };
         Log { ends: vec![snapshot.id], memberships: vec![snapshot.membership], snapshots, static_voters }
@@ -116,21 +117,23 @@ impl Log {
         self.ends[self.ends.len() - 1]
     }
 
-    /// The last end of a batch at or below `offset`; `None` below the log's start.
+    /// The last batch boundary at or below `offset`, or `None` below the log start.
     pub(crate) fn floor(&self, offset: i64) -> Option<OffsetAndEpoch> {
         self.ends[..self.ends.partition_point(|end| end.offset <= offset)].last().copied()
     }
 
-    /// The end of the largest epoch up to `epoch`; `None` if that is below the log's start.
+    /// The end of the largest epoch up to `epoch`, or `None` if that is below the log start.
     pub(crate) fn end_of_epoch(&self, epoch: i32) -> Option<OffsetAndEpoch> {
         self.ends[..self.ends.partition_point(|end| end.epoch <= epoch)].last().copied()
     }
 
+    /// Compares a follower's log, which ends at `theirs`, with this one.
     pub(crate) fn compare(&self, theirs: OffsetAndEpoch) -> Comparison {
         let start = self.start();
         let before_start = theirs != start && (theirs.offset <= start.offset || theirs.epoch < start.epoch);
         match self.snapshots.last() {
             Some((newest, _)) if theirs.offset == 0 || before_start => Comparison::Snapshot(*newest),
+            // Raft's log matching: two logs that have the same epoch at an offset are identical up to that offset.
             _ if self.floor(theirs.offset) == Some(theirs) => Comparison::Prefix,
             _ => Comparison::Diverging(self.end_of_epoch(theirs.epoch).unwrap_or(start)),
         }
@@ -140,7 +143,7 @@ impl Log {
         &self.memberships[self.memberships.len() - 1]
     }
 
-    /// All that were in force up to `offset`, oldest first.
+    /// The memberships that took effect at or below `offset`, oldest first.
     pub(crate) fn memberships_until(&self, offset: i64) -> &[Membership] {
         &self.memberships[..self.memberships.partition_point(|membership| membership.since_offset <= offset)]
     }
@@ -157,7 +160,7 @@ impl Log {
         self.snapshots.iter().find(|(known, _)| *known == id).map(|(_, size_bytes)| *size_bytes)
     }
 
-    /// Checks a batch and takes it in; after an error nothing has changed.
+    /// Validates a batch and adds it to the index. An error leaves the log unchanged.
     pub(crate) fn append(&mut self, batch: &BatchView<'_>) -> Result<(), LogError> {
         let (base_offset, epoch, end) = (batch.base_offset(), batch.leader_epoch(), self.end());
         if batch.size_bytes() > BATCH_BYTES_MAX {
@@ -178,7 +181,7 @@ impl Log {
         self.memberships.truncate(self.memberships_until(end_offset).len());
     }
 
-    /// Lists a snapshot of this log, if it is the newest.
+    /// Registers a snapshot of this log if it is the newest, or updates the size of a registered one.
     pub(crate) fn add_snapshot(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
         if id.offset > self.snapshots.last().map_or(0, |(newest, _)| newest.offset) {
             assert_eq!(self.floor(id.offset), Some(id), "a snapshot ends where a batch ends");
@@ -188,7 +191,7 @@ impl Log {
         }
     }
 
-    /// Lets the log start at a listed snapshot.
+    /// Advances the log start to a registered snapshot.
     pub(crate) fn delete_before(&mut self, id: OffsetAndEpoch) {
         self.ends.retain(|end| end.offset >= id.offset);
         self.memberships.drain(..self.memberships_until(id.offset).len() - 1);

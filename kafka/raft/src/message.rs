@@ -1,6 +1,7 @@
-//! Kafka's requests and answers that the quorum takes and gives, and what differs between their versions.
+//! The Kafka requests and responses of the quorum, and the differences between their versions.
 //!
-//! The machine speaks the newest versions only; `decode` and `encode` translate. Headers and frames are the host's.
+//! The state machine uses only the latest versions, and `decode` and `encode` translate. The host handles headers and
+//! framing.
 
 use protocol::messages::end_quorum_epoch::ReplicaInfo;
 use protocol::messages::*;
@@ -14,7 +15,7 @@ pub const TOPIC: &str = "__cluster_metadata";
 pub const TOPIC_ID: Uuid = Uuid(1u128.to_be_bytes());
 pub(crate) const KRAFT_VERSION_FEATURE: &str = "kraft.version";
 
-/// One row an API: key, oldest version, request, response.
+/// One row per API: key, oldest version, request, response.
 macro_rules! messages {
     ($($key:ident $min:literal $request:ident $response:ident;)*) => {
         /// The APIs of the quorum, and their versions.
@@ -27,7 +28,7 @@ macro_rules! messages {
             $(#[doc = concat!(stringify!($key), ".")] $key($request<'a>),)*
         }
 
-        /// The answer to a [`Request`].
+        /// The response to a [`Request`].
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Response<'a> {
             $(#[doc = concat!(stringify!($key), ".")] $key($response<'a>),)*
@@ -41,7 +42,7 @@ macro_rules! messages {
                 }
             }
 
-            /// The answer that has an error for the whole request, and nothing else.
+            /// A response that has only a top-level error.
             pub fn refusal(&self, error: ErrorCode) -> Response<'static> {
                 match self {
                     $(Self::$key(_) => Response::$key($response { error_code: error.code(), ..Default::default() }),)*
@@ -66,7 +67,7 @@ macro_rules! messages {
         }
 
         impl<'a> Response<'a> {
-            /// Reads the body of an answer.
+            /// Decodes the body of a response.
             pub fn decode(r: &mut Reader<'a>, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
                 match key {
                     $(ApiKey::$key => $response::decode(r, version).map(Self::$key),)*
@@ -74,7 +75,7 @@ macro_rules! messages {
                 }
             }
 
-            /// The error of the whole request. The partition may have one of its own.
+            /// The top-level error. The partition may have one of its own.
             pub fn error(&self) -> ErrorCode {
                 match self {
                     $(Self::$key(response) => error_of(response.error_code),)*
@@ -122,7 +123,8 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Writes the body. A pre-vote fails below version 2: that is [`Failure::UnsupportedVersion`](crate::Failure).
+    /// Encodes the body. A pre-vote fails below version 2, which the host reports as
+    /// [`Failure::UnsupportedVersion`](crate::Failure).
     pub fn encode(mut self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if let (Self::Fetch(fetch), ..15) = (&mut self, version) {
             std::mem::swap(&mut fetch.replica_id, &mut fetch.replica_state.replica_id);
@@ -146,7 +148,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// An answer that owns its records, which a [`Response`] can only borrow.
+/// A response that owns its records, which a [`Response`] can only borrow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     pub(crate) response: Response<'static>,
@@ -160,7 +162,7 @@ impl From<Response<'static>> for Reply {
 }
 
 impl Reply {
-    /// The answer in its newest version.
+    /// The response in its latest version.
     pub fn response(&self) -> Response<'_> {
         let (mut response, records) = (self.response.clone(), Records::Bytes(&self.records));
         match &mut response {
@@ -179,7 +181,7 @@ impl Reply {
         response
     }
 
-    /// Writes the body in the version of the request, without what that version has no room for.
+    /// Encodes the body in the version of the request, omitting the fields that this version lacks.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let mut response = self.response();
         match &mut response {
@@ -207,10 +209,11 @@ pub(crate) fn error_of(code: i16) -> ErrorCode {
     ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// The metadata log's partition, if a message's topics are exactly that. Each message has its own types and field names.
-macro_rules! the_partition {
+/// The metadata partition, if a message has that partition and no other. It is a macro because each message has its own
+/// types and field names.
+macro_rules! metadata_partition {
     ($topics:expr) => {
-        the_partition!($topics, topic_name, partition_index)
+        metadata_partition!($topics, topic_name, partition_index)
     };
     ($topics:expr, $name:ident $(or $id:ident)?, $index:ident) => {
         match &$topics[..] {
@@ -222,4 +225,4 @@ macro_rules! the_partition {
         }
     };
 }
-pub(crate) use the_partition;
+pub(crate) use metadata_partition;

@@ -1,4 +1,4 @@
-//! The file `quorum-state`: one line of JSON, in the version that `kraft.version` has. Writing it is the host's job.
+//! The `quorum-state` file: one line of JSON, whose format follows `kraft.version`. The host writes it.
 
 use std::str::FromStr;
 
@@ -7,43 +7,43 @@ use serde_json::Value;
 
 use crate::voters::{ReplicaKey, VoterSet};
 
-/// What a replica must remember of elections. The default is that of a replica without the file.
+/// The election state that a replica must persist. The default is the state of a replica without the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
-    /// The highest epoch that it has heard of.
+    /// The highest epoch that the replica has seen.
     pub epoch: i32,
     /// The leader of that epoch. Once known, it never changes within the epoch.
     pub leader_id: Option<i32>,
-    /// Whom it voted for in that epoch.
+    /// The candidate that the replica voted for in that epoch.
     pub voted: Option<ReplicaKey>,
 }
 
-/// Why a text is no `quorum-state`.
+/// Why a `quorum-state` file cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumStateError {
-    /// It is no JSON.
+    /// It is not valid JSON.
     #[error("quorum-state is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A field is missing or out of range.
     #[error("quorum-state has no valid {0}")]
     Field(&'static str),
-    /// A newer program wrote it.
+    /// A newer release wrote it.
     #[error("quorum-state has data_version {0}, expected 0 or 1")]
     Version(i32),
 }
 
 impl QuorumState {
-    /// The file as Kafka writes it. Version 0 lists the voters, and has no room for the directory that was voted for.
+    /// The file's contents, as Kafka writes them. Version 0 lists the voters, and lacks the voted directory id.
     pub fn text(&self, kraft_version: i16, voters: &VoterSet) -> String {
         let ReplicaKey { id, directory_id } = self.voted.unwrap_or(ReplicaKey { id: -1, directory_id: Uuid::ZERO });
-        let both =
+        let common =
             format!(r#""leaderId":{},"leaderEpoch":{},"votedId":{id}"#, self.leader_id.unwrap_or(-1), self.epoch);
         if kraft_version > 0 {
-            return format!(r#"{{{both},"votedDirectoryId":"{directory_id}","data_version":1}}"#);
+            return format!(r#"{{{common},"votedDirectoryId":"{directory_id}","data_version":1}}"#);
         }
         let voters: Vec<String> = voters.iter().map(|voter| format!(r#"{{"voterId":{}}}"#, voter.key.id)).collect();
         format!(
-            r#"{{"clusterId":"",{both},"appliedOffset":0,"currentVoters":[{}],"data_version":0}}"#,
+            r#"{{"clusterId":"",{common},"appliedOffset":0,"currentVoters":[{}],"data_version":0}}"#,
             voters.join(",")
         )
     }

@@ -1,4 +1,4 @@
-//! What a start finds on disk. Cutting a torn tail off the log comes before, and is the host's job.
+//! Rebuilds the log index from disk at startup. The host must truncate a torn tail first.
 
 use protocol::batch::iter_batches;
 
@@ -16,7 +16,7 @@ pub enum StartError {
         /// What is missing.
         expected: &'static str,
     },
-    /// Records between the snapshot and the log are gone.
+    /// Records between the snapshot and the log start are missing.
     #[error("the metadata log starts at offset {log_start_offset}, but snapshots reach only to {snapshot_end_offset}")]
     MissingSnapshot {
         /// Where the log starts.
@@ -24,25 +24,25 @@ pub enum StartError {
         /// Where the newest snapshot ends; 0 without one.
         snapshot_end_offset: i64,
     },
-    /// The log is damaged.
+    /// The log is corrupt.
     #[error("the metadata log: {0}")]
     Log(#[from] LogError),
 }
 
-/// The files of a replica on their way to [`Quorum::new`](crate::Quorum::new).
+/// Collects a replica's state on disk for [`Quorum::new`](crate::Quorum::new).
 #[derive(Debug)]
 pub struct Recovery {
     pub(crate) state: QuorumState,
     pub(crate) log: Log,
-    /// Whether the log passes through the snapshot's end. If it never does, the node stopped between storing a
-    /// leader's snapshot and emptying its own log, and the log is void.
+    /// Whether the log passes through the snapshot's end. If it never does, the node stopped between storing a leader's
+    /// snapshot and resetting its own log, and the log is obsolete.
     pub(crate) meets_snapshot: bool,
     pub(crate) lost_end: Option<OffsetAndEpoch>,
     pub(crate) is_held: bool,
 }
 
 impl Recovery {
-    /// From `quorum-state`, the newest snapshot, and the offset at which the log's first segment starts.
+    /// Starts from `quorum-state`, the newest snapshot, and the base offset of the log's first segment.
     pub fn new(state: QuorumState, snapshot: Snapshot, log_start_offset: i64) -> Result<Self, StartError> {
         let snapshot_end_offset = snapshot.id.offset;
         if log_start_offset > snapshot_end_offset {
@@ -60,8 +60,9 @@ impl Recovery {
 
     /// Declares that the replica once had a log up to `end`, and may have acknowledged it.
     ///
-    /// Until its log is that up to date again, it does not stand for election, and votes only for candidates that the lost log would
-    /// have voted for. The host repeats this at every start until it has flushed such a log. The `QuorumState` must not be lost.
+    /// Until its log is that up to date again, it does not become a candidate, and votes as if it still had the lost
+    /// log. The host repeats this call at every start until it has flushed such a log. The `QuorumState` must be
+    /// intact.
     #[must_use]
     pub fn lost_until(self, end: OffsetAndEpoch) -> Self {
         Recovery {
@@ -70,18 +71,18 @@ impl Recovery {
         }
     }
 
-    /// Keeps the replica from standing for election until [`Quorum::release`](crate::Quorum::release).
+    /// Keeps the replica from becoming a candidate until [`Quorum::release`](crate::Quorum::release).
     #[must_use]
     pub fn held(self) -> Self {
         Recovery { is_held: true, ..self }
     }
 
-    /// The voters that the snapshot and the replayed batches name.
+    /// The voter set according to the snapshot and the replayed batches.
     pub fn voters(&self) -> &VoterSet {
         self.log.voters()
     }
 
-    /// Takes the next whole batches; to be called for all of the log, from its start.
+    /// Replays the next complete batches. The host passes in the whole log, from its start.
     pub fn replay(&mut self, batches: &[u8]) -> Result<(), StartError> {
         for batch in iter_batches(batches) {
             let batch = batch.map_err(LogError::from)?;

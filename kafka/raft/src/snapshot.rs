@@ -1,4 +1,4 @@
-//! The frame of a snapshot (KIP-630), and its check. The data batches are the host's.
+//! The framing of a snapshot (KIP-630), and its validation. The host writes and interprets the data batches.
 //!
 //! ```text
 //! control batch: SnapshotHeader, KRaftVersion, Voters │ data batches … │ control batch: SnapshotFooter
@@ -12,7 +12,7 @@ use crate::limits::{BATCH_BYTES_MAX, SNAPSHOT_OFFSET_MAX};
 use crate::log::{LogError, Membership, OffsetAndEpoch};
 use crate::voters::VoterSet;
 
-/// A snapshot that [`SnapshotReader`] has found whole. The default stands for none: an empty log without voters.
+/// A snapshot that [`SnapshotReader`] has validated. The default means no snapshot: an empty log without voters.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     pub(crate) id: OffsetAndEpoch,
@@ -20,18 +20,18 @@ pub struct Snapshot {
     pub(crate) membership: Membership,
 }
 
-/// Checks a snapshot in pieces of any size, and holds at most one batch between them.
+/// Validates a snapshot in chunks of any size. It buffers at most one batch between chunks.
 #[derive(Debug)]
 pub struct SnapshotReader {
     snapshot: Snapshot,
-    /// The beginning of a batch whose end has not come yet.
+    /// The start of a batch whose remaining bytes have not arrived yet.
     partial: Vec<u8>,
     has_header: bool,
     has_footer: bool,
 }
 
 impl SnapshotReader {
-    /// For the snapshot of this id, from its first byte.
+    /// Starts at the first byte of the snapshot `id`.
     pub fn new(id: OffsetAndEpoch) -> Self {
         SnapshotReader {
             snapshot: Snapshot { id, ..Snapshot::default() },
@@ -41,12 +41,12 @@ impl SnapshotReader {
         }
     }
 
-    /// Takes the next bytes.
-    pub fn read(mut self, piece: &[u8]) -> Result<Self, LogError> {
-        self.snapshot.size_bytes += piece.len() as u64;
-        let mut bytes = Cow::Borrowed(piece);
+    /// Validates the next chunk.
+    pub fn read(mut self, chunk: &[u8]) -> Result<Self, LogError> {
+        self.snapshot.size_bytes += chunk.len() as u64;
+        let mut bytes = Cow::Borrowed(chunk);
         if !self.partial.is_empty() {
-            self.partial.extend_from_slice(piece);
+            self.partial.extend_from_slice(chunk);
             bytes = Cow::Owned(std::mem::take(&mut self.partial));
         }
         let mut batches = iter_batches(&bytes);
@@ -70,7 +70,7 @@ impl SnapshotReader {
         if self.partial.len() > BATCH_BYTES_MAX { Err(LogError::TooLarge(self.partial.len())) } else { Ok(self) }
     }
 
-    /// After the last byte.
+    /// Checks that the snapshot is complete. Call it after the last chunk.
     pub fn finish(self) -> Result<Snapshot, LogError> {
         if self.id().epoch < 0 || !(0..=SNAPSHOT_OFFSET_MAX).contains(&self.id().offset) {
             return Err(LogError::Snapshot("whose id is out of range"));
@@ -90,13 +90,13 @@ impl SnapshotReader {
     }
 }
 
-/// The snapshot of offset 0 and epoch 0 that formatting writes: the first voters of a quorum with `kraft.version` 1.
+/// The snapshot at offset 0 and epoch 0 that formatting writes. It holds the initial voters for `kraft.version` 1.
 pub fn bootstrap_snapshot(voters: &VoterSet, wall_ms: i64) -> Vec<u8> {
     let header = ControlBatch::new(0, 0, wall_ms).snapshot_header(0).kraft_version(1).voters(voters).build();
     [header, snapshot_footer(3, 0, wall_ms)].concat()
 }
 
-/// A snapshot's last batch. Offsets within a snapshot count from 0; `base_offset` is the number of records before it.
+/// A snapshot's last batch. Offsets within a snapshot start at 0, so `base_offset` is the number of earlier records.
 pub fn snapshot_footer(base_offset: i64, epoch: i32, wall_ms: i64) -> Vec<u8> {
     ControlBatch::new(base_offset, epoch, wall_ms).snapshot_footer().build()
 }

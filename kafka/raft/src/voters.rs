@@ -1,4 +1,4 @@
-//! Who votes and where each voter listens. Which set counts at which offset is in `log`.
+//! Voter sets and the voters' endpoints. `log` tracks which voter set is in effect at which offset.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +8,10 @@ use protocol::Uuid;
 
 use crate::limits::{ENDPOINTS_MAX, NAME_BYTES_MAX, VOTERS_MAX};
 
-/// The levels of `kraft.version` that this crate has: 0 is voters by configuration, 1 voters in the log.
+/// The supported range of `kraft.version`. Version 0 has static voters, and version 1 keeps the voters in the log.
 pub const KRAFT_VERSIONS: RangeInclusive<i16> = 0..=1;
 
-/// A replica: a node with one disk. A node that lost its disk is another replica.
+/// Identifies a replica: a node together with its disk. A node that has lost its disk is a different replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
     /// `node.id`.
@@ -21,8 +21,8 @@ pub struct ReplicaKey {
 }
 
 impl ReplicaKey {
-    /// Whether this key means `replica`. A key without a directory means every disk of its node.
-    pub(crate) fn names(self, replica: ReplicaKey) -> bool {
+    /// Whether this key refers to `replica`. A key without a directory id matches every disk of its node.
+    pub(crate) fn matches(self, replica: ReplicaKey) -> bool {
         self.id == replica.id && (self.directory_id.is_zero() || self.directory_id == replica.directory_id)
     }
 
@@ -34,14 +34,14 @@ impl ReplicaKey {
 /// Where a peer listens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
-    /// A name or a numeric address.
+    /// A host name or an IP address.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
 impl Address {
-    /// Of what a peer has said; `None` if that is no address.
+    /// Validates an address that a peer has sent. Returns `None` if the host or the port is invalid.
     pub fn checked(host: &str, port: u16) -> Option<Self> {
         (is_name(host) && port != 0).then(|| Address { host: host.to_owned(), port })
     }
@@ -54,12 +54,12 @@ impl fmt::Display for Address {
     }
 }
 
-/// A node's addresses by the names of its listeners.
+/// A node's addresses, by listener name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints(BTreeMap<String, Address>);
 
 impl Endpoints {
-    /// From listener name, host and port. Names are kept in capitals, as Kafka keeps them.
+    /// Takes the name, host and port of each listener. Names are stored in upper case, as in Kafka.
     pub fn new<'a>(listeners: impl IntoIterator<Item = (&'a str, &'a str, u16)>) -> Result<Self, VotersError> {
         let mut endpoints = Endpoints::default();
         for (index, (name, host, port)) in listeners.into_iter().enumerate() {
@@ -83,37 +83,37 @@ impl Endpoints {
         self.0.insert(listener.to_ascii_uppercase(), address);
     }
 
-    /// As a message lists them; each message has a type of its own for name, host and port.
+    /// Converts to a message's list. `entry` builds an element, because each message has its own type for it.
     pub(crate) fn listed<T>(&self, entry: fn(protocol::Str<'static>, protocol::Str<'static>, u16) -> T) -> Vec<T> {
         self.0.iter().map(|(name, at)| entry(name.clone().into(), at.host.clone().into(), at.port)).collect()
     }
 }
 
-/// One entry of the voters.
+/// One entry of a voter set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Who it is.
+    /// The voter's node id and directory id.
     pub key: ReplicaKey,
-    /// Where it listens.
+    /// The voter's listeners.
     pub endpoints: Endpoints,
-    /// The levels of `kraft.version` that it has.
+    /// The range of `kraft.version` that the voter supports.
     pub kraft_versions: RangeInclusive<i16>,
 }
 
-/// The voters, each id once. The default is empty: an observer that knows none yet.
+/// A set of voters with distinct node ids. The default is empty, as for an observer that knows no voters yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet(Vec<Voter>);
 
-/// Why voters or endpoints are refused.
+/// Why a voter set or its endpoints are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VotersError {
-    /// None, or too many.
+    /// There are no voters, or too many.
     #[error("{0} voters, expected 1 to {VOTERS_MAX}")]
     Count(usize),
-    /// An id below zero, or one that is there twice.
+    /// A node id is negative or duplicated.
     #[error("voter id {0} is negative or listed twice")]
     Id(i32),
-    /// Too many listeners, or one that cannot be called.
+    /// There are too many listeners, or one has an invalid name, host or port.
     #[error(
         "expected at most {ENDPOINTS_MAX} listeners, each with a port, and a name and host of 1 to {NAME_BYTES_MAX} bytes"
     )]
@@ -142,18 +142,18 @@ impl VoterSet {
         self.0.iter()
     }
 
-    /// Whether this node with this disk is a voter.
+    /// Whether this node id with this directory id is a voter.
     pub fn contains(&self, replica: ReplicaKey) -> bool {
         self.find(replica).is_some()
     }
 
-    /// The entry of a node, whichever disk it names.
+    /// The entry of a node, whatever its directory id.
     pub fn by_id(&self, id: i32) -> Option<&Voter> {
         self.iter().find(|voter| voter.key.id == id)
     }
 
     pub(crate) fn find(&self, replica: ReplicaKey) -> Option<&Voter> {
-        self.iter().find(|voter| voter.key.names(replica))
+        self.iter().find(|voter| voter.key.matches(replica))
     }
 
     pub(crate) fn keys_without(&self, id: i32) -> Vec<ReplicaKey> {
@@ -164,7 +164,7 @@ impl VoterSet {
         self.iter().filter(|voter| counts(voter.key)).count() > self.0.len() / 2
     }
 
-    /// This set with `voter` added, or in place of the entry with its id.
+    /// This set with `voter` added, replacing any entry with the same node id.
     pub(crate) fn with(&self, voter: Voter) -> Result<Self, VotersError> {
         let id = voter.key.id;
         Self::new(self.iter().filter(|other| other.key.id != id).cloned().chain([voter]).collect())

@@ -1,7 +1,7 @@
-//! AddRaftVoter (80), RemoveRaftVoter (81) and UpdateRaftVoter (82) as the leader answers them (KIP-853).
+//! The leader's side of AddRaftVoter (80), RemoveRaftVoter (81) and UpdateRaftVoter (82), as in KIP-853.
 //!
-//! Voters change one at a time, so that the majorities of two successive sets always share a voter. A set counts from
-//! the moment at which it is appended.
+//! Voters change one at a time, so that the majorities of two successive voter sets always overlap. A voter set takes
+//! effect when it is appended, not when it is committed.
 
 use protocol::ErrorCode;
 use protocol::messages::update_raft_voter::CurrentLeader;
@@ -11,7 +11,7 @@ use protocol::messages::{
 };
 
 use super::lead::Leader;
-use super::progress::of_majority;
+use super::progress::majority_value;
 use super::role::Role;
 use super::{Origin, Quorum};
 use crate::clock::Now;
@@ -20,7 +20,7 @@ use crate::limits::WAIT_MS_MAX;
 use crate::message::{KRAFT_VERSION_FEATURE, Request, Response};
 use crate::voters::{Endpoints, ReplicaKey, Voter, VoterSet, VotersError};
 
-/// Why the voters were not changed: Kafka's code, and words for the operator.
+/// Why a voter change was rejected: Kafka's error code, and a message for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{1}")]
 pub struct Refusal(pub ErrorCode, pub &'static str);
@@ -39,7 +39,8 @@ const NO_RECORDS: Refusal =
 const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
 const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
-const NO_LEVEL: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
+const UNSUPPORTED_KRAFT_VERSION: Refusal =
+    Refusal(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
 const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has the maximum number of voters");
 const DUPLICATE: Refusal = Refusal(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
 const ADDRESS_TAKEN: Refusal = Refusal(ErrorCode::InvalidRequest, "another voter advertises this address");
@@ -49,10 +50,10 @@ const NO_MAJORITY: Refusal =
     Refusal(ErrorCode::InvalidRequest, "too few of the other voters are running and caught up");
 const NOT_ALL_READY: Refusal = Refusal(ErrorCode::InvalidUpdateVersion, "not every voter has reported kraft.version 1");
 
-/// A new voter must have had the whole log within this time, as in Kafka.
+/// A new voter must have been caught up within this time, as in Kafka.
 const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
 
-/// The one change that is under way.
+/// The voter change in progress. There is at most one.
 #[derive(Debug)]
 pub(super) struct Change {
     pub(super) requester: Requester,
@@ -73,18 +74,19 @@ enum Kind {
     Update { voter_id: i32 },
 }
 
-/// What a change waits for.
+/// What a voter change is waiting for.
 #[derive(Debug)]
 enum Step {
-    /// ApiVersions from the voter's new address. Unlike in Kafka 4.3, an update waits for it too (KAFKA-20661).
+    /// An ApiVersions response from the voter's new address. Unlike in Kafka 4.3, an update waits for it too
+    /// (KAFKA-20661).
     Probe(Voter),
     Commit,
     Nothing,
 }
 
 impl Quorum {
-    /// Raises `kraft.version` to 1, which moves the static voters into the log with the directories that they have
-    /// reported. Gives the offset that must be committed for it.
+    /// Upgrades `kraft.version` to 1, which writes the static voters to the log with the directory ids that they have
+    /// reported. Returns the offset that must be committed for the upgrade to be complete.
     pub fn upgrade_kraft_version(&mut self, now: Now) -> Result<i64, Refusal> {
         self.event(now, |quorum| {
             let reported = &quorum.ready_leader()?.reported_voters;
@@ -116,7 +118,7 @@ impl Quorum {
             let Some(key) = quorum.voters().by_id(id).map(|voter| voter.key) else { return Ok(true) };
 
             let others = || quorum.voters().iter().map(|voter| voter.key).filter(|other| other.id != id);
-            if 2 * others().filter(|other| quorum.is_current(leader, *other)).count() <= others().count() {
+            if 2 * others().filter(|other| quorum.is_caught_up(leader, *other)).count() <= others().count() {
                 return Err(NO_MAJORITY);
             }
             quorum.remove_voter(key).map(|_| false)
@@ -143,7 +145,7 @@ impl Quorum {
         self.await_step(Requester { origin, kind: Kind::Update { voter_id: request.voter_id }, deadline_ms }, step);
     }
 
-    /// The voter has answered ApiVersions, or will not.
+    /// Continues a voter change with the voter's ApiVersions response, or with `None` if the probe failed.
     pub(super) fn on_probed(&mut self, versions: Option<&ApiVersionsResponse<'_>>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let probing = leader.change.take_if(|change| matches!(change.step, Step::Probe(_)));
@@ -153,7 +155,7 @@ impl Quorum {
         }
     }
 
-    pub(super) fn drive_change(&mut self) {
+    pub(super) fn drive_voter_change(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(Change { requester, step }) = leader.change.take() {
             let step = match step {
@@ -164,7 +166,7 @@ impl Quorum {
             };
             self.await_step(requester, step);
         }
-        // The leader has no leader to send UpdateRaftVoter to.
+        // The leader has no other node to send UpdateRaftVoter to, so it updates its own entry directly.
         if self.check_may_change().is_ok()
             && self.has_stale_entry()
             && let Ok(voters) = self.voters().with(self.own_entry())
@@ -173,7 +175,7 @@ impl Quorum {
         }
     }
 
-    pub(super) fn answer_change(&mut self, requester: &Requester, result: Result<(), Refusal>) {
+    pub(super) fn respond_to_voter_change(&mut self, requester: &Requester, result: Result<(), Refusal>) {
         let (error_code, error_message) =
             result.err().map_or((0, None), |Refusal(error, why)| (error.code(), Some(why.into())));
         let response = match requester.kind {
@@ -203,11 +205,12 @@ impl Quorum {
             (Ok(step @ (Step::Probe(_) | Step::Commit)), Role::Leader(leader)) => {
                 leader.change = Some(Change { requester, step })
             }
-            (result, _) => self.answer_change(&requester, result.map(drop)),
+            (result, _) => self.respond_to_voter_change(&requester, result.map(drop)),
         }
     }
 
-    /// Whether a voter is running, and an observer with its id too. That one takes the entry for its own lost disk's.
+    /// Whether both this voter and an observer with the same node id are fetching. The observer mistakes the voter's
+    /// entry for that of its own lost disk.
     fn has_duplicate(&self, voter: ReplicaKey) -> bool {
         let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
         let is_running = |key: ReplicaKey| {
@@ -224,7 +227,7 @@ impl Quorum {
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
         let endpoints = self.check_entry(key, endpoints)?;
-        // Kafka looks at the id only. One directory id on two nodes is a copied disk.
+        // Kafka checks only the node id. The same directory id on two nodes means that a disk was copied.
         if self.voters().iter().any(|voter| voter.key.id == key.id || voter.key.directory_id == key.directory_id) {
             return Err(DUPLICATE);
         }
@@ -239,28 +242,34 @@ impl Quorum {
         self.voters().find(key).ok_or(NOT_FOUND)?;
         let voters = self.voters().without(key.id).map_err(|_| LAST)?;
 
-        // A voter without records elects no voter that has some (`may_have_been_reformatted`), so a set that depends on
-        // its vote might never have a leader again. Kafka has neither rule.
+        // A voter without records does not vote for a candidate that has some (`may_have_been_reformatted`), so a voter
+        // set that depends on its vote might never elect a leader again. Kafka has neither rule.
         let replicas = &self.ready_leader()?.replicas;
         let flushed = |voter: ReplicaKey| {
-            if voter.names(self.config.local) { Some(self.flushed_offset) } else { replicas.progress(voter).end_offset }
+            if voter.matches(self.config.local) {
+                Some(self.flushed_offset)
+            } else {
+                replicas.progress(voter).end_offset
+            }
         };
-        of_majority(&voters, flushed).filter(|offset| *offset > 0).ok_or(NO_RECORDS)?;
+        majority_value(&voters, flushed).filter(|offset| *offset > 0).ok_or(NO_RECORDS)?;
 
         self.append_control(self.control_batch().voters(&voters));
         Ok(Step::Commit)
     }
 
     fn update_voter(&mut self, request: &UpdateRaftVoterRequest<'_>) -> Result<Step, Refusal> {
-        self.check_leads(request.current_leader_epoch).map_err(|error| Refusal(error, error.message()))?;
+        self.check_is_leader(request.current_leader_epoch).map_err(|error| Refusal(error, error.message()))?;
         self.ready_leader()?;
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
-        let levels = &request.k_raft_version_feature;
-        let kraft_versions = levels.min_supported_version..=levels.max_supported_version;
+        let supported = &request.k_raft_version_feature;
+        let kraft_versions = supported.min_supported_version..=supported.max_supported_version;
         let voter = Voter { key, endpoints: self.check_entry(key, endpoints)?, kraft_versions };
-        self.check_level(&voter)?;
+        self.check_kraft_version(&voter)?;
         let is_unchanged = *self.voters().find(key).ok_or(NOT_FOUND)? == voter;
+
+        // Static voters are not in the log, so the report is only kept for a later upgrade.
         if let (0, Role::Leader(leader)) = (self.kraft_version(), &mut self.role) {
             leader.reported_voters.insert(key.id, voter);
             return Ok(Step::Nothing);
@@ -268,12 +277,14 @@ impl Quorum {
         if is_unchanged { Ok(Step::Nothing) } else { self.probe(voter) }
     }
 
+    /// Sends ApiVersions to the voter's new address, so that an unreachable endpoint never enters the voter set.
     fn probe(&mut self, voter: Voter) -> Result<Step, Refusal> {
         let to = voter.endpoints.address(&self.config.listener).ok_or(NO_LISTENER)?.clone();
-        // Another voter there would respond instead. But a dead one's address is free, and two followers may swap theirs.
+        // Another voter at that address would respond instead. But a dead voter's address can be reused, and two
+        // followers may swap theirs.
         let (leader, is_new) = (self.ready_leader()?, self.voters().by_id(voter.key.id).is_none());
         let mut holders = self.voters().iter().filter(|it| it.endpoints.address(&self.config.listener) == Some(&to));
-        if holders.any(|it| it.key.names(self.config.local) || (is_new && self.is_current(leader, it.key))) {
+        if holders.any(|it| it.key.matches(self.config.local) || (is_new && self.is_caught_up(leader, it.key))) {
             return Err(ADDRESS_TAKEN);
         }
         let request = ApiVersionsRequest {
@@ -284,12 +295,15 @@ impl Quorum {
         Ok(Step::Probe(voter))
     }
 
-    /// Appends the entry of a voter that has answered at its address.
+    /// Appends the voter set with the entry of a voter that has responded to the probe.
     fn admit(&mut self, kind: Kind, mut voter: Voter, versions: &ApiVersionsResponse<'_>) -> Result<Step, Refusal> {
         if let Kind::Add { .. } = kind {
             let feature = versions.supported_features.iter().find(|feature| feature.name == KRAFT_VERSION_FEATURE);
-            voter.kraft_versions = feature.map(|feature| feature.min_version..=feature.max_version).ok_or(NO_LEVEL)?;
-            self.check_level(&voter)?;
+            voter.kraft_versions =
+                feature.map(|feature| feature.min_version..=feature.max_version).ok_or(UNSUPPORTED_KRAFT_VERSION)?;
+            self.check_kraft_version(&voter)?;
+
+            // A lagging voter would enlarge the majority without helping to reach it.
             let caught_up = self.ready_leader()?.replicas.progress(voter.key).caught_up;
             caught_up.filter(|then| self.clock.now.mono_ms < then.mono_ms + CAUGHT_UP_WITHIN_MS).ok_or(BEHIND)?;
         }
@@ -298,7 +312,8 @@ impl Quorum {
         Ok(if kind == (Kind::Add { ack_when_committed: true }) { Step::Commit } else { Step::Nothing })
     }
 
-    /// The leader, if no change can be under way. Before its first commit, an earlier leader's change still could be.
+    /// Returns the leader state if no voter change can be in progress. Before the leader's first commit, an earlier
+    /// leader's change could still be uncommitted.
     fn ready_leader(&self) -> Result<&Leader, Refusal> {
         let Role::Leader(leader) = &self.role else { return Err(NOT_LEADER) };
         let high_watermark = leader.high_watermark.filter(|_| !self.disk.is_saving_state()).ok_or(NO_COMMIT_YET)?;
@@ -310,9 +325,9 @@ impl Quorum {
     }
 
     /// Whether a voter is the leader, or has caught up within the fetch timeout.
-    fn is_current(&self, leader: &Leader, voter: ReplicaKey) -> bool {
+    fn is_caught_up(&self, leader: &Leader, voter: ReplicaKey) -> bool {
         let since_ms = self.clock.now.mono_ms.saturating_sub(self.config.timeouts.fetch_ms + self.slack_ms());
-        voter.names(self.config.local)
+        voter.matches(self.config.local)
             || leader.replicas.progress(voter).caught_up.is_some_and(|then| then.mono_ms >= since_ms)
     }
 
@@ -328,8 +343,12 @@ impl Quorum {
         endpoints.ok().filter(|endpoints| endpoints.address(&self.config.listener).is_some()).ok_or(NO_LISTENER)
     }
 
-    fn check_level(&self, voter: &Voter) -> Result<(), Refusal> {
-        let levels = &voter.kraft_versions;
-        if *levels.start() >= 0 && levels.contains(&self.kraft_version()) { Ok(()) } else { Err(NO_LEVEL) }
+    fn check_kraft_version(&self, voter: &Voter) -> Result<(), Refusal> {
+        let supported = &voter.kraft_versions;
+        if *supported.start() >= 0 && supported.contains(&self.kraft_version()) {
+            Ok(())
+        } else {
+            Err(UNSUPPORTED_KRAFT_VERSION)
+        }
     }
 }

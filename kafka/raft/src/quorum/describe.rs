@@ -1,4 +1,4 @@
-//! The answers that change nothing: DescribeQuorum (55) and ApiVersions (18).
+//! The read-only requests: DescribeQuorum (55) and ApiVersions (18).
 
 use protocol::ErrorCode;
 use protocol::messages::api_versions::{ApiVersion, SupportedFeatureKey};
@@ -8,12 +8,12 @@ use protocol::messages::{ApiVersionsResponse, DescribeQuorumRequest, DescribeQuo
 use super::Quorum;
 use super::lead::Leader;
 use super::role::Role;
-use crate::message::{KRAFT_VERSION_FEATURE, Response, TOPIC, VERSIONS, the_partition};
+use crate::message::{KRAFT_VERSION_FEATURE, Response, TOPIC, VERSIONS, metadata_partition};
 use crate::voters::{KRAFT_VERSIONS, ReplicaKey};
 
 impl Quorum {
     pub(super) fn describe(&self, request: &DescribeQuorumRequest<'_>) -> Result<Response<'static>, ErrorCode> {
-        the_partition!(request.topics).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        metadata_partition!(request.topics).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let (voters, local) = (self.voters(), self.config.local);
         let mut partition = PartitionState {
             leader_id: self.state.leader_id.unwrap_or(-1),
@@ -42,7 +42,7 @@ impl Quorum {
 
     fn describe_replica(&self, leader: &Leader, key: ReplicaKey) -> ReplicaState {
         let mut progress = leader.replicas.progress(key);
-        if key.names(self.config.local) {
+        if key.matches(self.config.local) {
             progress.end_offset = Some(self.log.end().offset);
             (progress.fetched, progress.caught_up) = (Some(self.clock.now), Some(self.clock.now));
         }
@@ -56,7 +56,7 @@ impl Quorum {
     }
 }
 
-/// The quorum's own APIs and feature. A host that serves more answers ApiVersions itself, with these among its own.
+/// The quorum's APIs and feature. A host that serves more APIs responds to ApiVersions itself, and includes these.
 pub(super) fn api_versions() -> Response<'static> {
     let (min_version, max_version) = KRAFT_VERSIONS.into_inner();
     Response::ApiVersions(ApiVersionsResponse {

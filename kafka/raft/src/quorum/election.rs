@@ -1,4 +1,8 @@
-//! Vote (52), asked and answered: pre-votes (KIP-996) and votes. What the winner does is in `lead`.
+//! Both sides of Vote (52): pre-votes (KIP-996) and votes. What the winner does next is in `lead`.
+//!
+//! An election has two rounds. A Prospective replica asks whether a majority would vote for it. It keeps its epoch, so
+//! a replica that has merely lost contact cannot depose a healthy leader. Only after winning that round does it become
+//! a Candidate, which increments the epoch and requests binding votes.
 
 use std::collections::HashMap;
 
@@ -10,7 +14,7 @@ use super::role::Role;
 use super::{Origin, Quorum, State};
 use crate::in_flight::Purpose;
 use crate::log::OffsetAndEpoch;
-use crate::message::{Request, Response, TOPIC, the_partition};
+use crate::message::{Request, Response, TOPIC, metadata_partition};
 use crate::quorum_state::QuorumState;
 use crate::voters::ReplicaKey;
 
@@ -26,11 +30,11 @@ impl From<bool> for Vote {
     }
 }
 
-/// One round of pre-votes or of votes. The log, and with it the voters, stands still meanwhile.
+/// One round of pre-votes or votes. The log, and therefore the voter set, does not change during a round.
 #[derive(Clone, Debug)]
 pub(super) struct Election {
     pub(super) deadline_ms: u64,
-    /// By node id.
+    /// The votes received so far, by node id. It includes this replica's own.
     votes: HashMap<i32, Vote>,
 }
 
@@ -41,21 +45,23 @@ impl Election {
 }
 
 impl Quorum {
-    /// It doubles with each epoch that had no leader: on a slow disk, votes take longer to save than a short timeout lasts.
+    /// The election timeout. It doubles with each epoch that had no leader, because on a slow disk a vote takes longer
+    /// to persist than a short timeout lasts.
     pub(super) fn election_ms(&self) -> u64 {
-        let (timeouts, wasted) =
+        let (timeouts, failed_epochs) =
             (self.config.timeouts, self.state.epoch.saturating_sub(self.log.end().epoch).clamp(0, 16));
-        (timeouts.election_ms << wasted).min(timeouts.election_backoff_ms_max).max(timeouts.election_ms)
+        (timeouts.election_ms << failed_epochs).min(timeouts.election_backoff_ms_max).max(timeouts.election_ms)
     }
 
     pub(super) fn new_election(&mut self) -> Election {
+        // A voter whose removal is not committed yet may be a candidate, but its own vote does not count.
         let own = (self.config.local.id, self.voters().contains(self.config.local).into());
         Election { deadline_ms: self.clock.after_random(self.election_ms()), votes: [own].into() }
     }
 
-    /// After a timeout: a voter asks for pre-votes, an observer looks for the leader.
-    pub(super) fn stand_or_search(&mut self) {
-        if self.may_stand() {
+    /// Reacts to a timeout: a voter starts a pre-vote round, and an observer looks for the leader.
+    pub(super) fn become_prospective_or_unattached(&mut self) {
+        if self.can_become_candidate() {
             let election = self.new_election();
             self.transition(self.state, Role::Prospective(election));
         } else {
@@ -63,36 +69,46 @@ impl Quorum {
         }
     }
 
+    /// Starts the binding round: increments the epoch and votes for this replica. No Vote request is sent until both
+    /// are durable.
     pub(super) fn become_candidate(&mut self) {
-        assert!(self.may_stand(), "only voters become candidates");
+        assert!(self.can_become_candidate(), "only voters become candidates");
         self.slack.became_candidate(self.clock.now.mono_ms);
         let state = QuorumState { epoch: self.state.epoch + 1, leader_id: None, voted: Some(self.config.local) };
         let election = self.new_election();
         self.transition(state, Role::Candidate(election));
     }
 
+    /// Tallies the current round. Moves on if it is decided or has timed out, and otherwise requests the missing votes.
     pub(super) fn drive_election(&mut self) {
         let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
         let is_won = self
             .voters()
             .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
-        let needs_all = self.config.founds_unanimously && self.log.end().offset == 0;
-        let is_won = is_won && (!needs_all || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
+
+        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum.
+        let needs_unanimity = self.config.founds_unanimously && self.log.end().offset == 0;
+        let is_won =
+            is_won && (!needs_unanimity || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
+
+        // The round is lost if there would be no majority even with all outstanding votes.
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
-        // A voter that has rejected a pre-vote is not waiting for its disk, and may grant the next one.
+        // Slack is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may grant the
+        // next one, so the timeout is not extended then.
         let is_rejected = self.state() == State::Prospective
             && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
-        let is_over = self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.slack_ms() });
+        let is_expired = self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.slack_ms() });
         match self.state() {
             State::Prospective if is_won => self.become_candidate(),
-            State::Prospective if is_lost || is_over => self.follow_or_search(),
+            // The epoch has not changed, so its leader, if there is one, may still be alive.
+            State::Prospective if is_lost || is_expired => self.become_follower_or_unattached(),
             State::Candidate if is_won => self.become_leader(&election.clone()),
-            // A candidate that has lost waits too: the random timeout is what parts the rivals.
-            State::Candidate if is_over => self.stand_or_search(),
+            // A candidate that has lost also waits for the timeout, whose randomness breaks the tie between rivals.
+            State::Candidate if is_expired => self.become_prospective_or_unattached(),
             _ => {
-                let mut silent = self.voters().keys_without(self.config.local.id);
-                silent.retain(|voter| !election.votes.contains_key(&voter.id));
-                for voter in silent {
+                let mut outstanding = self.voters().keys_without(self.config.local.id);
+                outstanding.retain(|voter| !election.votes.contains_key(&voter.id));
+                for voter in outstanding {
                     self.send_to_voter(Purpose::Vote(voter.id), voter.id, |quorum| quorum.vote_request(voter));
                 }
             }
@@ -105,10 +121,11 @@ impl Quorum {
         }
     }
 
+    /// Handles a Vote request. The response is withheld until the vote is durable.
     pub(super) fn on_vote(&mut self, origin: &Origin, request: &VoteRequest<'_>) -> Result<(), ErrorCode> {
-        let asked = the_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
-        let vote = self.vote(request.voter_id, asked);
-        let leader = self.leader_for(origin, asked.replica_id);
+        let ballot = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let vote = self.vote(request.voter_id, ballot);
+        let leader = self.leader_for(origin, ballot.replica_id);
         let partition = PartitionResult {
             partition_index: 0,
             error_code: vote.err().map_or(0, ErrorCode::code),
@@ -122,47 +139,62 @@ impl Quorum {
         Ok(())
     }
 
-    /// Neither side has to be among the voters that this replica knows: the asker's log may have newer ones.
-    fn vote(&mut self, voter_id: i32, asked: &PartitionData) -> Result<Vote, ErrorCode> {
-        let requester = ReplicaKey { id: asked.replica_id, directory_id: asked.replica_directory_id };
-        let end = OffsetAndEpoch { epoch: asked.last_offset_epoch, offset: asked.last_offset };
-        self.check_sender(requester.id, asked.replica_epoch)?;
-        let last_epoch_max = if asked.pre_vote { asked.replica_epoch } else { asked.replica_epoch - 1 };
-        if end.offset < 0 || !(0..=last_epoch_max).contains(&end.epoch) {
+    /// Decides a vote or pre-vote. Neither node has to be in this replica's voter set, because the requester's log may
+    /// have a newer one.
+    fn vote(&mut self, voter_id: i32, ballot: &PartitionData) -> Result<Vote, ErrorCode> {
+        let requester = ReplicaKey { id: ballot.replica_id, directory_id: ballot.replica_directory_id };
+        let requester_end = OffsetAndEpoch { epoch: ballot.last_offset_epoch, offset: ballot.last_offset };
+        self.check_sender(requester.id, ballot.replica_epoch)?;
+
+        // A candidate has just incremented its epoch, so it cannot have records of that epoch. A prospective one can.
+        let last_epoch_max = if ballot.pre_vote { ballot.replica_epoch } else { ballot.replica_epoch - 1 };
+        if requester_end.offset < 0 || !(0..=last_epoch_max).contains(&requester_end.epoch) {
             return Err(ErrorCode::InvalidRequest);
         }
-        if asked.replica_epoch > self.state.epoch {
-            self.enter_epoch(asked.replica_epoch);
+
+        // A higher epoch ends the current one, even if the vote is then rejected.
+        if ballot.replica_epoch > self.state.epoch {
+            self.enter_epoch(ballot.replica_epoch);
         }
-        self.check_receiver(ReplicaKey { id: voter_id, directory_id: asked.voter_directory_id })?;
-        let is_up_to_date = end >= self.lost_end.unwrap_or(self.log.end()).max(self.heard_end)
+        self.check_receiver(ReplicaKey { id: voter_id, directory_id: ballot.voter_directory_id })?;
+
+        // Raft's election restriction: the winner must have every committed record, so its log must be at least as up
+        // to date as this one. That includes records that this replica has lost, or knows to be committed elsewhere.
+        let is_up_to_date = requester_end >= self.lost_end.unwrap_or(self.log.end()).max(self.known_committed_end)
             || marks::planted!("quorum: vote for a shorter log");
-        let is_up_to_date = is_up_to_date && (end.offset == 0 || !self.may_have_been_reformatted());
+        let is_up_to_date = is_up_to_date && (requester_end.offset == 0 || !self.may_have_been_reformatted());
         let granted = match (&self.role, self.state.voted) {
+            // A leader, and a follower that is in contact with it, see no reason for an election.
             (Role::Leader(_), _) => false,
             _ if self.abstains() => false,
-            (Role::Follower(follower), _) if follower.believes_in_leader() => false,
-            _ if asked.pre_vote => is_up_to_date,
+            (Role::Follower(follower), _) if follower.has_live_leader() => false,
+            // A pre-vote is not binding, so it can be granted to several replicas, and after a vote.
+            _ if ballot.pre_vote => is_up_to_date,
+            // This epoch already has a leader, or this replica has voted for itself.
             (Role::Follower(_) | Role::Candidate(_) | Role::Resigned(_), _) => false,
-            (_, Some(voted)) => voted.names(requester),
+            // There is one vote per epoch. A retry from the same candidate is granted again.
+            (_, Some(voted)) => voted.matches(requester),
             (_, None) => self.state.leader_id.is_none() && is_up_to_date,
         };
-        if granted && !asked.pre_vote && self.state.voted.is_none() {
+
+        // Persist the vote. That also restarts the election timeout, which gives the candidate time to win.
+        if granted && !ballot.pre_vote && self.state.voted.is_none() {
             self.become_unattached(QuorumState { voted: Some(requester), ..self.state });
         }
-        // Followers of a silent leader time out together. If both won their pre-votes, each would vote for itself.
-        let is_preferred = end > self.log.end() || requester.id < self.config.local.id;
-        if granted && asked.pre_vote && is_preferred && self.state() == State::Prospective {
+        // The followers of a failed leader time out together. If two won their pre-votes, each would vote for itself.
+        // So this replica yields to a rival with a longer log or a lower id.
+        let is_preferred = requester_end > self.log.end() || requester.id < self.config.local.id;
+        if granted && ballot.pre_vote && is_preferred && self.state() == State::Prospective {
             self.become_unattached(self.state);
         }
         Ok(granted.into())
     }
 
-    /// Whether this is an initial voter that has no record yet. Formatting gives a replaced disk the same directory id again, so it
-    /// may have acknowledged anything, and votes only in a quorum that has no records at all.
+    /// Whether this is an initial voter that has no records yet. Formatting gives a replacement disk the same directory
+    /// id, so the voter may have acknowledged anything. It votes only for a candidate that has no records either.
     ///
-    /// With an odd number of voters, either those with records or those without are a majority. With an even number, any two
-    /// majorities share a second voter.
+    /// With an odd number of voters, either those with records or those without are a majority. With an even number the
+    /// rule is not needed, because any two majorities share a second voter.
     fn may_have_been_reformatted(&self) -> bool {
         self.log.end().offset == 0 && self.kraft_version() > 0 && self.voters().iter().count() % 2 == 1
     }

@@ -1,4 +1,4 @@
-//! BeginQuorumEpoch (53) and EndQuorumEpoch (54), sent and answered, and the state Resigned.
+//! Both sides of BeginQuorumEpoch (53) and EndQuorumEpoch (54), and the Resigned state.
 
 use std::cmp::Reverse;
 
@@ -6,61 +6,70 @@ use protocol::ErrorCode;
 use protocol::messages::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest, BeginQuorumEpochResponse};
 use protocol::messages::end_quorum_epoch::{self as end, EndQuorumEpochRequest, EndQuorumEpochResponse};
 
-use super::answers::CurrentLeader;
+use super::responses::CurrentLeader;
 use super::role::Role;
 use super::{Origin, Quorum, State};
 use crate::in_flight::Purpose;
-use crate::message::{Request, Response, TOPIC, the_partition};
+use crate::message::{Request, Response, TOPIC, metadata_partition};
 use crate::voters::{Endpoints, ReplicaKey};
 
 #[derive(Debug)]
 pub(super) struct Resigned {
     deadline_ms: u64,
-    /// The other voters, most advanced first.
+    /// The other voters, the most up-to-date first.
     successors: Vec<ReplicaKey>,
-    /// Those that have not answered yet.
-    unaware: Vec<ReplicaKey>,
+    /// The voters that have not acknowledged EndQuorumEpoch yet.
+    unacknowledged: Vec<ReplicaKey>,
 }
 
 impl Quorum {
     pub(super) fn become_resigned(&mut self) {
+        // The voter with the longest log is the most likely to win, so it is asked to start its election first.
         let mut successors = self.voters().keys_without(self.config.local.id);
         if let Role::Leader(leader) = &self.role {
             successors.sort_by_key(|voter| Reverse(leader.replicas.progress(*voter).end_offset));
         }
         let deadline_ms = self.clock.after_random(self.config.timeouts.election_ms);
         self.leader_endpoints = self.config.endpoints.clone();
-        self.transition(self.state, Role::Resigned(Resigned { deadline_ms, unaware: successors.clone(), successors }));
+        self.transition(
+            self.state,
+            Role::Resigned(Resigned { deadline_ms, unacknowledged: successors.clone(), successors }),
+        );
     }
 
     pub(super) fn drive_resigned(&mut self) {
         let Role::Resigned(resigned) = &self.role else { return };
+
+        // No successor has appeared. This replica can take part in an election again only in a later epoch.
         if self.clock.poll(resigned.deadline_ms + self.slack_ms()) && self.state.epoch < i32::MAX {
             return self.enter_epoch(self.state.epoch + 1);
         }
         let successors = resigned.successors.clone();
-        for voter in resigned.unaware.clone() {
+        for voter in resigned.unacknowledged.clone() {
             self.send_to_voter(Purpose::EndEpoch(voter.id), voter.id, |quorum| quorum.end_epoch_request(&successors));
         }
     }
 
-    pub(super) fn on_end_acknowledged(&mut self, voter_id: i32) {
+    pub(super) fn on_end_epoch_acknowledged(&mut self, voter_id: i32) {
         if let Role::Resigned(resigned) = &mut self.role {
-            resigned.unaware.retain(|voter| voter.id != voter_id);
+            resigned.unacknowledged.retain(|voter| voter.id != voter_id);
         }
     }
 
+    /// Handles BeginQuorumEpoch, with which a leader announces itself to a voter that is not fetching from it.
     pub(super) fn on_begin_epoch(
         &mut self,
         origin: &Origin,
         request: &BeginQuorumEpochRequest<'_>,
     ) -> Result<(), ErrorCode> {
-        let told = the_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let claim = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
         let endpoints = Endpoints::new(request.leader_endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)));
-        let receiver = ReplicaKey { id: request.voter_id, directory_id: told.voter_directory_id };
-        let accepted = self.accept_leader(told.leader_id, told.leader_epoch, endpoints.unwrap_or_default());
+        let receiver = ReplicaKey { id: request.voter_id, directory_id: claim.voter_directory_id };
+
+        // The leader's claim is valid even if the request was addressed to another directory id of this node.
+        let accepted = self.accept_leader(claim.leader_id, claim.leader_epoch, endpoints.unwrap_or_default());
         let error_code = accepted.and(self.check_receiver(receiver)).err().map_or(0, ErrorCode::code);
-        let leader = self.leader_for_claimant(origin, told.leader_id, told.leader_epoch);
+        let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
         let partition =
             begin::PartitionResult { partition_index: 0, error_code, leader_id: leader.id, leader_epoch: leader.epoch };
         let response = BeginQuorumEpochResponse {
@@ -72,20 +81,23 @@ impl Quorum {
         Ok(())
     }
 
+    /// Handles EndQuorumEpoch, with which a resigning leader starts the next election before the fetch timeout.
     pub(super) fn on_end_epoch(
         &mut self,
         origin: &Origin,
         request: &EndQuorumEpochRequest<'_>,
     ) -> Result<(), ErrorCode> {
-        let told = the_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let claim = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
         let endpoints = Endpoints::new(request.leader_endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)));
-        let accepted = self.accept_leader(told.leader_id, told.leader_epoch, endpoints.unwrap_or_default());
-        let deadline_ms = self.clock.after(self.successor_backoff_ms(&told.preferred_candidates));
+        let accepted = self.accept_leader(claim.leader_id, claim.leader_epoch, endpoints.unwrap_or_default());
+
+        // The successors time out one after another, so that they do not split the vote.
+        let deadline_ms = self.clock.after(self.successor_backoff_ms(&claim.preferred_candidates));
         if let (Ok(()), Role::Follower(follower)) = (accepted, &mut self.role) {
             follower.on_leader_resigned(deadline_ms);
         }
         let error_code = accepted.err().map_or(0, ErrorCode::code);
-        let leader = self.leader_for_claimant(origin, told.leader_id, told.leader_epoch);
+        let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
         let partition =
             end::PartitionResult { partition_index: 0, error_code, leader_id: leader.id, leader_epoch: leader.epoch };
         let response = EndQuorumEpochResponse {
@@ -133,23 +145,25 @@ impl Quorum {
         })
     }
 
-    /// A leader's own word: unlike a third node's, it ends a round of pre-votes.
+    /// Follows a leader that has announced itself. Unlike a report from a third node, that ends a pre-vote round.
     fn accept_leader(&mut self, id: i32, epoch: i32, endpoints: Endpoints) -> Result<(), ErrorCode> {
         self.check_sender(id, epoch)?;
-        if let Err(alarm) = self.learn(epoch, Some(id)) {
+        if let Err(alarm) = self.observe_leader(epoch, Some(id)) {
             self.alarm(alarm);
             return Err(ErrorCode::UnknownServerError);
         }
+
+        // The leader's own endpoints are more current than those in this replica's voter set.
         if endpoints.address(&self.config.listener).is_some() {
             self.leader_endpoints = endpoints;
         }
         if self.state() != State::Follower && self.can_follow() {
-            self.follow_or_search();
+            self.become_follower_or_unattached();
         }
         Ok(())
     }
 
-    /// A node that claims an epoch is told of no leader in that epoch; `guard` says why.
+    /// A node that claims to lead the current epoch gets no leader in the response. `guard` explains why.
     fn leader_for_claimant(&self, origin: &Origin, id: i32, epoch: i32) -> CurrentLeader {
         if epoch == self.state.epoch {
             CurrentLeader { epoch, id: -1, address: None }
@@ -158,13 +172,14 @@ impl Quorum {
         }
     }
 
-    /// The first successor stands at once. Each further one waits twice as long as the one before it.
+    /// The first successor starts its election immediately. From the second on, each waits twice as long as the
+    /// previous one.
     fn successor_backoff_ms(&self, successors: &[end::ReplicaInfo]) -> u64 {
         let key = |it: &end::ReplicaInfo| ReplicaKey { id: it.candidate_id, directory_id: it.candidate_directory_id };
         let longest_ms = self.config.timeouts.election_backoff_ms_max;
-        match successors.iter().position(|successor| key(successor).names(self.config.local)) {
+        match successors.iter().position(|successor| key(successor).matches(self.config.local)) {
             Some(0) => 0,
-            Some(place) => longest_ms >> (successors.len() - place).min(63),
+            Some(rank) => longest_ms >> (successors.len() - rank).min(63),
             None => longest_ms,
         }
     }

@@ -1,4 +1,4 @@
-//! The states Follower and Unattached: finding the leader, fetching log and snapshots, cutting what diverges.
+//! The Follower and Unattached states: leader discovery, fetching the log and snapshots, and truncation.
 
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -8,7 +8,7 @@ use protocol::messages::{FetchRequest, FetchSnapshotRequest};
 
 use super::Quorum;
 use super::role::Role;
-use super::storage::Then;
+use super::storage::Completion;
 use crate::disk::DiskOp;
 use crate::effect::Alarm;
 use crate::in_flight::Purpose;
@@ -20,13 +20,14 @@ use crate::voters::Address;
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
-    /// When the leader is given up.
+    /// When the fetch timeout expires, and the follower gives up on the leader.
     deadline_ms: u64,
     contact: Contact,
-    /// The leader's port was found closed since its last response.
+    /// The leader has refused a connection since its last response.
     is_refused: bool,
-    /// After a failure every other fetch goes to another node, which may know a newer leader.
-    asks_another: bool,
+    /// While fetches fail, every second one goes to another node, which may know a newer leader.
+    tries_other_node: bool,
+    /// The snapshot that is being fetched in place of the log.
     snapshot: Option<SnapshotReader>,
     /// Whether the log has reached a high watermark of this leader.
     pub(super) has_caught_up: bool,
@@ -36,10 +37,11 @@ pub(super) struct Follower {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Contact {
+    /// No fetch from this leader has succeeded yet.
     #[default]
     NotYet,
     Fetched,
-    /// Final: an answer that was on its way does not bring the leader back.
+    /// This is final: a fetch response that was already in flight does not revive the leader.
     Resigned,
 }
 
@@ -48,8 +50,9 @@ impl Follower {
         Follower { deadline_ms, ..Follower::default() }
     }
 
-    /// While it does, it refuses pre-votes. Unlike in Kafka, a resignation ends that at once (KAFKA-20895).
-    pub(super) fn believes_in_leader(&self) -> bool {
+    /// A follower with a live leader rejects pre-votes. Unlike in Kafka, a resignation ends that immediately
+    /// (KAFKA-20895).
+    pub(super) fn has_live_leader(&self) -> bool {
         self.contact == Contact::Fetched
     }
 
@@ -59,29 +62,34 @@ impl Follower {
 }
 
 impl Quorum {
+    /// Starts a pre-vote round when the election timeout expires. Until then it discovers the leader by sending Fetch
+    /// to one peer after another, because even an error response names the leader.
     pub(super) fn drive_unattached(&mut self) {
         let Role::Unattached { deadline_ms } = self.role else { return };
-        if self.may_stand() && self.clock.poll(deadline_ms + self.slack_ms()) {
-            self.stand_or_search();
+        if self.can_become_candidate() && self.clock.poll(deadline_ms + self.slack_ms()) {
+            self.become_prospective_or_unattached();
         } else if self.may_fetch()
-            && let Some(to) = self.next_to_ask()
+            && let Some(to) = self.next_discovery_address()
         {
             self.send(Purpose::Fetch, to, self.fetch_request());
         }
     }
 
+    /// Keeps one fetch in flight, and gives up on the leader when the fetch timeout expires.
     pub(super) fn drive_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        // A leader that is known to be gone is not merely slow.
+        // Slack is for a slow leader, not for one that is known to be gone.
         let slack_ms = if follower.contact == Contact::Resigned || follower.is_refused { 0 } else { self.slack_ms() };
         if self.clock.poll(follower.deadline_ms + slack_ms) {
-            return self.stand_or_search();
+            return self.become_prospective_or_unattached();
         }
         if self.may_fetch() {
-            let request =
-                follower.snapshot.as_ref().map_or_else(|| self.fetch_request(), |reader| self.piece_request(reader));
-            let another = if follower.asks_another { self.next_to_ask() } else { None };
-            if let Some(to) = another.or_else(|| self.leader_address().cloned()) {
+            let request = follower
+                .snapshot
+                .as_ref()
+                .map_or_else(|| self.fetch_request(), |reader| self.fetch_snapshot_request(reader));
+            let other_node = if follower.tries_other_node { self.next_discovery_address() } else { None };
+            if let Some(to) = other_node.or_else(|| self.leader_address().cloned()) {
                 self.send(Purpose::Fetch, to, request);
             }
         }
@@ -90,85 +98,101 @@ impl Quorum {
 
     pub(super) fn on_fetch_failed(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
-            follower.asks_another = !follower.asks_another;
+            follower.tries_other_node = !follower.tries_other_node;
         }
     }
 
-    /// A leader that was reached before and whose port is closed now is not waited for. Followers stand in the order of their ids.
+    /// Shortens the fetch timeout if a leader that was reachable now refuses connections. The followers time out in the
+    /// order of their ids, so that they do not split the vote.
     pub(super) fn on_connection_refused(&mut self, from: &Address) {
         let goes_first = |id: i32| id < self.config.local.id && Some(id) != self.state.leader_id;
-        let place = self.voters().iter().filter(|voter| goes_first(voter.key.id)).count() as u64;
+        let rank = self.voters().iter().filter(|voter| goes_first(voter.key.id)).count() as u64;
         let deadline_ms =
-            self.clock.after(3 * self.config.timeouts.retry_backoff_ms + place * self.config.timeouts.election_ms / 2);
+            self.clock.after(3 * self.config.timeouts.retry_backoff_ms + rank * self.config.timeouts.election_ms / 2);
         if self.leader_address() == Some(from)
             && let Role::Follower(follower) = &mut self.role
         {
             follower.is_refused = true;
-            if follower.believes_in_leader() {
+            if follower.has_live_leader() {
                 follower.on_leader_resigned(deadline_ms);
             }
         }
     }
 
-    pub(super) fn on_fetch_refused(&mut self, from: &Address, error: ErrorCode) {
+    pub(super) fn on_fetch_error(&mut self, from: &Address, error: ErrorCode) {
         let is_from_leader = self.leader_address() == Some(from);
         let Role::Follower(follower) = &mut self.role else { return };
         match error {
+            // The leader no longer serves this snapshot. The next Fetch returns the id of its current one.
             ErrorCode::SnapshotNotFound | ErrorCode::PositionOutOfRange => follower.snapshot = None,
             ErrorCode::NotLeaderOrFollower if is_from_leader => follower.contact = Contact::Resigned,
             _ => {}
         }
     }
 
-    /// The leader's answer to Fetch. Its high watermark counts only where the two logs agree.
-    pub(super) fn on_fetched(&mut self, from: Address, answer: &PartitionData<'_>) -> Result<(), Alarm> {
+    /// Handles the leader's Fetch response, which has a diverging epoch, a snapshot id or records. Its high watermark
+    /// is used only in the last case, in which the two logs are known to match.
+    pub(super) fn on_fetch_response(&mut self, from: Address, response: &PartitionData<'_>) -> Result<(), Alarm> {
         let diverging =
-            OffsetAndEpoch { epoch: answer.diverging_epoch.epoch, offset: answer.diverging_epoch.end_offset };
-        let snapshot = OffsetAndEpoch { epoch: answer.snapshot_id.epoch, offset: answer.snapshot_id.end_offset };
+            OffsetAndEpoch { epoch: response.diverging_epoch.epoch, offset: response.diverging_epoch.end_offset };
+        let snapshot = OffsetAndEpoch { epoch: response.snapshot_id.epoch, offset: response.snapshot_id.end_offset };
         if self.follower().snapshot.is_some() {
+            // The outstanding request was a FetchSnapshot.
             return Err(Alarm::Malformed(from));
         } else if diverging.epoch >= 0 {
-            match self.end_to_keep(diverging).filter(|offset| *offset >= self.high_watermark) {
+            // The log has a tail that the leader lacks. Truncate it, but never below the high watermark. A truncation
+            // that removes nothing would repeat forever.
+            match self.truncation_offset(diverging).filter(|offset| *offset >= self.high_watermark) {
                 None => return Err(self.committed_diverges()),
                 Some(offset) if offset == self.log.end().offset => return Err(Alarm::Malformed(from)),
                 Some(offset) => self.truncate(offset),
             }
         } else if snapshot.epoch >= 0 || snapshot.offset >= 0 {
+            // The leader no longer has the records that this replica needs, so fetch its snapshot first.
             if snapshot.offset < 0 || !(0..=self.state.epoch).contains(&snapshot.epoch) {
                 return Err(Alarm::Malformed(from));
             }
             if snapshot.offset <= self.high_watermark {
                 return Err(self.committed_diverges());
             }
-            self.note_committed(snapshot);
+            self.record_committed_end(snapshot);
             self.follower().snapshot = Some(SnapshotReader::new(snapshot));
         } else {
-            self.append_fetched(answer.records.bytes().unwrap_or_default())?;
-            if answer.high_watermark > self.log.end().offset {
-                // A leader has a high watermark only within its own epoch.
-                self.note_committed(OffsetAndEpoch { epoch: self.state.epoch, offset: answer.high_watermark });
+            // The logs match up to the fetch offset. The next fetch acknowledges these records, once they are flushed.
+            self.append_fetched(response.records.bytes().unwrap_or_default())?;
+            if response.high_watermark > self.log.end().offset {
+                // A leader reports a high watermark only after a commit in its own epoch, so that is the record's
+                // epoch.
+                self.record_committed_end(OffsetAndEpoch { epoch: self.state.epoch, offset: response.high_watermark });
             }
-            if let Some(committed) = self.log.floor(answer.high_watermark) {
+
+            // Adopt the leader's high watermark, as far as this log reaches.
+            if let Some(committed) = self.log.floor(response.high_watermark) {
                 self.high_watermark = self.high_watermark.max(committed.offset);
-                self.follower().has_caught_up |= committed.offset == answer.high_watermark;
+                self.follower().has_caught_up |= committed.offset == response.high_watermark;
             }
         }
         self.on_leader_alive();
         Ok(())
     }
 
-    /// The leader's answer to FetchSnapshot. After an error the snapshot is begun anew.
-    pub(super) fn on_piece(&mut self, from: Address, answer: &PartitionResult<'_>) -> Result<(), Alarm> {
-        let id = OffsetAndEpoch { epoch: answer.snapshot_id.epoch, offset: answer.snapshot_id.end_offset };
-        let (position, size_bytes) = (answer.position.cast_unsigned(), answer.size.cast_unsigned());
-        let piece = answer.unaligned_records.bytes().unwrap_or_default();
-        let fits = |reader: &SnapshotReader| {
+    /// Handles the leader's FetchSnapshot response. After an error the download starts over.
+    pub(super) fn on_fetch_snapshot_response(
+        &mut self,
+        from: Address,
+        response: &PartitionResult<'_>,
+    ) -> Result<(), Alarm> {
+        let id = OffsetAndEpoch { epoch: response.snapshot_id.epoch, offset: response.snapshot_id.end_offset };
+        let (position, size_bytes) = (response.position.cast_unsigned(), response.size.cast_unsigned());
+        let chunk = response.unaligned_records.bytes().unwrap_or_default();
+        let is_next_chunk = |reader: &SnapshotReader| {
             (reader.id(), reader.position()) == (id, position)
-                && !piece.is_empty()
-                && (position + piece.len() as u64..=SNAPSHOT_BYTES_MAX).contains(&size_bytes)
+                && !chunk.is_empty()
+                && (position + chunk.len() as u64..=SNAPSHOT_BYTES_MAX).contains(&size_bytes)
         };
-        let reader = self.follower().snapshot.take().filter(fits).ok_or(Alarm::Malformed(from))?.read(piece)?;
-        self.disk.push(DiskOp::WriteSnapshot { position, bytes: piece.to_vec() }, Then::Nothing);
+        let reader =
+            self.follower().snapshot.take().filter(is_next_chunk).ok_or(Alarm::Malformed(from))?.read(chunk)?;
+        self.disk.push(DiskOp::WriteSnapshot { position, bytes: chunk.to_vec() }, Completion::Nothing);
         if reader.position() == size_bytes {
             self.install(reader.finish()?);
         } else {
@@ -178,49 +202,55 @@ impl Quorum {
         Ok(())
     }
 
-    /// A fetch says "flushed up to here". That holds for observers too: one may be a voter before it knows (KAFKA-17332).
+    /// A fetch acknowledges the log up to its offset, so the log must be flushed first. That holds for observers too,
+    /// because one can become a voter before it learns of that (KAFKA-17332).
     fn may_fetch(&self) -> bool {
         self.may_send(Purpose::Fetch) && self.is_flushed() && !self.disk.is_writing()
     }
 
-    /// The bootstrap servers and the other voters, in turn. A new observer asks at its own address too, where its twin may lead.
-    fn next_to_ask(&mut self) -> Option<Address> {
-        self.search_count = self.search_count.wrapping_add(1);
-        let is_new = !self.may_stand() && self.log.end().offset == 0;
+    /// Cycles through the bootstrap servers and the other voters. A new observer also tries its own advertised address,
+    /// where another node with its id may be the leader.
+    fn next_discovery_address(&mut self) -> Option<Address> {
+        self.discovery_count = self.discovery_count.wrapping_add(1);
+        let is_new = !self.can_become_candidate() && self.log.end().offset == 0;
         let own = self.config.endpoints.address(&self.config.listener).filter(|_| !is_new);
         let voters = self.voters().iter().filter_map(|voter| voter.endpoints.address(&self.config.listener));
         let mut all = self.config.bootstrap_servers.iter().chain(voters).filter(|address| Some(*address) != own);
-        let index = self.search_count.checked_rem(all.clone().count())?;
+        let index = self.discovery_count.checked_rem(all.clone().count())?;
         all.nth(index).cloned()
     }
 
-    /// Where to cut when the leader says where an epoch ends with it; `None` below the log's start.
-    fn end_to_keep(&self, leaders: OffsetAndEpoch) -> Option<i64> {
-        let own = self.log.end_of_epoch(leaders.epoch)?;
-        let offset = if own.epoch == leaders.epoch { own.offset.min(leaders.offset) } else { own.offset };
+    /// The offset to truncate to, given the leader's diverging epoch. Returns `None` if it is below the log start.
+    fn truncation_offset(&self, diverging: OffsetAndEpoch) -> Option<i64> {
+        let own = self.log.end_of_epoch(diverging.epoch)?;
+
+        // If this log lacks that epoch, truncate to the end of the one before it. The next fetch compares again.
+        let offset = if own.epoch == diverging.epoch { own.offset.min(diverging.offset) } else { own.offset };
         Some(self.log.floor(offset)?.offset)
     }
 
-    /// Appends the batches up to the first that is wrong. Kafka's answers may end within a batch.
+    /// Appends the batches up to the first invalid one. Kafka's responses may end with a partial batch.
     fn append_fetched(&mut self, records: &[u8]) -> Result<(), LogError> {
         let mut size_bytes = 0;
         let result = iter_batches(records).try_for_each(|batch| match batch {
             Err(error) if error.is_partial() && size_bytes > 0 => Ok(()),
-            // A Kafka that lost the lead while it sent the answer may have its successor's batches there (KAFKA-18723).
+            // A Kafka leader that was deposed while it sent the response may include its successor's batches
+            // (KAFKA-18723).
             Ok(batch) if batch.leader_epoch() > self.state.epoch => Err(LogError::LaterEpoch(batch.leader_epoch())),
             Ok(batch) => self.log.append(&batch).map(|()| size_bytes += batch.size_bytes()),
             Err(error) => Err(error.into()),
         });
         if size_bytes > 0 {
-            self.disk.push(DiskOp::Append(records[..size_bytes].to_vec()), Then::Nothing);
+            self.disk.push(DiskOp::Append(records[..size_bytes].to_vec()), Completion::Nothing);
         }
         result
     }
 
+    /// Restarts the fetch timeout after a valid response.
     fn on_leader_alive(&mut self) {
         let deadline_ms = self.clock.after(self.config.timeouts.fetch_ms);
         let follower = self.follower();
-        (follower.asks_another, follower.is_refused) = (false, false);
+        (follower.tries_other_node, follower.is_refused) = (false, false);
         if follower.contact != Contact::Resigned {
             (follower.contact, follower.deadline_ms) = (Contact::Fetched, deadline_ms);
         }
@@ -254,7 +284,7 @@ impl Quorum {
         })
     }
 
-    fn piece_request(&self, reader: &SnapshotReader) -> Request<'static> {
+    fn fetch_snapshot_request(&self, reader: &SnapshotReader) -> Request<'static> {
         let partition = PartitionSnapshot {
             partition: 0,
             current_leader_epoch: self.state.epoch,

@@ -1,6 +1,6 @@
-//! A replica that is [held](crate::Recovery::held) after its voters were forced, so that its host can give it a newer log.
+//! A replica that is [held](crate::Recovery::held) after a forced recovery, so that its host can install a newer log.
 
-use super::storage::Then;
+use super::storage::Completion;
 use super::{Quorum, State};
 use crate::clock::Now;
 use crate::disk::DiskOp;
@@ -8,9 +8,9 @@ use crate::log::{LogError, OffsetAndEpoch};
 use crate::snapshot::SnapshotReader;
 
 impl Quorum {
-    /// Replaces the log by a snapshot with a later epoch and offset, as if a leader had sent it. This bypasses consensus.
+    /// Replaces the log with a snapshot of a later epoch and offset, as if a leader had sent it. Bypasses consensus.
     ///
-    /// Returns false, and changes nothing, unless the replica is held, knows no leader, and has flushed its log.
+    /// Returns false, and changes nothing, unless the replica is held, is Unattached, and has flushed its log.
     pub fn replace_log(&mut self, now: Now, id: OffsetAndEpoch, bytes: Vec<u8>) -> Result<bool, LogError> {
         let snapshot = SnapshotReader::new(id).read(&bytes)?.finish()?;
         let is_later = id.epoch > self.state.epoch && id.offset > self.log.end().offset;
@@ -20,13 +20,13 @@ impl Quorum {
 
         self.event(now, |quorum| {
             quorum.enter_epoch(id.epoch);
-            quorum.disk.push(DiskOp::WriteSnapshot { position: 0, bytes }, Then::Nothing);
+            quorum.disk.push(DiskOp::WriteSnapshot { position: 0, bytes }, Completion::Nothing);
             quorum.install(snapshot);
         });
         Ok(true)
     }
 
-    /// Lets the replica stand for election again.
+    /// Allows the replica to become a candidate again.
     pub fn release(&mut self, now: Now) {
         self.event(now, |quorum| quorum.is_held = false);
     }

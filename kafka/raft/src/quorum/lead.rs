@@ -1,4 +1,5 @@
-//! The state Leader: appends, the high watermark, check quorum. Its requests are in `serve_*` and `change_voters`.
+//! The Leader state: appends, the high watermark and check quorum. The requests that a leader serves are in
+//! `serve_fetch`, `serve_snapshot` and `change_voters`.
 
 use std::collections::HashMap;
 
@@ -7,10 +8,10 @@ use protocol::batch::{BatchView, patch};
 use super::Quorum;
 use super::change_voters::{Change, NOT_LEADER};
 use super::election::Election;
-use super::progress::{Replicas, of_majority};
+use super::progress::{Replicas, majority_value};
 use super::role::Role;
 use super::serve_fetch::Fetch;
-use super::storage::Then;
+use super::storage::Completion;
 use crate::clock::Now;
 use crate::control::ControlBatch;
 use crate::disk::DiskOp;
@@ -22,36 +23,36 @@ use crate::voters::{ReplicaKey, Voter};
 /// Why a batch was not appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// This node was not announced as the leader of that epoch, or no longer is.
+    /// This node has not been announced as the leader of that epoch, or is no longer its leader.
     #[error("this node does not lead the quorum in epoch {0}")]
     NotLeader(i32),
-    /// Control records are the machine's own.
+    /// The bytes are not exactly one non-empty data batch. Only the state machine writes control records.
     #[error("expected exactly one batch of data records")]
     NotOneDataBatch,
-    /// The batch is damaged or too large.
+    /// The batch is corrupt or too large.
     #[error(transparent)]
     Invalid(#[from] LogError),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Leader {
-    /// The offset of this epoch's LeaderChange.
+    /// The offset of this epoch's LeaderChange record.
     epoch_start_offset: i64,
     elected_ms: u64,
-    /// `None` until the LeaderChange is committed.
+    /// `None` until the LeaderChange record is committed.
     pub(super) high_watermark: Option<i64>,
     pub(super) replicas: Replicas,
     pub(super) waiting_fetches: Vec<Fetch>,
     pub(super) change: Option<Change>,
-    /// What static voters have said of themselves, by id, for an upgrade of `kraft.version`.
+    /// What static voters have reported in UpdateRaftVoter, by node id. An upgrade of `kraft.version` needs it.
     pub(super) reported_voters: HashMap<i32, Voter>,
 }
 
 impl Quorum {
-    /// Appends one batch, whose offset and epoch are filled in here, and gives its end offset.
+    /// Appends one batch and returns its end offset. The base offset and the leader epoch are assigned here.
     ///
-    /// It is committed if [`Effect::Committed`](crate::Effect) reaches that offset before the next `Effect::Leader`.
-    /// Otherwise only the log tells whether it survived.
+    /// The batch is committed if [`Effect::Committed`](crate::Effect) reaches that offset before the next
+    /// `Effect::Leader`. Otherwise only the log shows whether it survived.
     pub fn append(&mut self, now: Now, epoch: i32, mut batch: Vec<u8>) -> Result<i64, AppendError> {
         self.event(now, |quorum| {
             if epoch != quorum.state.epoch || !quorum.may_append() {
@@ -67,7 +68,7 @@ impl Quorum {
         })
     }
 
-    /// The host may write only on top of all that earlier leaders wrote (KAFKA-15345).
+    /// The host may append only after it has applied everything that earlier leaders wrote (KAFKA-15345).
     pub(super) fn may_append(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if self.applied_offset > leader.epoch_start_offset)
     }
@@ -82,49 +83,65 @@ impl Quorum {
         };
         self.transition(QuorumState { leader_id: Some(id), ..self.state }, Role::Leader(Box::new(leader)));
         self.leader_endpoints = self.config.endpoints.clone();
+
+        // Begin the epoch with a LeaderChange record. Committing it also commits the records of earlier epochs, without
+        // waiting for the host to append anything.
         let mut batch = self.control_batch().leader_change(id, self.voters(), |voter| election.is_granted_by(voter));
         let membership = self.log.membership();
         if let (0, Some(voters)) = (membership.since_offset, &membership.voters) {
-            // The bootstrap snapshot is never sent, so its voters reach other replicas through the log.
+            // The bootstrap snapshot is never replicated, so its voter set reaches other replicas through the log.
             batch = batch.kraft_version(membership.kraft_version).voters(voters);
         }
         self.append_control(batch);
     }
 
     pub(super) fn drive_leader(&mut self) {
-        self.raise_high_watermark();
-        self.drive_change();
+        // The high watermark comes first, because it can complete a voter change and the waiting fetches.
+        self.advance_high_watermark();
+        self.drive_voter_change();
         self.wake_fetches();
         let Role::Leader(leader) = &self.role else { return };
         let (local, timeouts) = (self.config.local, self.config.timeouts);
-        let heard_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|then| then.mono_ms);
-        let majority_ms =
-            of_majority(self.voters(), |voter| if voter.names(local) { Some(u64::MAX) } else { heard_ms(voter) });
-        let is_cut_off = !self.is_only_voter()
+
+        // Check quorum: a leader resigns if no majority has fetched recently. Otherwise a partitioned leader would go
+        // on serving stale metadata, and its remaining followers would go on rejecting pre-votes.
+        let last_fetch_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|then| then.mono_ms);
+        let majority_fetch_ms =
+            majority_value(
+                self.voters(),
+                |voter| if voter.matches(local) { Some(u64::MAX) } else { last_fetch_ms(voter) },
+            );
+        let has_lost_quorum = !self.is_only_voter()
             && self.clock.poll(
-                majority_ms.unwrap_or(leader.elected_ms)
+                majority_fetch_ms.unwrap_or(leader.elected_ms)
                     + timeouts.check_quorum_ms()
                     + self.slack.for_followers_ms(self.clock.now.mono_ms),
             );
+
+        // A leader that has been removed from the voter set stays until that removal is committed.
         let is_removed =
             !self.voters().contains(local) && leader.high_watermark >= Some(self.log.membership().since_offset);
-        if is_cut_off || is_removed {
+        if has_lost_quorum || is_removed {
             return self.become_resigned();
         }
-        let mut silent = self.voters().keys_without(local.id);
-        silent.retain(|voter| heard_ms(*voter).is_none_or(|ms| self.clock.poll(ms + timeouts.begin_epoch_ms())));
-        for voter in silent {
+
+        // Followers pull, so a voter that does not know the leader never fetches. Send BeginQuorumEpoch to each voter
+        // that has not fetched in this epoch, or not recently.
+        let mut not_fetching = self.voters().keys_without(local.id);
+        not_fetching
+            .retain(|voter| last_fetch_ms(*voter).is_none_or(|ms| self.clock.poll(ms + timeouts.begin_epoch_ms())));
+        for voter in not_fetching {
             self.send_to_voter(Purpose::BeginEpoch(voter.id), voter.id, |quorum| quorum.begin_epoch_request(voter));
         }
     }
 
-    /// Answers all that waited for a leader that this node no longer is (KAFKA-10677).
-    pub(super) fn dismiss(&mut self, leader: Leader) {
+    /// Responds with an error to every request that was waiting when this node lost the leadership (KAFKA-10677).
+    pub(super) fn fail_pending_requests(&mut self, leader: Leader) {
         for fetch in &leader.waiting_fetches {
-            self.answer_with_records(fetch, Vec::new());
+            self.respond_with_records(fetch, Vec::new());
         }
         if let Some(change) = leader.change {
-            self.answer_change(&change.requester, Err(NOT_LEADER));
+            self.respond_to_voter_change(&change.requester, Err(NOT_LEADER));
         }
     }
 
@@ -138,24 +155,28 @@ impl Quorum {
 
     fn append_as_leader(&mut self, batch: Vec<u8>) -> Result<(), LogError> {
         self.log.append(&BatchView::parse(&batch)?.0)?;
-        self.disk.push(DiskOp::Append(batch), Then::Nothing);
+        self.disk.push(DiskOp::Append(batch), Completion::Nothing);
         Ok(())
     }
 
-    /// Kafka's leader counts what it has written. This one counts what it has flushed, as every other voter does.
-    fn raise_high_watermark(&mut self) {
+    /// Advances the high watermark to the highest offset that a majority of the voters has flushed.
+    ///
+    /// Kafka's leader counts the records that it has written. This one counts those it has flushed, like any voter.
+    fn advance_high_watermark(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let flushed = |voter: ReplicaKey| {
-            if voter.names(self.config.local) || marks::planted!("quorum: commit without a majority") {
+            if voter.matches(self.config.local) || marks::planted!("quorum: commit without a majority") {
                 Some(self.flushed_offset)
             } else {
                 leader.replicas.progress(voter).end_offset
             }
         };
-        // Records of earlier epochs on a majority can still be overwritten, until one of this epoch is (KAFKA-12619).
+        // Records of earlier epochs can be overwritten even if a majority has them, until a record of this epoch is on
+        // a majority too (KAFKA-12619).
         if let Some(offset) =
-            of_majority(self.log.voters(), flushed).filter(|offset| *offset > leader.epoch_start_offset)
+            majority_value(self.log.voters(), flushed).filter(|offset| *offset > leader.epoch_start_offset)
         {
+            // A voter's offset can decrease, and so can the majority's after a voter change. The high watermark cannot.
             self.high_watermark = self.high_watermark.max(offset);
             leader.high_watermark = Some(self.high_watermark);
         }

@@ -1,6 +1,20 @@
-//! The machine: its fields, its doors, and the step that follows every event. Each rule is in the file of its request.
+//! The state machine: its fields, its entry points, and the step that follows every event.
+//!
+//! An election, from the failure of a leader to the first commit of its successor:
+//!
+//! | Step | Sender | Receiver |
+//! |---|---|---|
+//! | The fetch timeout expires | `follow`: `drive_follower` | |
+//! | Pre-vote, in the current epoch | `election`: `drive_election` | `election`: `on_vote` |
+//! | Vote, in the next epoch | `election`: `become_candidate`, `drive_election` | `election`: `on_vote` |
+//! | The winner appends a LeaderChange record | `lead`: `become_leader` | |
+//! | BeginQuorumEpoch | `lead`: `drive_leader` | `epoch`: `on_begin_epoch` |
+//! | Fetch, which acknowledges the follower's log | `follow`: `drive_follower` | `serve_fetch`: `on_fetch` |
+//! | A majority has flushed the LeaderChange record | `lead`: `advance_high_watermark` | |
+//! | The fetch response carries the high watermark | `serve_fetch`: `wake_fetches` | `follow`: `on_fetch_response` |
+//!
+//! Every response enters through `responses`, and every state change goes through `role`.
 
-mod answers;
 mod change_voters;
 mod committed;
 mod describe;
@@ -12,6 +26,7 @@ mod held;
 mod lead;
 mod own_entry;
 mod progress;
+mod responses;
 mod role;
 mod serve_fetch;
 mod serve_snapshot;
@@ -25,7 +40,7 @@ pub use self::change_voters::Refusal;
 pub use self::lead::AppendError;
 use self::role::Role;
 pub use self::role::State;
-use self::storage::Then;
+use self::storage::Completion;
 use crate::clock::{Clock, Now};
 use crate::config::Config;
 use crate::disk::{DiskOp, DiskQueue};
@@ -39,19 +54,19 @@ use crate::recovery::{Recovery, StartError};
 use crate::slack::Slack;
 use crate::voters::{Address, Endpoints, VoterSet};
 
-/// One replica of the metadata log: voter or observer, as the log says.
+/// One replica of the metadata log. The voter set in the log decides whether it is a voter or an observer.
 ///
-/// The host calls one `handle_*` method or command, then [`poll_effect`](Self::poll_effect) until there is none, and
-/// sets its timer to [`deadline_ms`](Self::deadline_ms). It does the same after [`new`](Self::new).
+/// The host calls one `handle_*` method or command, then [`poll_effect`](Self::poll_effect) until it returns `None`,
+/// and sets its timer to [`deadline_ms`](Self::deadline_ms). It does the same after [`new`](Self::new).
 #[derive(Debug)]
 pub struct Quorum {
     config: Config,
     clock: Clock,
     slack: Slack,
-    /// Changes in `transition` only, which saves it.
+    /// The epoch, its leader and this replica's vote. Only `transition` changes it, and also persists it.
     state: QuorumState,
     role: Role,
-    /// Those of `state.leader_id`, as far as they are known.
+    /// The endpoints of `state.leader_id`, as far as they are known.
     leader_endpoints: Endpoints,
     log: Log,
     /// See [`Recovery::lost_until`]. Between events it is beyond the end of `log`.
@@ -59,38 +74,39 @@ pub struct Quorum {
     /// See [`Recovery::held`].
     is_held: bool,
     /// See [`Quorum::learn_committed`].
-    heard_end: OffsetAndEpoch,
+    known_committed_end: OffsetAndEpoch,
     /// See [`Quorum::abstain`].
     is_abstaining: bool,
-    /// The highest that any leader has told. It never falls, and the log is never cut below it.
+    /// The highest high watermark of any leader so far. It never decreases, and the log is never truncated below it.
     high_watermark: i64,
-    /// The log is durable below this.
+    /// The log is durable below this offset.
     flushed_offset: i64,
-    /// What `flushed_offset` will be once the disk's queue is empty.
+    /// The value that `flushed_offset` will have once the disk queue is empty.
     flushing_offset: i64,
-    /// The host was told that it may apply up to here.
+    /// The host has been notified that it may apply the log up to this offset.
     committed_offset: i64,
     applied_offset: i64,
-    disk: DiskQueue<Then>,
+    disk: DiskQueue<Completion>,
     in_flight: InFlight,
-    /// Answers that wait until `state` is durable.
+    /// Responses that are withheld until `state` is durable.
     held_replies: Vec<Effect>,
     effects: VecDeque<Effect>,
+    /// The last [`Effect::Leader`].
     announced: LeaderAndEpoch,
-    /// Those that were told lately, each with the time until which it is not told again.
+    /// Recently raised alarms, each with the time until which it is suppressed.
     alarms: Vec<(Alarm, u64)>,
-    /// How many times a peer was asked for the leader; it picks the next one.
-    search_count: usize,
-    /// Until this replica has seen itself among committed voters: one that an operator removed stays out.
+    /// The number of leader discovery attempts. It selects the next peer, round-robin.
+    discovery_count: usize,
+    /// Cleared once this replica has seen itself in a committed voter set, so that it stays out after a removal.
     wants_to_join: bool,
-    /// Voter sets that were superseded by this offset do not count for that.
+    /// `wants_to_join` ignores the voter sets that had been superseded at this offset.
     readmitted_at: i64,
     shutdown: Shutdown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shutdown {
-    NotAsked,
+    NotRequested,
     AwaitsSuccessor { deadline_ms: u64 },
     Done,
 }
@@ -99,12 +115,12 @@ enum Shutdown {
 #[derive(Debug)]
 struct Origin {
     reply_to: ReplyTo,
-    /// The leader's address is told for the listener of this name.
+    /// The listener that received the request. The response names the leader's endpoint for the same listener.
     listener: String,
 }
 
 impl Quorum {
-    /// Starts from what was on disk. The host has applied the snapshot of `recovery`, and nothing of the log.
+    /// Starts from the state on disk. The host has applied the snapshot of `recovery`, but none of the log.
     pub fn new(now: Now, config: Config, recovery: Recovery) -> Result<Self, StartError> {
         config.check()?;
         let Recovery { state, mut log, meets_snapshot, lost_end, is_held } = recovery;
@@ -125,11 +141,11 @@ impl Quorum {
             leader_endpoints: Endpoints::default(),
             lost_end: lost_end.filter(|end| *end > log.end()),
             is_held,
-            heard_end: OffsetAndEpoch::default(),
+            known_committed_end: OffsetAndEpoch::default(),
             is_abstaining: false,
             log,
             high_watermark: start_offset,
-            // What a killed process wrote can be read, and may not be on the device yet.
+            // What a killed process wrote is readable from the page cache, but may not be durable yet.
             flushed_offset: start_offset,
             flushing_offset: start_offset,
             committed_offset: start_offset,
@@ -140,52 +156,54 @@ impl Quorum {
             effects: VecDeque::new(),
             announced: LeaderAndEpoch::default(),
             alarms: Vec::new(),
-            search_count: 0,
-            shutdown: Shutdown::NotAsked,
+            discovery_count: 0,
+            shutdown: Shutdown::NotRequested,
         };
+
+        // The node stopped while it installed a leader's snapshot. Finish that by discarding the old log.
         if !meets_snapshot {
-            quorum.disk.push(DiskOp::Reset(start_offset), Then::Nothing);
+            quorum.disk.push(DiskOp::Reset(start_offset), Completion::Nothing);
         }
         quorum.event(now, Self::resume);
         Ok(quorum)
     }
 
-    /// What [`Effect::Leader`] said last.
+    /// The leader and epoch of the last [`Effect::Leader`].
     pub fn leader(&self) -> LeaderAndEpoch {
         self.announced
     }
 
-    /// Where registrations, heartbeats and forwarded requests go.
+    /// The leader's address, to which registrations, heartbeats and forwarded requests are sent.
     pub fn leader_address(&self) -> Option<&Address> {
         self.leader_endpoints.address(&self.config.listener)
     }
 
-    /// The voters at the log's end, committed or not.
+    /// The latest voter set in the log, committed or not.
     pub fn voters(&self) -> &VoterSet {
         self.log.voters()
     }
 
-    /// The level of `kraft.version` at the log's end.
+    /// The latest `kraft.version` in the log, committed or not.
     pub fn kraft_version(&self) -> i16 {
         self.log.membership().kraft_version
     }
 
-    /// The end of what is known to be committed.
+    /// The offset below which this log is known to be committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// The node that has this one's vote in the present epoch.
+    /// The node that this replica has voted for in the current epoch.
     pub fn voted_for(&self) -> Option<i32> {
         self.state.voted.map(|key| key.id)
     }
 
-    /// The log's end, with all that is on its way to the disk.
+    /// The end of the log, including appends that are still queued for the disk.
     pub fn log_end(&self) -> OffsetAndEpoch {
         self.log.end()
     }
 
-    /// Whether the host has applied all that the present leader had committed at some moment.
+    /// Whether the host has applied everything that the current leader had committed at some point.
     pub fn has_caught_up(&self) -> bool {
         match &self.role {
             Role::Follower(follower) => follower.has_caught_up && self.applied_offset >= self.high_watermark,
@@ -193,8 +211,8 @@ impl Quorum {
         }
     }
 
-    /// Whether the committed log shows that a forced recovery took this replica's vote. RemoveRaftVoter removes one voter at a time,
-    /// so only a recovery removes several.
+    /// Whether the committed log shows that a forced recovery removed this replica from the voters. RemoveRaftVoter
+    /// removes one voter at a time, so only a recovery removes several.
     pub fn is_dropped_by_recovery(&self) -> bool {
         let mut later_count = None;
         for voters in self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|then| &then.voters) {
@@ -207,33 +225,34 @@ impl Quorum {
         false
     }
 
-    /// Does from now on what [`Config::auto_join`] does from the start.
+    /// Enables [`Config::auto_join`] at run time.
     pub fn join(&mut self, now: Now) {
         self.event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());
     }
 
-    /// As [`Quorum::join`], even if this replica has been removed from the voters.
+    /// Like [`Quorum::join`], but also if this replica has been removed from the voters.
     pub fn rejoin(&mut self, now: Now) {
         self.readmitted_at = self.high_watermark;
         self.join(now);
     }
 
-    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds; always after the last event.
+    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds. It is after the last event.
     pub fn deadline_ms(&self) -> Option<u64> {
         self.clock.wake_ms.into_iter().chain(self.in_flight.deadline_ms()).min()
     }
 
-    /// How many milliseconds longer than configured the timeouts last at present, because disks are slow.
+    /// The number of milliseconds by which the timeouts are currently extended because disks are slow.
     pub fn slack_ms(&self) -> u64 {
         self.slack.ms(self.clock.now.mono_ms)
     }
 
-    /// A flush of the host's own, on the disk of the log, took `latency_ms`. That keeps the slack current while the log is idle.
+    /// Reports that one of the host's own flushes on the log's disk took `latency_ms`. That keeps the slack current
+    /// while the log is idle.
     pub fn handle_flush_latency(&mut self, now: Now, latency_ms: u64) {
         self.event(now, |quorum| quorum.slack.flush_measured(now.mono_ms, latency_ms));
     }
 
-    /// The next thing for the host to do.
+    /// The next effect for the host to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front().or_else(|| {
             let op = self.disk.start()?;
@@ -242,7 +261,7 @@ impl Quorum {
         })
     }
 
-    /// A request has come on the listener of this name.
+    /// Handles a request that arrived on `listener`.
     pub fn handle_request(&mut self, now: Now, reply_to: ReplyTo, listener: &str, request: &Request<'_>) {
         self.event(now, |quorum| {
             if let Err(error) = quorum.dispatch(Origin { reply_to, listener: listener.to_owned() }, request) {
@@ -251,18 +270,18 @@ impl Quorum {
         });
     }
 
-    /// Time has passed. A call too early does no harm.
+    /// Handles the expiry of the timer. An early call is harmless.
     pub fn handle_timeout(&mut self, now: Now) {
         self.event(now, |_| {});
     }
 
-    /// The host has applied all records below `end_offset`, which it was told are committed.
+    /// Reports that the host has applied all records below `end_offset`, which must have been reported as committed.
     pub fn handle_applied(&mut self, now: Now, end_offset: i64) {
         assert!(end_offset <= self.committed_offset, "the host applied records that are not committed");
         self.event(now, |quorum| quorum.applied_offset = quorum.applied_offset.max(end_offset));
     }
 
-    /// Gives up the lead, if this node has it, and asks the most advanced voter to stand at once.
+    /// Resigns if this node is the leader, and asks the most up-to-date voter to start an election immediately.
     pub fn resign(&mut self, now: Now) {
         self.event(now, |quorum| {
             if quorum.state() == State::Leader {
@@ -271,12 +290,12 @@ impl Quorum {
         });
     }
 
-    /// Resigns and never stands again; ends with [`Effect::Stopped`]. A leader stays to vote until it knows its
-    /// successor, at most for two election timeouts.
+    /// Resigns and never becomes a candidate again. The shutdown ends with [`Effect::Stopped`]. A leader stays to vote
+    /// until it knows its successor, for at most two election timeouts.
     pub fn shut_down(&mut self, now: Now) {
         self.event(now, |quorum| {
             match quorum.state() {
-                _ if quorum.shutdown != Shutdown::NotAsked => return,
+                _ if quorum.shutdown != Shutdown::NotRequested => return,
                 State::Leader => quorum.become_resigned(),
                 State::Prospective | State::Candidate => quorum.become_unattached(quorum.state),
                 State::Unattached | State::Follower | State::Resigned => {}
@@ -287,7 +306,7 @@ impl Quorum {
         });
     }
 
-    /// The error is one for the whole request. Otherwise the handler answers, now or later.
+    /// Returns the top-level error of the response. On `Ok` the handler responds itself, now or later.
     fn dispatch(&mut self, origin: Origin, request: &Request<'_>) -> Result<(), ErrorCode> {
         if request.cluster_id().is_some_and(|id| id != self.config.cluster_id) {
             return Err(ErrorCode::InconsistentClusterId);
@@ -307,13 +326,19 @@ impl Quorum {
         Ok(())
     }
 
-    /// Takes one event in, then does all that has become possible or due.
-    fn event<T>(&mut self, now: Now, take: impl FnOnce(&mut Self) -> T) -> T {
+    /// Handles one event, then does everything that has become possible or due.
+    fn event<T>(&mut self, now: Now, handle: impl FnOnce(&mut Self) -> T) -> T {
+        // Each deadline that is still pending registers itself again below, through `Clock::poll`.
         (self.clock.now, self.clock.wake_ms) = (now, None);
-        let result = take(self);
+        let result = handle(self);
+
+        // Once the log has caught up with the one that was lost, the replica takes part in elections normally again.
         self.lost_end.take_if(|end| *end <= self.log.end());
         self.expire_requests();
-        self.note_having_joined();
+        self.update_wants_to_join();
+
+        // Drive the current state until it is stable. One event can pass through several states: a sole voter goes from
+        // Prospective through Candidate to Leader.
         loop {
             let before = self.state();
             match before {
@@ -327,29 +352,36 @@ impl Quorum {
                 break;
             }
         }
-        // While one flush is under way, appends gather for the next.
+        // Group commit: while one flush is in progress, appends accumulate for the next.
         if self.flushing_offset == self.flushed_offset {
             self.flush();
         }
-        self.tell_host();
+        self.notify_host();
         result
     }
 
-    fn tell_host(&mut self) {
+    fn notify_host(&mut self) {
+        // This node is announced as the leader only once the host may append.
         let leader_id = self.state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
         let leader = LeaderAndEpoch { leader_id, epoch: self.state.epoch };
         if std::mem::replace(&mut self.announced, leader) != leader {
             self.effects.push_back(Effect::Leader(leader));
         }
+
+        // The host reads committed records from its own disk, and must not apply any that a crash could still remove.
         let committed_offset = self.high_watermark.min(self.flushed_offset);
         if committed_offset > self.committed_offset {
             self.committed_offset = committed_offset;
             self.slack.committed();
             self.effects.push_back(Effect::Committed(committed_offset));
         }
+
+        // A response may reveal an epoch or a vote, which this replica must remember after a crash.
         if !self.disk.is_saving_state() {
             self.effects.extend(self.held_replies.drain(..));
         }
+
+        // A resigned leader can stop as soon as its successor is known.
         if let Shutdown::AwaitsSuccessor { deadline_ms } = self.shutdown
             && (leader_id.is_some() || self.clock.poll(deadline_ms))
         {
@@ -362,6 +394,7 @@ impl Quorum {
         self.held_replies.push(Effect::Reply(to, reply.into()));
     }
 
+    /// Allows one request per purpose at a time, and none until the epoch and the vote are durable.
     fn may_send(&self, purpose: Purpose) -> bool {
         self.in_flight.is_free(purpose) && !self.disk.is_saving_state()
     }
@@ -369,13 +402,14 @@ impl Quorum {
     fn send(&mut self, purpose: Purpose, to: Address, request: Request<'static>) {
         assert!(!self.disk.is_saving_state(), "a request would leave before the state is durable");
         let timeouts = self.config.timeouts;
-        let timeout_ms = if self.state() == State::Unattached { timeouts.search_ms() } else { timeouts.request_ms };
+        let timeout_ms =
+            if self.state() == State::Unattached { timeouts.discovery_timeout_ms() } else { timeouts.request_ms };
         let deadline_ms = self.clock.after(timeout_ms + self.slack_ms());
         let id = self.in_flight.start(purpose, to.clone(), deadline_ms);
         self.effects.push_back(Effect::Send { id, to, request });
     }
 
-    /// A voter without a listener of our name cannot be called, and counts as one that does not answer.
+    /// A voter without an endpoint for this node's listener is unreachable, and is treated as unresponsive.
     fn send_to_voter(&mut self, purpose: Purpose, id: i32, request: impl FnOnce(&Self) -> Request<'static>) {
         if self.may_send(purpose)
             && let Some(to) = self.voters().by_id(id).and_then(|voter| voter.endpoints.address(&self.config.listener))
@@ -384,10 +418,10 @@ impl Quorum {
         }
     }
 
-    /// Retries meet the same fault again and again; the host hears of it once in a while.
+    /// Raises an alarm. Retries hit the same fault repeatedly, so duplicates are rate-limited.
     fn alarm(&mut self, alarm: Alarm) {
         self.alarms.retain(|(_, until_ms)| *until_ms > self.clock.now.mono_ms);
-        if self.alarms.len() < ALARMS_MAX && self.alarms.iter().all(|(told, _)| *told != alarm) {
+        if self.alarms.len() < ALARMS_MAX && self.alarms.iter().all(|(raised, _)| *raised != alarm) {
             self.alarms.push((alarm.clone(), self.clock.after(ALARM_INTERVAL_MS)));
             self.effects.push_back(Effect::Alarm(alarm));
         }

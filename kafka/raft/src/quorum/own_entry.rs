@@ -1,4 +1,5 @@
-//! A follower keeps its own entry in the voters right: it updates it, or joins. The leader's side is in `change_voters`.
+//! How a follower maintains its own voter set entry: UpdateRaftVoter and auto-join. The leader's side is in
+//! `change_voters`.
 
 use protocol::messages::update_raft_voter::KRaftVersionFeature;
 use protocol::messages::{
@@ -12,7 +13,7 @@ use crate::message::{Request, Response};
 use crate::voters::{KRAFT_VERSIONS, ReplicaKey, Voter};
 
 impl Quorum {
-    /// What the voters should say of this replica.
+    /// The entry that the voter set should have for this replica.
     pub(super) fn own_entry(&self) -> Voter {
         Voter { key: self.config.local, endpoints: self.config.endpoints.clone(), kraft_versions: KRAFT_VERSIONS }
     }
@@ -26,8 +27,8 @@ impl Quorum {
             })
     }
 
-    /// A replica that has been a committed voter does not add itself again (KAFKA-19850).
-    pub(super) fn note_having_joined(&mut self) {
+    /// A replica that has been in a committed voter set does not add itself again (KAFKA-19850).
+    pub(super) fn update_wants_to_join(&mut self) {
         if self.wants_to_join {
             let superseded = self.log.memberships_until(self.readmitted_at).len().saturating_sub(1);
             let mut committed =
@@ -45,7 +46,8 @@ impl Quorum {
             _ if self.is_abstaining => return,
             _ if !follower.has_updated_leader && self.has_stale_entry() => self.update_request(),
             _ if !self.wants_to_join || self.kraft_version() == 0 => return,
-            Some(entry) if entry.key.names(self.config.local) => return,
+            Some(entry) if entry.key.matches(self.config.local) => return,
+            // The entry has this node's id but the directory id of a lost disk. It must be removed before the addition.
             Some(_) if marks::planted!("quorum: leave a lost disk among the voters") => return,
             Some(lost_disk) => self.remove_request(lost_disk.key),
             None => self.add_request(),
@@ -56,7 +58,7 @@ impl Quorum {
     }
 
     pub(super) fn on_own_entry_changed(&mut self, response: &Response<'_>) {
-        self.in_flight.pause(Purpose::OwnEntry, self.clock.after(self.config.timeouts.fetch_ms));
+        self.in_flight.back_off(Purpose::OwnEntry, self.clock.after(self.config.timeouts.fetch_ms));
         if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
             follower.has_updated_leader = true;
         }

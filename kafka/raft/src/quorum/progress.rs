@@ -1,4 +1,4 @@
-//! How far each replica is, as a leader learns it from fetches. What follows from that is in `lead`.
+//! Each replica's progress, as the leader learns it from fetches. `lead` derives the high watermark from it.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,22 @@ use crate::voters::{ReplicaKey, VoterSet};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
-    /// The replica has flushed the leader's log up to here.
+    /// The replica has flushed the leader's log up to this offset.
     pub(super) end_offset: Option<i64>,
-    /// Its last fetch of log or snapshot.
+    /// The time of its last Fetch or FetchSnapshot.
     pub(super) fetched: Option<Now>,
-    /// The last moment of which it has the whole log.
+    /// The latest time at which the leader's log had nothing that the replica lacks now.
     pub(super) caught_up: Option<Now>,
-    /// The leader's end at its last fetch of the log, and when that was.
+    /// The leader's log end offset at the replica's last Fetch, and the time of that request.
     offered: Option<(i64, Now)>,
 }
 
 impl Progress {
-    /// The offset may fall: a static voter can come back with an empty disk (KAFKA-12181).
+    /// Records a fetch offset. It can decrease, because a static voter can return with an empty disk (KAFKA-12181).
     pub(super) fn acknowledge(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
         match self.offered.replace((leader_end_offset, now)) {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
+            // Under constant appends a replica never reaches the log end. It was caught up as of its previous fetch.
             Some((offered, then)) if end_offset >= offered => self.caught_up = Some(then),
             _ => {}
         }
@@ -34,7 +35,7 @@ impl Progress {
     }
 }
 
-/// Voters by the key of their entry, observers by the key that they fetch with.
+/// Progress by replica. A voter has the key of its voter set entry, and an observer the key that it fetches with.
 #[derive(Debug, Default)]
 pub(super) struct Replicas(BTreeMap<ReplicaKey, Progress>);
 
@@ -43,10 +44,11 @@ impl Replicas {
         self.0.get(&key).copied().unwrap_or_default()
     }
 
-    /// Notes a fetch. `None` for a client that is no replica, and for an observer beyond the limit.
+    /// Records a fetch. Returns `None` for a client that is not a replica, and for an observer beyond the limit.
     pub(super) fn on_fetch(&mut self, now: Now, replica: ReplicaKey, voters: &VoterSet) -> Option<&mut Progress> {
         let voter = voters.find(replica).map(|voter| voter.key);
         if voter.is_none() && !self.0.contains_key(&replica) {
+            // Only a new observer makes the map grow beyond the voters, so this is the time to evict the inactive ones.
             self.0.retain(|key, progress| progress.is_recent(now) || voters.contains(*key));
             if replica.id < 0 || self.0.len() >= REPLICAS_MAX {
                 return None;
@@ -57,10 +59,10 @@ impl Replicas {
         Some(progress)
     }
 
-    /// A static voter's entry has got its directory.
+    /// Moves a static voter's progress to the key that includes its directory id.
     pub(super) fn rename(&mut self, old: ReplicaKey, new: ReplicaKey) {
         if let Some(Progress { fetched, .. }) = self.0.remove(&old) {
-            // Which disk has acknowledged is not known, so only the sign of life is kept.
+            // It is unknown which disk acknowledged the offsets, so only the time of the last fetch is kept.
             self.0.insert(new, Progress { fetched, ..Progress::default() });
         }
     }
@@ -74,7 +76,7 @@ impl Replicas {
 }
 
 /// The highest value that a majority of the voters has reached.
-pub(super) fn of_majority<T: Ord + Copy>(voters: &VoterSet, value: impl Fn(ReplicaKey) -> Option<T>) -> Option<T> {
+pub(super) fn majority_value<T: Ord + Copy>(voters: &VoterSet, value: impl Fn(ReplicaKey) -> Option<T>) -> Option<T> {
     let mut values: Vec<Option<T>> = voters.iter().map(|voter| value(voter.key)).collect();
     values.sort_unstable_by(|a, b| b.cmp(a));
     *values.get(values.len() / 2)?

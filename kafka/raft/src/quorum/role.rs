@@ -1,40 +1,43 @@
-//! The six states and the ways between them. What a state does is in `election`, `lead`, `epoch` and `follow`.
+//! The six states and their transitions. Each state's behaviour is in `election`, `lead`, `epoch` or `follow`.
 //!
 //! ```text
 //!  Unattached ─timeout─► Prospective ─pre-votes─► Candidate ─votes─► Leader ─► Resigned ─timeout─► Unattached
 //!                          ▲ │ lost ▲                │ timeout                                     in the next epoch
 //!    Follower ─timeout─────┘ │      └────────────────┘
-//!       ▲────────────────────┘          from all: a higher epoch leads to Follower, or to Unattached without a leader
+//!       ▲────────────────────┘
 //! ```
+//!
+//! In every state, a higher epoch leads to Follower, or to Unattached if its leader is unknown.
 
 use super::election::Election;
 use super::epoch::Resigned;
 use super::follow::Follower;
 use super::lead::Leader;
-use super::storage::Then;
+use super::storage::Completion;
 use super::{Quorum, Shutdown};
 use crate::disk::DiskOp;
 use crate::effect::Alarm;
 use crate::quorum_state::QuorumState;
 use crate::voters::Endpoints;
 
-/// What a replica is doing, in Kafka's words.
+/// The state of a replica, under Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It looks for the leader.
+    /// The replica is looking for the leader. It may have voted in this epoch.
     Unattached,
-    /// It asks for pre-votes, in the epoch that it has.
+    /// The replica is requesting pre-votes, without incrementing its epoch.
     Prospective,
-    /// It asks for votes, in a new epoch.
+    /// The replica has incremented its epoch, has voted for itself, and is requesting votes.
     Candidate,
-    /// It has won this epoch.
+    /// The replica has won the election of this epoch.
     Leader,
-    /// It has led this epoch, and never will again.
+    /// The replica was the leader of this epoch, and cannot lead it again.
     Resigned,
-    /// It fetches from the leader.
+    /// The replica is fetching from the leader.
     Follower,
 }
 
+/// A [`State`] together with the data that is valid only in it.
 #[derive(Debug)]
 pub(super) enum Role {
     Unattached { deadline_ms: u64 },
@@ -46,7 +49,7 @@ pub(super) enum Role {
 }
 
 impl Quorum {
-    /// The present state, for metrics and logs. Whether the host may append is told by [`leader`](Self::leader).
+    /// The current state, for metrics and logs. Use [`leader`](Self::leader) to decide whether the host may append.
     pub fn state(&self) -> State {
         match self.role {
             Role::Unattached { .. } => State::Unattached,
@@ -58,69 +61,76 @@ impl Quorum {
         }
     }
 
-    /// Picks the first state from what was on disk.
+    /// Derives the initial state from `quorum-state` and the log.
     pub(super) fn resume(&mut self) {
         let local = self.config.local;
         if self.log.end().epoch > self.state.epoch {
+            // `quorum-state` is missing or older than the log.
             self.enter_epoch(self.log.end().epoch);
         } else if self.state.leader_id == Some(local.id) {
-            // Followers may hold records of this epoch that this disk has lost (KAFKA-10527).
+            // A leader never resumes its epoch: followers may hold records of it that this disk has lost (KAFKA-10527).
             self.become_resigned();
         } else if let Some(leader_id) = self.state.leader_id {
             self.leader_endpoints = self.endpoints_of(leader_id);
-            self.follow_or_search();
-        } else if self.state.voted.is_some_and(|voted| voted.names(local)) && self.may_stand() {
+            self.become_follower_or_unattached();
+        } else if self.state.voted.is_some_and(|voted| voted.matches(local)) && self.can_become_candidate() {
+            // This replica has voted for itself, so it continues its candidacy in the same epoch.
             self.role = Role::Candidate(self.new_election());
         }
-        if self.is_only_voter() && self.may_stand() {
+
+        // A sole voter cannot disrupt another leader, so it skips the election timeout and the pre-vote.
+        if self.is_only_voter() && self.can_become_candidate() {
             self.become_candidate();
         }
     }
 
-    /// Whether this replica is a majority by itself, by the voters at the log's end.
+    /// Whether this replica is a majority by itself, according to the latest voter set.
     pub fn is_only_voter(&self) -> bool {
-        self.voters().has_majority(|voter| voter.names(self.config.local))
+        self.voters().has_majority(|voter| voter.matches(self.config.local))
     }
 
-    /// Whether this replica may ask for votes.
+    /// Whether this replica may request pre-votes and votes.
     ///
-    /// Unlike in Kafka, a voter may until it knows that its removal is committed, and its own vote does not count.
-    /// Otherwise two voters stand still for ever when only the removed one has that record: it refuses the other for its
-    /// shorter log, and does not stand itself.
-    pub(super) fn may_stand(&self) -> bool {
+    /// Unlike in Kafka, a removed voter may do so until it knows that its removal is committed, although its own vote
+    /// does not count. Otherwise two voters deadlock when only the removed one has the removal record: it rejects the
+    /// other for its shorter log, and never becomes a candidate itself.
+    pub(super) fn can_become_candidate(&self) -> bool {
         let local = self.config.local;
         let needs_no_listener = self.is_only_voter() && self.config.static_voters.contains(local);
         let is_leaving = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
+
+        // A candidate must not lack records that it has acknowledged or knows to be committed. Followers must be able
+        // to reach it, and there must be a next epoch.
         (self.voters().contains(local) || is_leaving)
             && self.lost_end.is_none()
             && self.missing_end().is_none()
             && !self.is_held
             && !self.abstains()
             && (!self.config.endpoints.is_empty() || needs_no_listener)
-            && self.shutdown == Shutdown::NotAsked
+            && self.shutdown == Shutdown::NotRequested
             && self.state.epoch < i32::MAX
     }
 
-    /// The one place where the state changes. Answers to earlier requests no longer count: only so is a pre-vote never
-    /// taken for a vote, and a fetch's answer always about the log as it is.
+    /// The only place where `state` changes. It discards the in-flight requests, so their responses are ignored. That
+    /// guarantees that a pre-vote is never counted as a vote, and that a fetch response refers to the current log.
     pub(super) fn transition(&mut self, state: QuorumState, role: Role) {
-        self.in_flight.forget_all();
+        self.in_flight.discard_all();
         let role = std::mem::replace(&mut self.role, role);
         self.save(state);
         if let Role::Leader(leader) = role {
-            self.dismiss(*leader);
+            self.fail_pending_requests(*leader);
         }
     }
 
-    /// Takes note of an epoch and its leader that a peer has named, without following that leader yet.
-    pub(super) fn learn(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), Alarm> {
+    /// Records an epoch and its leader that a peer has reported, without following that leader yet.
+    pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), Alarm> {
         if epoch > self.state.epoch {
             self.enter_epoch(epoch);
         }
         match (leader_id, self.state.leader_id) {
             (Some(got), Some(expected)) if got != expected => return Err(Alarm::TwoLeaders { epoch, got, expected }),
-            // A leader with this node's id that it knows nothing of was this node with another disk.
+            // A leader with this node's id that this replica does not remember was this node with a previous disk.
             (Some(id), None) if id != self.config.local.id => {
                 self.become_unattached(QuorumState { leader_id, ..self.state });
                 self.leader_endpoints = self.endpoints_of(id);
@@ -130,8 +140,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Goes on to a higher epoch. A timeout that runs goes on running, so that a candidate that cannot win does not
-    /// keep a better one from standing.
+    /// Moves to a higher epoch, without a leader or a vote. A running election timeout is not reset, so that a
+    /// candidate that cannot win does not keep a better one from starting an election.
     pub(super) fn enter_epoch(&mut self, epoch: i32) {
         let state = QuorumState { epoch, leader_id: None, voted: None };
         match self.role {
@@ -147,11 +157,12 @@ impl Quorum {
         self.transition(state, Role::Unattached { deadline_ms });
     }
 
+    /// Whether another node is the leader of this epoch, and its address is known.
     pub(super) fn can_follow(&self) -> bool {
         self.state.leader_id.is_some_and(|id| id != self.config.local.id) && self.leader_address().is_some()
     }
 
-    pub(super) fn follow_or_search(&mut self) {
+    pub(super) fn become_follower_or_unattached(&mut self) {
         if self.can_follow() {
             self.transition(self.state, Role::Follower(Follower::new(self.clock.after(self.config.timeouts.fetch_ms))));
         } else {
@@ -159,11 +170,15 @@ impl Quorum {
         }
     }
 
+    /// Replaces `state` and queues its write. Requests and responses are withheld until that write is durable.
     fn save(&mut self, state: QuorumState) {
         let old = std::mem::replace(&mut self.state, state);
         if state == old {
             return;
         }
+
+        // Raft's election safety: an epoch has at most one leader, a replica votes once in it, and epochs only
+        // increase.
         if state.epoch == old.epoch {
             assert!(old.leader_id.is_none() || old.leader_id == state.leader_id, "a second leader: {old:?}, {state:?}");
             assert!(old.voted.is_none() || old.voted == state.voted, "a second vote: {old:?}, {state:?}");
@@ -171,9 +186,10 @@ impl Quorum {
             assert!(state.epoch > old.epoch, "the epoch falls: {old:?}, {state:?}");
             self.leader_endpoints = Endpoints::default();
         }
-        // A candidate that restarts goes on with the votes that it got, so it must still have the log that won them.
+        // Flush the log first. A candidate that restarts keeps the votes that it was granted, so it must still have the
+        // log that won them.
         self.flush();
-        self.disk.push(DiskOp::SaveState(state.text(self.kraft_version(), self.voters())), Then::Nothing);
+        self.disk.push(DiskOp::SaveState(state.text(self.kraft_version(), self.voters())), Completion::Nothing);
     }
 
     fn endpoints_of(&self, id: i32) -> Endpoints {

@@ -1,4 +1,4 @@
-//! What the disk's completions mean, and the snapshots that the host takes. The queue itself is in `disk`.
+//! Disk completions, flushes, truncation and snapshots. The operation queue is in `disk`.
 
 use super::Quorum;
 use super::serve_fetch::Fetch;
@@ -10,37 +10,38 @@ use crate::effect::Effect;
 use crate::log::{Log, OffsetAndEpoch};
 use crate::snapshot::Snapshot;
 
-/// What follows when an operation is done.
+/// What to do when a disk operation completes.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum Completion {
     Nothing,
     Flushed(i64),
     Installed(OffsetAndEpoch),
-    AnswerFetch(Fetch),
-    AnswerSnapshotFetch(SnapshotFetch),
+    RespondToFetch(Fetch),
+    RespondToFetchSnapshot(SnapshotFetch),
 }
 
 impl Quorum {
-    /// The [`DiskOp`] that was out is done; `read` is empty unless it was a read.
+    /// Reports that the outstanding [`DiskOp`] has completed. `read` is empty unless the operation was a read.
     ///
-    /// An operation that fails is never reported or repeated: the host drops the machine.
+    /// A failed operation is never reported or retried: the host drops the state machine instead.
     pub fn handle_disk(&mut self, now: Now, read: Vec<u8>) {
         self.slack.disk_finished(now.mono_ms);
         self.event(now, |quorum| match quorum.disk.finish() {
-            Then::Nothing => {}
-            Then::Flushed(offset) => quorum.flushed_offset = offset,
-            Then::Installed(id) => {
+            Completion::Nothing => {}
+            Completion::Flushed(offset) => quorum.flushed_offset = offset,
+            Completion::Installed(id) => {
                 (quorum.flushed_offset, quorum.committed_offset) = (id.offset, id.offset);
                 quorum.effects.push_back(Effect::LoadSnapshot(id));
             }
-            Then::AnswerFetch(fetch) => quorum.answer_with_records(&fetch, read),
-            Then::AnswerSnapshotFetch(fetch) => quorum.answer_with_piece(&fetch, read),
+            Completion::RespondToFetch(fetch) => quorum.respond_with_records(&fetch, read),
+            Completion::RespondToFetchSnapshot(fetch) => quorum.respond_with_chunk(&fetch, read),
         });
     }
 
-    /// The id and first batch of a snapshot of all records below `end_offset`, the last of which has this timestamp.
+    /// The id and first batch of a snapshot of all records below `end_offset`, the last of which has the given
+    /// timestamp.
     ///
-    /// `None` unless a committed batch of the log ends there.
+    /// Returns `None` unless a committed batch of the log ends at `end_offset`.
     pub fn snapshot_header(&self, end_offset: i64, last_timestamp_ms: i64) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let is_committed = end_offset > self.log.start().offset && end_offset <= self.committed_offset;
         let id = self.log.floor(end_offset).filter(|id| id.offset == end_offset && is_committed)?;
@@ -52,25 +53,25 @@ impl Quorum {
         Some((id, batch.build()))
     }
 
-    /// The host's snapshot is durable under its name. It is offered to followers, unless a newer one came meanwhile.
+    /// Reports that a snapshot is durable under its final name. It is offered to followers unless a newer one exists.
     pub fn handle_snapshot_written(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
         assert!(id.offset <= self.committed_offset, "a snapshot of records that are not committed");
         self.log.add_snapshot(id, size_bytes);
     }
 
-    /// Lets the log start at this snapshot, if it is still offered. The host deletes on [`DiskOp::DeleteBefore`], not
-    /// earlier: reads may be waiting.
+    /// Advances the log start to this snapshot, if it is still offered. The host must not delete anything before it
+    /// gets [`DiskOp::DeleteBefore`], because reads may still be queued.
     pub fn delete_before(&mut self, id: OffsetAndEpoch) {
         if self.log.snapshot_size_bytes(id).is_some() {
             self.log.delete_before(id);
-            self.disk.push(DiskOp::DeleteBefore(id.offset), Then::Nothing);
+            self.disk.push(DiskOp::DeleteBefore(id.offset), Completion::Nothing);
         }
     }
 
     pub(super) fn flush(&mut self) {
         if self.flushing_offset < self.log.end().offset {
             self.flushing_offset = self.log.end().offset;
-            self.disk.push(DiskOp::Flush, Then::Flushed(self.flushing_offset));
+            self.disk.push(DiskOp::Flush, Completion::Flushed(self.flushing_offset));
         }
     }
 
@@ -82,18 +83,22 @@ impl Quorum {
         assert!(self.is_flushed(), "a flush under way would report offsets that are cut");
         self.log.truncate(end_offset);
         (self.flushed_offset, self.flushing_offset) = (end_offset, end_offset);
-        self.disk.push(DiskOp::Truncate(end_offset), Then::Nothing);
+        self.disk.push(DiskOp::Truncate(end_offset), Completion::Nothing);
     }
 
-    /// Replaces the log by the snapshot whose last piece is on its way to the disk.
+    /// Replaces the log with the snapshot whose last chunk has been queued for the disk.
     pub(super) fn install(&mut self, snapshot: Snapshot) {
         assert!(self.is_flushed(), "a flush under way would report offsets of the old log");
         let id = snapshot.id;
         self.log = Log::new(snapshot, self.config.static_voters.clone());
-        // The new high watermark says nothing about the old log, which is on the disk for a while yet.
+        // The old log stays on disk until the reset completes, and the new high watermark does not apply to it. So no
+        // more of it may be reported as committed.
         self.flushed_offset = self.committed_offset;
         (self.flushing_offset, self.high_watermark) = (id.offset, id.offset);
-        self.disk.push(DiskOp::FinishSnapshot(id), Then::Nothing);
-        self.disk.push(DiskOp::Reset(id.offset), Then::Installed(id));
+
+        // The snapshot becomes durable before the log is discarded. After a crash in between, `Recovery` finishes the
+        // job.
+        self.disk.push(DiskOp::FinishSnapshot(id), Completion::Nothing);
+        self.disk.push(DiskOp::Reset(id.offset), Completion::Installed(id));
     }
 }

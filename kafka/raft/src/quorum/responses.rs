@@ -1,5 +1,5 @@
-//! What all answers have in common: an error, and the epoch and leader that the peer knows. The rest of an answer is
-//! read in the file of its request.
+//! The handling that all responses share: the error, and the epoch and leader that the peer reports. The rest of a
+//! response is handled in the file of its request.
 
 use protocol::ErrorCode;
 
@@ -7,31 +7,31 @@ use super::{Quorum, State};
 use crate::clock::Now;
 use crate::effect::Alarm;
 use crate::in_flight::{Failure, Purpose, RequestId};
-use crate::message::{Response, error_of, the_partition};
+use crate::message::{Response, error_of, metadata_partition};
 use crate::voters::Address;
 
-/// The part that every answer about the partition has.
+/// The responder's view of the leader, which every response about the metadata partition carries.
 #[derive(Debug)]
 pub(super) struct CurrentLeader {
     pub(super) epoch: i32,
-    /// -1: not known.
+    /// -1 if the leader is unknown.
     pub(super) id: i32,
     pub(super) address: Option<Address>,
 }
 
 impl CurrentLeader {
-    /// As `NodeEndpoints`; each message has a type of its own for id, host and port.
+    /// Converts to `NodeEndpoints`. `entry` builds an element, because each message has its own type for it.
     pub(super) fn endpoints<T>(&self, entry: fn(i32, protocol::Str<'static>, u16) -> T) -> Vec<T> {
         self.address.iter().map(|at| entry(self.id, at.host.clone().into(), at.port)).collect()
     }
 }
 
 impl Quorum {
-    /// The answer to an [`Effect::Send`](crate::Effect::Send) has come, or will not come. A late one is ignored.
+    /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A late one is ignored.
     pub fn handle_response(&mut self, now: Now, id: RequestId, response: Result<Response<'_>, Failure>) {
         self.event(now, |quorum| {
             let Some((purpose, from)) = quorum.in_flight.finish(id) else { return };
-            let taken = match &response {
+            let handled = match &response {
                 Ok(response) => quorum.on_response(purpose, from, response),
                 Err(Failure::UnsupportedVersion) => quorum.on_error(purpose, from, ErrorCode::UnsupportedVersion),
                 Err(Failure::Unreachable) => return quorum.on_failure(purpose),
@@ -40,7 +40,7 @@ impl Quorum {
                     return quorum.on_failure(purpose);
                 }
             };
-            if let Err(alarm) = taken {
+            if let Err(alarm) = handled {
                 quorum.alarm(alarm);
                 quorum.on_failure(purpose);
             }
@@ -64,39 +64,52 @@ impl Quorum {
     }
 
     fn on_partition_response(&mut self, purpose: Purpose, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
-        let Some((error, leader)) = common_part(response) else { return Err(Alarm::Malformed(from)) };
+        let Some((error, leader)) = error_and_leader(response) else { return Err(Alarm::Malformed(from)) };
+
+        // A peer in an older epoch knows nothing about the current leader or election.
         if leader.epoch < self.state.epoch {
             return self.on_error(purpose, from, error);
         }
+
+        // Any response can reveal a higher epoch or the leader, even one with an error.
         let before = (self.state, self.state());
-        self.learn(leader.epoch, (leader.id >= 0).then_some(leader.id))?;
+        self.observe_leader(leader.epoch, (leader.id >= 0).then_some(leader.id))?;
         if self.state.leader_id == Some(leader.id) && leader.id != self.config.local.id {
             if let Some(address) = leader.address {
                 self.leader_endpoints.insert(&self.config.listener, address);
             }
+
+            // A replica that is still Prospective already knew this leader and has timed out on it, so its round
+            // continues.
             if self.state() == State::Unattached && self.can_follow() {
-                self.follow_or_search();
+                self.become_follower_or_unattached();
             }
         }
         match (purpose, response) {
+            // The request was sent in the previous state, so the rest of its response is obsolete.
             _ if before != (self.state, self.state()) => {}
             _ if error != ErrorCode::None => return self.on_error(purpose, from, error),
             (Purpose::Vote(id), Response::Vote(vote)) => {
                 self.count_vote(id, vote.topics[0].partitions[0].vote_granted.into())
             }
             (Purpose::BeginEpoch(_), Response::BeginQuorumEpoch(_)) => {
-                self.in_flight.pause(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
+                // The voter knows the leader now. Repeat the announcement only if it still does not fetch.
+                self.in_flight.back_off(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
-            (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_acknowledged(id),
-            // Only a leader serves a fetch, and it names itself to all but a node of its own id (`leader_for`).
+            (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
+            // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
             (Purpose::Fetch, _)
                 if self.state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
                 return Err(Alarm::Twin(from));
             }
             (Purpose::Fetch, _) if self.state() != State::Follower => self.on_failure(purpose),
-            (Purpose::Fetch, Response::Fetch(fetch)) => self.on_fetched(from, &fetch.responses[0].partitions[0])?,
-            (Purpose::Fetch, Response::FetchSnapshot(fetch)) => self.on_piece(from, &fetch.topics[0].partitions[0])?,
+            (Purpose::Fetch, Response::Fetch(fetch)) => {
+                self.on_fetch_response(from, &fetch.responses[0].partitions[0])?
+            }
+            (Purpose::Fetch, Response::FetchSnapshot(fetch)) => {
+                self.on_fetch_snapshot_response(from, &fetch.topics[0].partitions[0])?
+            }
             _ => return Err(Alarm::Malformed(from)),
         }
         Ok(())
@@ -106,17 +119,19 @@ impl Quorum {
         use ErrorCode as E;
         let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
         match (purpose, error) {
-            // A voter from before KIP-996 can only be asked for its vote.
+            // A voter that predates KIP-996 does not support pre-votes, so skip to the binding round.
             (Purpose::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => self.become_candidate(),
+            // The node at that address has another id or directory id, so the voter's vote will never arrive.
             (Purpose::Vote(id), E::InvalidVoterKey) => self.count_vote(id, super::election::Vote::Rejected),
             (Purpose::BeginEpoch(_), E::InvalidVoterKey) => {
-                self.in_flight.pause(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
+                self.in_flight.back_off(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
-            // The leader is at the address that this node advertises. No other alarm has this code.
+            // The leader listens at the address that this node advertises. No other alarm has this error code.
             (Purpose::OwnEntry, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }
             (Purpose::OwnEntry, E::UnsupportedVersion) => self.on_failure(purpose),
+            // Retrying does not fix these errors. They need an operator.
             (
                 _,
                 E::InconsistentClusterId | E::ClusterAuthorizationFailed | E::InvalidRequest | E::UnsupportedVersion,
@@ -124,7 +139,7 @@ impl Quorum {
                 return Err(Alarm::Refused(from, error));
             }
             (Purpose::Fetch, _) => {
-                self.on_fetch_refused(&from, error);
+                self.on_fetch_error(&from, error);
                 self.on_failure(purpose);
             }
             _ => self.on_failure(purpose),
@@ -132,10 +147,11 @@ impl Quorum {
         Ok(())
     }
 
+    /// Backs off. The current state sends the request again once the backoff has expired.
     fn on_failure(&mut self, purpose: Purpose) {
         let timeouts = self.config.timeouts;
-        let pause_ms = if purpose == Purpose::OwnEntry { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
-        self.in_flight.pause(purpose, self.clock.after(pause_ms));
+        let backoff_ms = if purpose == Purpose::OwnEntry { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
+        self.in_flight.back_off(purpose, self.clock.after(backoff_ms));
         match purpose {
             Purpose::Fetch => self.on_fetch_failed(),
             Purpose::Probe => self.on_probed(None),
@@ -144,8 +160,8 @@ impl Quorum {
     }
 }
 
-/// `None` unless the answer is about exactly the metadata log's partition.
-fn common_part(response: &Response<'_>) -> Option<(ErrorCode, CurrentLeader)> {
+/// Returns `None` unless the response is about the metadata partition and no other.
+fn error_and_leader(response: &Response<'_>) -> Option<(ErrorCode, CurrentLeader)> {
     macro_rules! read {
         ($response:ident, $partition:expr $(, $leader:ident)?) => {{
             let partition = $partition?;
@@ -156,13 +172,13 @@ fn common_part(response: &Response<'_>) -> Option<(ErrorCode, CurrentLeader)> {
         }};
     }
     match response {
-        Response::Vote(it) => read!(it, the_partition!(it.topics)),
-        Response::BeginQuorumEpoch(it) => read!(it, the_partition!(it.topics)),
-        Response::EndQuorumEpoch(it) => read!(it, the_partition!(it.topics)),
+        Response::Vote(it) => read!(it, metadata_partition!(it.topics)),
+        Response::BeginQuorumEpoch(it) => read!(it, metadata_partition!(it.topics)),
+        Response::EndQuorumEpoch(it) => read!(it, metadata_partition!(it.topics)),
         Response::Fetch(it) => {
-            read!(it, the_partition!(it.responses, topic or topic_id, partition_index), current_leader)
+            read!(it, metadata_partition!(it.responses, topic or topic_id, partition_index), current_leader)
         }
-        Response::FetchSnapshot(it) => read!(it, the_partition!(it.topics, name, index), current_leader),
+        Response::FetchSnapshot(it) => read!(it, metadata_partition!(it.topics, name, index), current_leader),
         _ => None,
     }
 }

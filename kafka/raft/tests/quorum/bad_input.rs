@@ -1,4 +1,5 @@
-//! Peers that are wrong. If these break, a peer ends our process, or an answer of ours ends a Kafka's.
+//! Misbehaving peers. If these tests fail, a peer can crash this process, or a response can terminate a Kafka
+//! controller.
 
 use protocol::Reader;
 use protocol::batch::{BatchBuilder, ControlRecord};
@@ -33,12 +34,12 @@ fn requests_that_are_refused() {
         (2, describe(), ErrorCode::NotLeaderOrFollower),
     ];
     for (id, request, expected) in table {
-        assert_eq!((error_in(&cluster.ask(id, &request)), cluster.leader()), (expected, Some(1)), "{request:?}");
+        assert_eq!((error_in(&cluster.round_trip(id, &request)), cluster.leader()), (expected, Some(1)), "{request:?}");
     }
 }
 
 #[test]
-fn a_node_of_another_cluster_is_told_so_once() {
+fn a_node_of_another_cluster_raises_one_alarm_per_peer() {
     let mut cluster = Cluster::new(2, 1);
     cluster.wipe(3).cluster_id = "another".into();
     cluster.start(3);
@@ -48,35 +49,35 @@ fn a_node_of_another_cluster_is_told_so_once() {
 }
 
 #[test]
-fn offsets_that_a_follower_never_had_count_for_nothing() {
+fn a_diverging_fetch_does_not_advance_the_high_watermark() {
     let mut cluster = Cluster::new(3, 0);
     cluster.isolate(1);
     let end_offset = cluster.on(1, |node, now| node.append(now, &[vec![1], vec![2]])).unwrap();
     cluster.run(10);
     for (epoch, offset) in [(1, end_offset + 1), (1, end_offset - 1), (0, end_offset), (1, i64::MAX)] {
-        let reply = cluster.ask(1, &fetch(key(2), 1, OffsetAndEpoch { epoch, offset }, -1));
+        let reply = cluster.round_trip(1, &fetch(key(2), 1, OffsetAndEpoch { epoch, offset }, -1));
         assert_eq!((fetched_in(&reply).diverging_epoch.epoch, cluster[1].committed), (epoch, end_offset - 2));
     }
 }
 
 #[test]
-fn no_answer_says_what_would_end_a_kafka() {
+fn no_response_would_terminate_a_kafka_controller() {
     let mut cluster = Cluster::new(3, 0);
     let end = cluster[1].quorum.log_end();
-    assert_eq!(fetched_in(&cluster.ask(2, &fetch(key(1), 0, EMPTY, -1))).current_leader.leader_id, -1);
-    assert_eq!(fetched_in(&cluster.ask(1, &fetch(key(9), 1, end, end.offset + 1))).high_watermark, -1);
+    assert_eq!(fetched_in(&cluster.round_trip(2, &fetch(key(1), 0, EMPTY, -1))).current_leader.leader_id, -1);
+    assert_eq!(fetched_in(&cluster.round_trip(1, &fetch(key(9), 1, end, end.offset + 1))).high_watermark, -1);
 
-    let reply = cluster.ask(1, &fetch(key(9), 1, OffsetAndEpoch { offset: 50, ..end }, 50));
+    let reply = cluster.round_trip(1, &fetch(key(9), 1, OffsetAndEpoch { offset: 50, ..end }, 50));
     assert_eq!((error_in(&reply), fetched_in(&reply).diverging_epoch.epoch), (ErrorCode::UnknownServerError, -1));
     assert_eq!(cluster[1].alarms, [Alarm::CommittedDiverges { replica_id: 9, high_watermark: 50 }]);
 
-    let reply = cluster.ask(2, &begin_epoch(3, 1, &[LISTENER]));
+    let reply = cluster.round_trip(2, &begin_epoch(3, 1, &[LISTENER]));
     assert!(matches!(reply.response(), Response::BeginQuorumEpoch(it) if it.topics[0].partitions[0].leader_id == -1));
     assert_eq!(cluster[2].alarms, [Alarm::TwoLeaders { epoch: 1, got: 3, expected: 1 }]);
 }
 
 #[test]
-fn answers_that_leave_the_log_as_it_is() {
+fn invalid_fetch_responses_leave_the_log_unchanged() {
     let control = |kind: ControlRecord, value: &[u8]| {
         let mut builder = BatchBuilder::new().control().position(3, 1);
         builder.append(0, Some(&kind.encode_key()), Some(value), &[]);
@@ -107,7 +108,7 @@ fn answers_that_leave_the_log_as_it_is() {
     for (response, why) in table {
         let mut cluster = Cluster::new(1, 1);
         let request = cluster.next_request(2, 1, ApiKey::Fetch);
-        cluster.answer(2, request, response);
+        cluster.respond(2, request, response);
         assert!(cluster[2].alarms[0].to_string().contains(why), "{why}: {:?}", cluster[2].alarms);
         assert_eq!(cluster[2].quorum.log_end(), OffsetAndEpoch { epoch: 1, offset: 3 });
     }
@@ -117,7 +118,7 @@ fn answers_that_leave_the_log_as_it_is() {
 fn the_last_epoch_does_not_overflow() {
     for epoch in [i32::MAX - 1, i32::MAX] {
         let mut cluster = Cluster::new(1, 0);
-        cluster.ask(1, &vote(Ballot::Vote, key(2), key(1), epoch, EMPTY));
+        cluster.round_trip(1, &vote(Ballot::Vote, key(2), key(1), epoch, EMPTY));
         cluster.run(5000);
         cluster.on(1, |node, now| node.quorum.resign(now));
         cluster.run(5000);
@@ -126,22 +127,22 @@ fn the_last_epoch_does_not_overflow() {
 }
 
 #[test]
-fn a_crowd_of_observers_is_bounded() {
+fn tracked_observers_and_waiting_fetches_are_bounded() {
     let mut cluster = Cluster::new(1, 0);
     let end = cluster[1].quorum.log_end();
     for id in 0..limits::REPLICAS_MAX.max(limits::WAITING_FETCHES_MAX) + 10 {
-        cluster.tell(1, &fetch(key(id as i32 + 2), 1, end, end.offset));
+        cluster.submit(1, &fetch(key(id as i32 + 2), 1, end, end.offset));
     }
-    assert_eq!(cluster.unanswered.len(), limits::WAITING_FETCHES_MAX);
+    assert_eq!(cluster.pending_requests.len(), limits::WAITING_FETCHES_MAX);
     for expected in [limits::REPLICAS_MAX, 0] {
-        let reply = cluster.ask(1, &describe());
+        let reply = cluster.round_trip(1, &describe());
         let Response::DescribeQuorum(it) = reply.response() else { unreachable!() };
         assert_eq!(it.topics[0].partitions[0].observers.len(), expected);
         cluster.run(limits::OBSERVER_SILENCE_MS_MAX);
     }
 }
 
-/// Three nodes whose every sixth message is garbled. They may come to disagree, so only `Node` checks them.
+/// Three nodes, with one message in six corrupted. They may diverge, so only the local checks of `Node` apply.
 #[test]
 fn garbled_messages_never_panic() {
     for seed in 0..60 {
@@ -149,7 +150,7 @@ fn garbled_messages_never_panic() {
         let start =
             |(config, files)| Node::start(now, Config { fetch_bytes_max: 200, auto_join: true, ..config }, files);
         let mut nodes: Vec<Node> = down.into_values().map(start).collect();
-        let (mut random, mut asked) = (Random(seed), Vec::new());
+        let (mut random, mut requests) = (Random(seed), Vec::new());
         for turn in 0..400 {
             now.mono_ms += 25;
             let node = &mut nodes[turn % 3];
@@ -172,12 +173,12 @@ fn garbled_messages_never_panic() {
                             effects.extend(drain(&mut nodes, from, now));
                             continue;
                         };
-                        nodes[to].quorum.handle_request(now, ReplyTo(asked.len() as u64), LISTENER, &request);
-                        asked.push((from, id, key, version));
+                        nodes[to].quorum.handle_request(now, ReplyTo(requests.len() as u64), LISTENER, &request);
+                        requests.push((from, id, key, version));
                         to
                     }
                     Effect::Reply(ReplyTo(index), reply) => {
-                        let (to, id, key, version) = asked[index as usize];
+                        let (to, id, key, version) = requests[index as usize];
                         let bytes = garble(&mut random, encoded(|w| reply.encode(w, version)).unwrap());
                         let response = Response::decode(&mut Reader::new(&bytes), key, version);
                         nodes[to].quorum.handle_response(now, id, response.map_err(|_| Failure::Unreachable));

@@ -1,4 +1,4 @@
-//! Who leads, and when. If these break, an epoch has two leaders, or a healthy quorum has none.
+//! Leader elections. If these tests fail, an epoch has two leaders, or a healthy quorum has none.
 
 use crate::support::*;
 
@@ -14,23 +14,23 @@ fn a_lone_voter_leads_without_a_timeout() {
 }
 
 #[test]
-fn a_vote_leaves_after_it_is_saved_and_binds_after_a_crash() {
+fn a_vote_is_durable_before_its_response_and_survives_a_crash() {
     let mut cluster = Cluster::new(3, 0);
     let end = cluster[3].quorum.log_end();
     let from = |candidate| vote(Ballot::Vote, candidate, key(3), 2, end);
     cluster.isolate(3);
-    cluster.ask(3, &vote(Ballot::PreVote, key(2), key(3), 2, end));
+    cluster.round_trip(3, &vote(Ballot::PreVote, key(2), key(3), 2, end));
     cluster.stalls.insert(3, |_| true);
-    let asked = cluster.tell(3, &from(key(2)));
+    let reply_to = cluster.submit(3, &from(key(2)));
     cluster.run(300);
     assert!(cluster.replies.is_empty());
     cluster.stalls.clear();
-    cluster.until(|it| it.replies.get(&asked).is_some_and(is_granted));
+    cluster.until(|it| it.replies.get(&reply_to).is_some_and(is_granted));
     cluster.crash(3);
     cluster.start(3);
-    assert!(!is_granted(&cluster.ask(3, &from(key(1)))));
-    assert!(!is_granted(&cluster.ask(3, &from(ReplicaKey { id: 2, ..key(9) }))));
-    assert!(is_granted(&cluster.ask(3, &from(key(2)))));
+    assert!(!is_granted(&cluster.round_trip(3, &from(key(1)))));
+    assert!(!is_granted(&cluster.round_trip(3, &from(ReplicaKey { id: 2, ..key(9) }))));
+    assert!(is_granted(&cluster.round_trip(3, &from(key(2)))));
 }
 
 #[test]
@@ -39,13 +39,13 @@ fn only_a_log_that_is_up_to_date_gets_a_vote() {
         let mut cluster = Cluster::new(3, 0);
         let end = OffsetAndEpoch { epoch, offset: cluster[3].committed + more };
         for ballot in [Ballot::PreVote, Ballot::Vote] {
-            assert_eq!(is_granted(&cluster.ask(3, &vote(ballot, key(2), key(3), 3, end))), expected, "{end:?}");
+            assert_eq!(is_granted(&cluster.round_trip(3, &vote(ballot, key(2), key(3), 3, end))), expected, "{end:?}");
         }
     }
 }
 
 #[test]
-fn a_voter_that_does_not_hear_the_leader_deposes_nobody() {
+fn a_voter_cut_off_from_the_leader_does_not_depose_it() {
     let mut cluster = Cluster::new(3, 0);
     cluster.cuts.insert((1, 3));
     cluster.run(10_000);
@@ -54,7 +54,7 @@ fn a_voter_that_does_not_hear_the_leader_deposes_nobody() {
 }
 
 #[test]
-fn a_log_that_is_newer_than_quorum_state_gives_the_epoch() {
+fn the_epoch_comes_from_the_log_if_quorum_state_is_older() {
     let mut cluster = Cluster::new(3, 0);
     cluster.kill(2).1.state = QuorumState::default();
     cluster.start(2);
@@ -112,7 +112,7 @@ fn leader_whose_host_lags() -> Cluster {
 }
 
 #[test]
-fn kafka_15345_a_host_behind_the_log_is_not_told_that_it_leads() {
+fn kafka_15345_a_leader_is_announced_only_after_its_host_has_caught_up() {
     let mut cluster = leader_whose_host_lags();
     assert_eq!((cluster.leader(), cluster.append(1)), (None, Err(AppendError::NotLeader(1))));
     cluster.on(1, |node, now| node.quorum.handle_applied(now, node.committed));
@@ -128,7 +128,7 @@ fn kafka_17333_a_resigned_leader_is_not_announced() {
 }
 
 #[test]
-fn kafka_17067_only_voters_stand() {
+fn kafka_17067_only_voters_become_candidates() {
     let mut cluster = Cluster::new(1, 1);
     cluster.crash(1);
     cluster.run(8000);
@@ -138,7 +138,7 @@ fn kafka_17067_only_voters_stand() {
 #[test]
 fn kafka_16927_a_leader_gains_endpoints_within_its_epoch() {
     let mut cluster = Cluster::new(3, 0);
-    cluster.ask(2, &begin_epoch(1, 1, &[LISTENER, "SECURE"]));
+    cluster.round_trip(2, &begin_epoch(1, 1, &[LISTENER, "SECURE"]));
     let effect = cluster.on(2, |node, now| {
         node.quorum.handle_request(now, ReplyTo(0), "SECURE", &fetch(key(9), 0, OffsetAndEpoch::default(), -1));
         node.quorum.poll_effect()
@@ -148,7 +148,7 @@ fn kafka_16927_a_leader_gains_endpoints_within_its_epoch() {
 }
 
 #[test]
-fn kafka_20895_a_graceful_stop_costs_one_election_of_the_most_advanced() {
+fn kafka_20895_a_graceful_shutdown_elects_the_most_up_to_date_voter_in_one_epoch() {
     let mut cluster = Cluster::new(5, 0);
     for id in 2..5 {
         cluster.stalls.insert(id, |op| *op == DiskOp::Flush);
@@ -164,14 +164,14 @@ fn kafka_20895_a_graceful_stop_costs_one_election_of_the_most_advanced() {
 }
 
 #[test]
-fn a_late_answer_does_not_bring_a_resigned_leader_back() {
+fn a_late_fetch_response_does_not_revive_a_resigned_leader() {
     let mut cluster = Cluster::new(3, 0);
     cluster.crash(2);
     let late = cluster.next_request(3, 1, ApiKey::Fetch);
     cluster.cuts.insert((3, 1));
     cluster.on(1, |node, now| node.quorum.resign(now));
     cluster.run(10);
-    cluster.answer(3, late, fetched(&[], |_| {}));
+    cluster.respond(3, late, fetched(&[], |_| {}));
     assert_eq!(
         cluster.until(|it| it[3].quorum.state() == State::Prospective),
         491,
@@ -180,7 +180,7 @@ fn a_late_answer_does_not_bring_a_resigned_leader_back() {
 }
 
 #[test]
-fn a_leader_without_a_successor_stops_all_the_same() {
+fn a_leader_without_a_successor_still_shuts_down() {
     let mut cluster = Cluster::new(3, 0);
     cluster.isolate(1);
     cluster.on(1, |node, now| node.quorum.shut_down(now));
@@ -199,13 +199,13 @@ fn a_vote_request_names_its_receiver() {
 }
 
 #[test]
-fn a_late_pre_vote_is_no_vote_and_a_candidate_restarts_as_one() {
+fn a_late_pre_vote_is_not_counted_and_a_candidacy_survives_a_restart() {
     let mut cluster = Cluster::formatted(1, 3, 0);
     cluster.isolate(1);
     cluster.start(1);
     let (first, late) = (cluster.next_request(1, 2, ApiKey::Vote), cluster.sent.last().unwrap().id);
-    cluster.answer(1, first, granted(0));
-    cluster.answer(1, late, granted(1));
+    cluster.respond(1, first, granted(0));
+    cluster.respond(1, late, granted(1));
     cluster.run(10);
     assert_eq!(cluster[1].quorum.state(), State::Candidate);
     cluster.crash(1);
@@ -244,7 +244,7 @@ fn disks_that_are_slower_than_the_election_timeout_still_get_a_leader() {
 }
 
 #[test]
-fn a_leader_whose_port_is_closed_is_not_waited_for() {
+fn a_refused_connection_shortens_the_fetch_timeout() {
     let mut cluster = Cluster::new(3, 0);
     cluster.run(1000);
     let fetch = cluster.next_request(2, 1, ApiKey::Fetch);
@@ -274,7 +274,7 @@ fn followers_that_time_out_together_do_not_split_the_vote() {
 }
 
 #[test]
-fn a_silent_node_delays_the_search_for_the_leader_by_at_most_the_fetch_timeout() {
+fn an_unresponsive_node_delays_leader_discovery_by_at_most_the_fetch_timeout() {
     let mut cluster = Cluster::formatted(1, 3, 1);
     let timeouts = Timeouts { fetch_ms: 1_000, request_ms: 30_000, ..Timeouts::default() };
     cluster.down.values_mut().for_each(|(config, _)| config.timeouts = timeouts);
@@ -289,7 +289,7 @@ fn a_silent_node_delays_the_search_for_the_leader_by_at_most_the_fetch_timeout()
 }
 
 #[test]
-fn voters_that_formatted_themselves_begin_only_together() {
+fn self_formatted_voters_bootstrap_only_unanimously() {
     let mut cluster = Cluster::formatted(0, 3, 0);
     cluster.down.values_mut().for_each(|(config, _)| config.founds_unanimously = true);
     (1..=2).for_each(|id| cluster.start(id));
@@ -327,7 +327,7 @@ fn slow_disks_keep_their_leader_and_elect_a_successor() {
 }
 
 #[test]
-fn a_fast_candidate_backs_off_until_a_slow_voter_has_answered() {
+fn a_fast_candidate_backs_off_until_a_slow_voter_has_responded() {
     let mut cluster = with_short_timeouts();
     cluster.flush_ms.insert(3, 1_500);
     cluster.crash(1);

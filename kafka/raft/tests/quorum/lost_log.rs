@@ -1,4 +1,5 @@
-//! A voter that has lost its log and keeps its identity. If these break, it elects a leader that lacks committed records.
+//! A voter that has lost its log but keeps its identity. If these tests fail, it elects a leader that lacks committed
+//! records.
 
 use crate::support::*;
 

@@ -1,4 +1,4 @@
-//! All tests of the quorum. A test named after a ticket replays what once went wrong in Kafka.
+//! All tests of the quorum. A test that is named after a Kafka ticket reproduces the scenario of that bug.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 

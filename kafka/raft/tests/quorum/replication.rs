@@ -1,4 +1,4 @@
-//! What is committed, and when. If these break, records that were acknowledged are lost, or news comes late.
+//! Replication and commits. If these tests fail, acknowledged records are lost, or replicas learn of commits late.
 
 use protocol::batch::BatchView;
 
@@ -27,17 +27,17 @@ fn appends_that_come_during_a_flush_share_the_next() {
 }
 
 #[test]
-fn a_deposed_leader_cuts_its_records_and_its_voters() {
+fn a_deposed_leader_truncates_its_uncommitted_records_and_voter_set() {
     let mut cluster = Cluster::new(3, 0);
     cluster.isolate(1);
     cluster.append(1).unwrap();
-    let asked = cluster.tell(1, &remove_voter(key(3)));
+    let reply_to = cluster.submit(1, &remove_voter(key(3)));
     assert_eq!(cluster.voter_ids(1), [1, 2]);
     cluster.until(|it| it.leader().is_some_and(|id| id != 1));
     cluster.heal();
     cluster.settle();
     assert_eq!((cluster.voter_ids(1), &cluster[1].files.log), (vec![1, 2, 3], &cluster[2].files.log));
-    assert!(cluster[1].values.is_empty() && error_in(&cluster.replies[&asked]) != ErrorCode::None);
+    assert!(cluster[1].values.is_empty() && error_in(&cluster.replies[&reply_to]) != ErrorCode::None);
 }
 
 #[test]
@@ -48,12 +48,12 @@ fn kafka_12619_old_records_are_not_committed_before_the_leader_change() {
     let (committed, old_end) = (cluster[1].committed, cluster[1].quorum.log_end());
     for epoch in [2, 3] {
         let request = cluster.next_request(1, 2, ApiKey::Vote);
-        cluster.answer(1, request, granted(epoch));
+        cluster.respond(1, request, granted(epoch));
     }
-    let reply = cluster.ask(1, &fetch(key(2), 3, old_end, -1));
+    let reply = cluster.round_trip(1, &fetch(key(2), 3, old_end, -1));
     assert_eq!((error_in(&reply), fetched_in(&reply).high_watermark), (ErrorCode::None, -1));
     assert_eq!(cluster[1].committed, committed);
-    assert_eq!(error_in(&cluster.ask(1, &remove_voter(key(3)))), ErrorCode::RequestTimedOut);
+    assert_eq!(error_in(&cluster.round_trip(1, &remove_voter(key(3)))), ErrorCode::RequestTimedOut);
     assert_eq!(cluster.voter_ids(1), [1, 2, 3], "no change of voters before the first commit");
 }
 
@@ -76,33 +76,33 @@ fn kafka_12181_a_voter_that_fetches_from_zero_again_no_longer_counts() {
     cluster.append(1).unwrap();
     let (committed, end) = (cluster[1].committed, cluster[1].quorum.log_end());
     for (id, end) in [(2, end), (2, OffsetAndEpoch::default()), (3, end)] {
-        assert_eq!(fetched_in(&cluster.ask(1, &fetch(key(id), 1, end, -1))).high_watermark, committed);
+        assert_eq!(fetched_in(&cluster.round_trip(1, &fetch(key(id), 1, end, -1))).high_watermark, committed);
         cluster.run(10);
     }
-    assert_eq!(fetched_in(&cluster.ask(1, &fetch(key(4), 1, end, -1))).high_watermark, end.offset);
+    assert_eq!(fetched_in(&cluster.round_trip(1, &fetch(key(4), 1, end, -1))).high_watermark, end.offset);
     for id in 2..=5 {
-        let reply = cluster.ask(1, &fetch(key(id), 1, OffsetAndEpoch::default(), -1));
+        let reply = cluster.round_trip(1, &fetch(key(id), 1, OffsetAndEpoch::default(), -1));
         assert_eq!(fetched_in(&reply).high_watermark, end.offset, "it never falls");
     }
 }
 
 #[test]
-fn kafka_10677_waiting_fetches_are_answered_when_the_leader_resigns() {
+fn kafka_10677_waiting_fetches_fail_when_the_leader_resigns() {
     let mut cluster = Cluster::new(3, 0);
     let end = cluster[1].quorum.log_end();
-    let asked = cluster.tell(1, &fetch(key(9), 1, end, end.offset));
+    let reply_to = cluster.submit(1, &fetch(key(9), 1, end, end.offset));
     assert!(cluster.replies.is_empty());
     cluster.on(1, |node, now| node.quorum.resign(now));
-    assert_eq!(error_in(&cluster.replies[&asked]), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(error_in(&cluster.replies[&reply_to]), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]
-fn kafka_13959_an_observer_hears_of_the_high_watermark_at_once() {
+fn kafka_13959_an_observer_learns_the_high_watermark_immediately() {
     let mut cluster = Cluster::new(3, 1);
     let end_offset = cluster.append(1).unwrap();
     assert!(cluster.until(|it| it[4].committed == end_offset) < 20);
-    let asked = cluster.tell(1, &fetch(key(9), 1, cluster[1].quorum.log_end(), end_offset - 1));
-    assert_eq!(fetched_in(&cluster.replies[&asked]).high_watermark, end_offset);
+    let reply_to = cluster.submit(1, &fetch(key(9), 1, cluster[1].quorum.log_end(), end_offset - 1));
+    assert_eq!(fetched_in(&cluster.replies[&reply_to]).high_watermark, end_offset);
 }
 
 #[test]
@@ -110,9 +110,9 @@ fn kafka_15100_a_fetch_that_times_out_changes_nothing() {
     let mut cluster = Cluster::new(3, 0);
     cluster.isolate(1);
     let end = cluster[1].quorum.log_end();
-    let asked = cluster.tell(1, &fetch(key(2), 1, end, end.offset));
-    assert_eq!(cluster.until(|it| it.replies.contains_key(&asked)), 500);
-    assert_eq!(fetched_in(&cluster.replies[&asked]).high_watermark, end.offset);
+    let reply_to = cluster.submit(1, &fetch(key(2), 1, end, end.offset));
+    assert_eq!(cluster.until(|it| it.replies.contains_key(&reply_to)), 500);
+    assert_eq!(fetched_in(&cluster.replies[&reply_to]).high_watermark, end.offset);
     assert_eq!(cluster.until(|it| !it[1].leads()), 2500, "check quorum counts from when the fetch came");
 }
 
@@ -133,11 +133,11 @@ fn kafka_18723_batches_of_a_later_epoch_are_not_appended() {
     let request = cluster.next_request(2, 1, ApiKey::Fetch);
     let offset = cluster[2].committed;
     let records = [batch(offset, 1, 0, &[vec![1]]), batch(offset + 1, 2, 0, &[vec![2]])].concat();
-    cluster.answer(2, request, fetched(&records, |_| {}));
+    cluster.respond(2, request, fetched(&records, |_| {}));
     assert_eq!(cluster[2].quorum.log_end(), OffsetAndEpoch { epoch: 1, offset: offset + 1 });
 }
 
-/// That the image skips the record is the host's half.
+/// The host is responsible for the other half: the metadata image must skip the record.
 #[test]
 fn kafka_18979_a_feature_level_record_does_not_set_kraft_version() {
     let mut cluster = Cluster::formatted(0, 1, 1).led_by_first();

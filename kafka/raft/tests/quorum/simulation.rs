@@ -1,12 +1,13 @@
-//! Seeded runs with every fault at once. Safety is checked at each step by `support`; progress here, once faults end.
+//! Seeded runs that combine all faults. `support` checks safety at each step. This file checks liveness after the
+//! faults have ended.
 //!
-//! `RINGLOG_RAFT_SEEDS=0..10000` runs those seeds instead of the usual ones.
+//! `RINGLOG_RAFT_SEEDS=0..10000` runs those seeds instead of the default ones.
 
 use std::collections::BTreeSet;
 
 use crate::support::*;
 
-const USUAL_SEEDS: &str = "0..33";
+const DEFAULT_SEEDS: &str = "0..33";
 const STEP_COUNT: usize = 200;
 const MUST_REACH: [&str; 6] = [
     "a log was cut",
@@ -19,7 +20,7 @@ const MUST_REACH: [&str; 6] = [
 
 #[test]
 fn committed_records_survive_every_fault() {
-    let seeds = std::env::var("RINGLOG_RAFT_SEEDS").unwrap_or(USUAL_SEEDS.into());
+    let seeds = std::env::var("RINGLOG_RAFT_SEEDS").unwrap_or(DEFAULT_SEEDS.into());
     let (first, end) = seeds.split_once("..").expect("RINGLOG_RAFT_SEEDS=FIRST..END");
     let (mut reached, mut failed) = (BTreeSet::new(), Vec::new());
     for seed in first.parse().unwrap()..end.parse().unwrap() {
@@ -32,7 +33,7 @@ fn committed_records_survive_every_fault() {
         }
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed");
-    assert!(seeds != USUAL_SEEDS || reached == MUST_REACH.into(), "the runs reached only {reached:?}");
+    assert!(seeds != DEFAULT_SEEDS || reached == MUST_REACH.into(), "the runs reached only {reached:?}");
 }
 
 #[test]
@@ -48,9 +49,9 @@ fn a_seed_repeats_its_run() {
 
 struct Run {
     cluster: Cluster,
-    /// The last id: a node without listeners, which only ever observes.
+    /// The highest id. That node has no listeners, so it is always an observer.
     broker: i32,
-    /// In such a run the operator keeps three voters, so that a majority is left.
+    /// In such a run the operator keeps at least three voters, so that a majority survives.
     loses_a_disk: bool,
     lost_disk: Option<ReplicaKey>,
 }
@@ -80,7 +81,7 @@ fn simulate(seed: u64) -> Cluster {
 fn check_progress(cluster: &mut Cluster) {
     let healed = ReplyTo(cluster.next_serial());
     cluster.heal();
-    // What the faults left on its way, and every timeout that they began, is over by then.
+    // By then, all messages that the faults delayed have arrived, and all timeouts that they started have expired.
     cluster.run(8000);
     let leader = cluster.settle();
     let end_offset = cluster.append(leader).unwrap();
@@ -89,7 +90,7 @@ fn check_progress(cluster: &mut Cluster) {
         assert!(node.committed >= end_offset && node.values == cluster.truth.values);
         assert_eq!((node.quorum.voters(), &node.alarms[..]), (cluster[leader].quorum.voters(), &[][..]));
     }
-    cluster.until(|it| it.unanswered.range(..healed).next().is_none());
+    cluster.until(|it| it.pending_requests.range(..healed).next().is_none());
     for reply in cluster.replies.values().filter(|reply| error_in(reply) == ErrorCode::None) {
         let is_add = matches!(reply.response(), Response::AddRaftVoter(_));
         cluster.reached.insert(if is_add { "a voter was added" } else { "a voter was removed" });
@@ -102,7 +103,7 @@ impl Run {
         let pause_ms = cluster.random.pick(&[1, 5, 20, 60, 200, 1200]);
         cluster.run(pause_ms);
         let [any, other] = [(); 2].map(|()| 1 + cluster.random.below(self.broker as u64) as i32);
-        // Faults hurt most at a leader, also at one that has committed nothing yet or is deposed already.
+        // Faults matter most on a leader, including one that has committed nothing yet or is already deposed.
         let leaders: Vec<i32> =
             cluster.nodes.keys().copied().filter(|id| cluster[*id].quorum.state() == State::Leader).collect();
         let id = if leaders.is_empty() || cluster.random.below(2) == 0 { any } else { cluster.random.pick(&leaders) };
@@ -136,17 +137,17 @@ impl Run {
         }
     }
 
-    /// The operation that is out may have happened; of what is unflushed, none, some or all is kept.
+    /// The outstanding operation may have been executed. None, some or all of the unflushed batches survive.
     fn crash(&mut self, id: i32) {
         let cluster = &mut self.cluster;
         let op = cluster[id].op.clone().filter(|_| cluster.random.below(2) == 0);
-        let lucky_count = cluster.random.pick(&[0, 0, 1, 1000]);
+        let surviving_count = cluster.random.pick(&[0, 0, 1, 1000]);
         let (_, files) = cluster.kill(id);
         if let Some(op) = op {
             files.run(op);
         }
         let end_offset = files.end_offset();
-        files.cut_power(lucky_count);
+        files.cut_power(surviving_count);
         if files.end_offset() < end_offset {
             cluster.reached.insert("unflushed records were lost");
         }
@@ -162,7 +163,7 @@ impl Run {
                 return;
             }
 
-            // A voter without records may have been formatted again, so it counts as another lost disk.
+            // A voter without records may have been reformatted, so it counts as another lost disk.
             let running = self.cluster.nodes.values().map(|it| (&it.config, &it.files));
             let disks = running.chain(self.cluster.down.values().map(|(config, files)| (config, files)));
             let others = disks.filter(|(it, _)| it.local.id != id && node.quorum.voters().contains(it.local));
@@ -191,6 +192,6 @@ impl Run {
             (None, Some(node)) => add_voter(node.config.local),
             _ => return,
         };
-        cluster.tell(leader, &request);
+        cluster.submit(leader, &request);
     }
 }

@@ -1,8 +1,9 @@
-//! Snapshots taken, fetched and found at a start. If these break, a new or lagging replica gets a wrong state, or none.
+//! Taking, fetching and recovering snapshots. If these tests fail, a new or lagging replica gets the wrong state, or
+//! none.
 
 use crate::support::*;
 
-/// Node 1 leads and has only a snapshot; node 2, an observer, starts behind it and asks for 50 bytes at a time.
+/// Node 1 is the leader and has only a snapshot. Node 2, an observer, starts behind it and fetches 50 bytes at a time.
 fn behind_a_snapshot() -> (Cluster, OffsetAndEpoch) {
     let mut cluster = Cluster::new(1, 1);
     cluster.kill(2).0.fetch_bytes_max = 50;
@@ -15,21 +16,21 @@ fn behind_a_snapshot() -> (Cluster, OffsetAndEpoch) {
 }
 
 #[test]
-fn a_snapshot_comes_in_pieces_and_brings_the_voters() {
+fn a_snapshot_is_fetched_in_chunks_and_includes_the_voter_set() {
     let (mut cluster, id) = behind_a_snapshot();
     cluster.wipe(2);
     cluster.start(2);
     cluster.settle();
     assert_eq!(cluster[2].files.snapshots, cluster[1].files.snapshots);
-    assert_eq!(cluster[2].files.piece_count, cluster[1].files.snapshots[&id].len().div_ceil(50));
+    assert_eq!(cluster[2].files.chunk_count, cluster[1].files.snapshots[&id].len().div_ceil(50));
     assert_eq!((cluster.voter_ids(2), cluster[2].quorum.kraft_version()), (vec![1], 1));
 }
 
 #[test]
-fn a_snapshot_that_is_deleted_meanwhile_gives_way_to_the_newer() {
+fn a_download_switches_to_the_newer_snapshot_if_its_own_is_deleted() {
     let (mut cluster, old) = behind_a_snapshot();
     cluster.append(1).unwrap();
-    cluster.until(|it| it[2].files.piece_count == 2);
+    cluster.until(|it| it[2].files.chunk_count == 2);
     assert!(cluster.on(1, Node::compact).unwrap() > old);
     assert!(cluster.until(|it| it[2].files.snapshots == it[1].files.snapshots) < 500);
 }
@@ -43,12 +44,12 @@ fn a_damaged_snapshot_is_not_installed() {
 }
 
 #[test]
-fn a_piece_that_was_not_asked_for_is_not_written() {
+fn an_unrequested_chunk_is_not_written() {
     let (mut cluster, id) = behind_a_snapshot();
     let request = cluster.next_request(2, 1, ApiKey::FetchSnapshot);
     cluster.isolate(2);
-    let reply = cluster.ask(1, &fetch_snapshot(1, id, 7));
-    cluster.answer(2, request, reply.response());
+    let reply = cluster.round_trip(1, &fetch_snapshot(1, id, 7));
+    cluster.respond(2, request, reply.response());
     assert!(matches!(cluster[2].alarms[..], [Alarm::Malformed(_)]) && cluster[2].op.is_none());
 }
 
@@ -84,7 +85,7 @@ fn kafka_14240_a_log_that_starts_above_its_snapshots_is_refused() {
     assert_eq!(files.recover().unwrap_err(), expected);
 }
 
-/// To flush before the rename is the host's half.
+/// The host is responsible for the other half: it must flush before the rename.
 #[test]
 fn kafka_15312_a_power_cut_right_after_the_rename() {
     let (mut cluster, id) = behind_a_snapshot();

@@ -1,4 +1,5 @@
-//! A node on loopback TCP and the real clock, with its files in memory: a thread a connection, a connection a request.
+//! A node on loopback TCP and the real clock, with its files in memory. It uses a thread per connection, and a
+//! connection per outbound request.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -21,13 +22,13 @@ pub(super) fn loopback(port: u16) -> Address {
     Address { host: "127.0.0.1".into(), port }
 }
 
-/// Stops when it is dropped.
+/// The node stops on drop.
 pub(super) struct Host(Arc<Shared>);
 
 struct Shared {
     /// `None` once stopped.
     node: Mutex<Option<Node>>,
-    askers: Mutex<BTreeMap<ReplyTo, Sender<Reply>>>,
+    waiters: Mutex<BTreeMap<ReplyTo, Sender<Reply>>>,
     started: Instant,
 }
 
@@ -35,7 +36,7 @@ impl Host {
     pub(super) fn start(listener: TcpListener, config: Config, files: Files) -> Self {
         let started = Instant::now();
         let node = Mutex::new(Some(Node::start(now(started), config, files)));
-        let shared = Arc::new(Shared { node, askers: Mutex::default(), started });
+        let shared = Arc::new(Shared { node, waiters: Mutex::default(), started });
         let host = Host(shared.clone());
         listener.set_nonblocking(true).unwrap();
         spawn(move || {
@@ -76,7 +77,7 @@ impl Shared {
         for effect in effects {
             match effect {
                 Effect::Send { id, to, request } => self.clone().send(id, to, request),
-                Effect::Reply(to, reply) => drop(self.askers.lock().unwrap().remove(&to).unwrap().send(reply)),
+                Effect::Reply(to, reply) => drop(self.waiters.lock().unwrap().remove(&to).unwrap().send(reply)),
                 Effect::Leader(_) | Effect::Alarm(_) => {
                     println!("{} ms, node {}: {effect:?}", now.mono_ms, node.config.local.id)
                 }
@@ -90,7 +91,7 @@ impl Shared {
         spawn(move || call(&to, request, |it| self.on(|node, now| node.quorum.handle_response(now, id, it))));
     }
 
-    /// One request at a time, so the connection's number names it.
+    /// A connection has one request at a time, so the connection's number identifies the request.
     fn serve(self: Arc<Self>, mut stream: TcpStream, reply_to: ReplyTo) -> Option<()> {
         let mut incoming = Incoming::new(FRAME_BYTES_MAX);
         loop {
@@ -98,12 +99,13 @@ impl Shared {
             let mut reader = Reader::new(&frame);
             let header = RequestHeader::decode(&mut reader).unwrap();
             let (key, version) = (ApiKey::try_from(header.api_key).unwrap(), header.api_version);
-            // A Kafka controller registers with every leader. That is no business of the quorum's; it is told "done".
+            // A Kafka controller registers with every leader. The quorum does not handle that, so it gets a success
+            // response.
             let reply = match key {
                 ApiKey::ControllerRegistration => None,
-                _ => Some(self.ask(reply_to, &Request::decode(&mut reader, key, version).unwrap())?),
+                _ => Some(self.round_trip(reply_to, &Request::decode(&mut reader, key, version).unwrap())?),
             };
-            let answer = encoded(|w| {
+            let response_frame = encoded(|w| {
                 let start = w.begin_frame();
                 ResponseHeader { correlation_id: header.correlation_id }.encode(w, key, version)?;
                 match reply.as_ref().map(|reply| (reply, reply.response())) {
@@ -117,23 +119,23 @@ impl Shared {
                 }
                 w.end_frame(start)
             });
-            stream.write_all(&answer.unwrap()).ok()?;
+            stream.write_all(&response_frame.unwrap()).ok()?;
         }
     }
 
-    fn ask(self: &Arc<Self>, reply_to: ReplyTo, request: &Request<'_>) -> Option<Reply> {
+    fn round_trip(self: &Arc<Self>, reply_to: ReplyTo, request: &Request<'_>) -> Option<Reply> {
         let (sender, receiver) = channel();
-        self.askers.lock().unwrap().insert(reply_to, sender);
+        self.waiters.lock().unwrap().insert(reply_to, sender);
         self.on(|node, now| node.quorum.handle_request(now, reply_to, LISTENER, request))?;
         receiver.recv_timeout(Duration::from_secs(30)).ok()
     }
 }
 
-/// Asks a peer in the newest version that both have.
+/// Sends a request to a peer, in the highest version that both support.
 pub(super) fn call<T>(to: &Address, request: Request<'_>, read: impl FnOnce(Result<Response<'_>, Failure>) -> T) -> T {
     assert_eq!(*to, loopback(to.port));
     let key = request.key();
-    let answer = TcpStream::connect(to.to_string()).and_then(|mut stream| {
+    let result = TcpStream::connect(to.to_string()).and_then(|mut stream| {
         stream.set_read_timeout(Some(Duration::from_secs(15)))?;
         let hello = ApiVersionsRequest { client_software_name: "ringlog".into(), client_software_version: "0".into() };
         let body = exchange(&mut stream, Request::ApiVersions(hello), 4)?;
@@ -141,16 +143,16 @@ pub(super) fn call<T>(to: &Address, request: Request<'_>, read: impl FnOnce(Resu
         let version = theirs.iter().find(|it| it.api_key == key as i16).unwrap().max_version.min(versions_of(key).max);
         Ok((exchange(&mut stream, request, version)?, version))
     });
-    match answer {
+    match result {
         Ok((body, version)) => read(Ok(Response::decode(&mut Reader::new(&body), key, version).unwrap())),
         Err(_) => read(Err(Failure::Unreachable)),
     }
 }
 
 fn exchange(stream: &mut TcpStream, request: Request<'_>, version: i16) -> io::Result<Vec<u8>> {
-    let asked = InFlight { key: request.key(), version, correlation_id: 1 };
-    stream.write_all(&asked.frame("ringlog", |w| request.encode(w, version)).unwrap())?;
-    Ok(asked.body(&Incoming::new(FRAME_BYTES_MAX).read(stream)?).unwrap().to_vec())
+    let in_flight = InFlight { key: request.key(), version, correlation_id: 1 };
+    stream.write_all(&in_flight.frame("ringlog", |w| request.encode(w, version)).unwrap())?;
+    Ok(in_flight.body(&Incoming::new(FRAME_BYTES_MAX).read(stream)?).unwrap().to_vec())
 }
 
 fn now(started: Instant) -> Now {

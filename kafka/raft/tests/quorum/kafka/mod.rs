@@ -1,4 +1,4 @@
-//! The machine in one quorum with Kafka's controllers. If these break, the two disagree about the protocol.
+//! Interoperability with Kafka's controllers in one quorum. If these tests fail, the two disagree about the protocol.
 
 mod controller;
 mod host;
@@ -10,8 +10,8 @@ use self::controller::Controller;
 use self::host::{Host, call, loopback};
 use crate::support::*;
 
-/// A JVM on a busy machine stands still for seconds.
-const PATIENT: Timeouts = Timeouts {
+/// A JVM on a busy machine can pause for seconds.
+const LONG_TIMEOUTS: Timeouts = Timeouts {
     election_ms: 4000,
     election_backoff_ms_max: 4000,
     fetch_ms: 10_000,
@@ -36,7 +36,7 @@ fn observes_joins_leads_and_leaves() {
     let ours = Host::start(listener, config, Files::default());
     follow(&ours, &kafka);
     let files = ours.on(|node, _| node.files.clone());
-    assert!(files.piece_count > 2 && kafka.files(".checkpoint").contains(files.snapshots.values().next().unwrap()));
+    assert!(files.chunk_count > 2 && kafka.files(".checkpoint").contains(files.snapshots.values().next().unwrap()));
 
     change(port, &add_voter_at(key(2), &loopback(our_port)));
     change(port, &remove_voter(kafka.key()));
@@ -44,7 +44,7 @@ fn observes_joins_leads_and_leaves() {
     change(our_port, &add_voter_at(kafka.key(), &loopback(port)));
     lead(&ours, &kafka);
 
-    // A second Kafka starts from a snapshot of ours.
+    // A second Kafka controller starts from one of our snapshots.
     let snapshot = ours.on(|node, now| node.compact(now).map(|id| node.files.snapshots[&id].clone())).unwrap();
     let mut late = Controller::start(3, late_port, &bootstrap, &["--no-initial-controllers"]);
     wait_until("Kafka has our snapshot", || late.files(".checkpoint").contains(&snapshot));
@@ -56,13 +56,13 @@ fn observes_joins_leads_and_leaves() {
     change(port, &remove_voter(key(2)));
     follow(&ours, &kafka);
     check_quorum_state(&ours, &kafka);
-    kafka.assert_no_complaints();
-    late.assert_no_complaints();
+    kafka.assert_no_errors();
+    late.assert_no_errors();
 }
 
 #[test]
 #[ignore = "full tier: starts Kafka controllers"]
-fn static_voters_elect_each_other_and_cut_what_diverges() {
+fn static_voters_elect_each_other_and_truncate_divergent_logs() {
     if !controller::is_available() {
         return;
     }
@@ -78,7 +78,7 @@ fn static_voters_elect_each_other_and_cut_what_diverges() {
         ..config_at(2, our_port)
     };
     let start = |election_ms, files| {
-        let timeouts = Timeouts { election_ms, ..PATIENT };
+        let timeouts = Timeouts { election_ms, ..LONG_TIMEOUTS };
         Host::start(listener.try_clone().unwrap(), Config { timeouts, ..config.clone() }, files)
     };
     let mut kafka = Controller::start(1, port, &voters, &[]);
@@ -86,7 +86,7 @@ fn static_voters_elect_each_other_and_cut_what_diverges() {
     follow(&ours, &kafka);
     check_quorum_state(&ours, &kafka);
 
-    // Each time the node comes back with a batch that Kafka never had. First it is of Kafka's epoch, and is cut.
+    // Each time, the node restarts with a batch that Kafka never had. The first is in Kafka's epoch, and is truncated.
     let with_batch = |ours: Host, later_by| {
         let mut files = ours.on(|node, _| node.files.clone());
         let bytes = batch(files.end_offset(), files.state.epoch + later_by, 0, &vec![NO_OP.to_vec(); 1000]);
@@ -97,7 +97,7 @@ fn static_voters_elect_each_other_and_cut_what_diverges() {
     follow(&ours, &kafka);
     assert!(ours.on(|node, _| node.values.len()) < 1000);
 
-    // Then it is of a later epoch: Kafka votes for us, and cuts what it wrote meanwhile.
+    // The second is in a later epoch, so Kafka votes for our node and truncates what it has written meanwhile.
     let files = with_batch(ours, 1);
     let size_bytes = kafka.files(".log").concat().len();
     wait_until("Kafka writes alone", || kafka.files(".log").concat().len() > size_bytes);
@@ -107,7 +107,7 @@ fn static_voters_elect_each_other_and_cut_what_diverges() {
 
     ours.on(|node, now| node.quorum.shut_down(now));
     follow(&ours, &kafka);
-    kafka.assert_no_complaints();
+    kafka.assert_no_errors();
 }
 
 fn listen() -> (TcpListener, u16) {
@@ -117,10 +117,14 @@ fn listen() -> (TcpListener, u16) {
 }
 
 fn config_at(id: i32, port: u16) -> Config {
-    Config { endpoints: Endpoints::new([(LISTENER, "127.0.0.1", port)]).unwrap(), timeouts: PATIENT, ..config(id) }
+    Config {
+        endpoints: Endpoints::new([(LISTENER, "127.0.0.1", port)]).unwrap(),
+        timeouts: LONG_TIMEOUTS,
+        ..config(id)
+    }
 }
 
-/// Kafka leads, and records that it writes from now on are committed here.
+/// Waits until Kafka is the leader, and its new records are committed on our node.
 fn follow(ours: &Host, kafka: &Controller) {
     wait_until("Kafka leads", || ours.on(|node, _| node.quorum.leader().leader_id == Some(1) && node.committed > 0));
     let committed = ours.on(|node, _| node.committed);
@@ -128,7 +132,7 @@ fn follow(ours: &Host, kafka: &Controller) {
     check_logs(ours, kafka);
 }
 
-/// We lead, and Kafka gets what we write.
+/// Waits until our node is the leader, and checks that Kafka replicates what it appends.
 fn lead(ours: &Host, kafka: &Controller) {
     wait_until("we lead", || ours.on(|node, _| node.leads()));
     let end_offset = ours.on(|node, now| node.append(now, &[NO_OP.to_vec(), NO_OP.to_vec()])).unwrap();
@@ -149,7 +153,7 @@ fn check_quorum_state(ours: &Host, kafka: &Controller) {
     assert_eq!(ours.on(|node, _| state.text(node.quorum.kraft_version(), node.quorum.voters())), text);
 }
 
-/// As an operator does: again while the leader is busy.
+/// Changes the voters, and retries while the leader is busy, as an operator would.
 fn change(port: u16, request: &Request<'_>) {
     wait_until("the voters change", || {
         call(&loopback(port), request.clone(), |response| match response.unwrap() {

@@ -1,4 +1,5 @@
-//! Nodes on a virtual network and clock. Every message travels as bytes. Scripts and the simulation both drive this.
+//! Nodes on a virtual network and clock. Every message is encoded and decoded. Scripted tests and the simulation both
+//! use it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +14,15 @@ pub(crate) struct Sent {
     pub(crate) to: i32,
     pub(crate) id: RequestId,
     pub(crate) request: Request<'static>,
-    /// The seed of the sender, which differs for each of its starts.
-    life: u64,
+    /// Identifies the sender's process by its seed, which differs for each start.
+    incarnation: u64,
 }
 
-/// Numbers are indexes of `sent`.
+/// The numbers are indexes into `sent`.
 enum Event {
     Request(usize, Vec<u8>),
     Response(usize, Result<Vec<u8>, Failure>),
-    Disk { id: i32, life: u64 },
+    Disk { id: i32, incarnation: u64 },
 }
 
 pub(crate) struct Cluster {
@@ -29,21 +30,21 @@ pub(crate) struct Cluster {
     pub(crate) random: Random,
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) down: BTreeMap<i32, (Config, Files)>,
-    /// From, to: nothing arrives.
+    /// The blocked links, as (from, to). Nothing arrives over them.
     pub(crate) cuts: BTreeSet<(i32, i32)>,
-    /// The disk of this node does not finish such operations.
+    /// The operations that never complete on each node's disk.
     pub(crate) stalls: BTreeMap<i32, fn(&DiskOp) -> bool>,
     pub(crate) loss_percent: u64,
     pub(crate) delay_ms_max: u64,
     pub(crate) disk_ms_max: u64,
-    /// Each flush on this node takes exactly so many milliseconds.
+    /// The exact duration of each flush on a node.
     pub(crate) flush_ms: BTreeMap<i32, u64>,
     pub(crate) version: fn(ApiKey) -> i16,
     pub(crate) sent: Vec<Sent>,
-    /// To the script's own requests.
+    /// The responses to the test's own requests.
     pub(crate) replies: BTreeMap<ReplyTo, Reply>,
-    /// Requests without an answer: the receiver, and the index of `sent` unless the script asked.
-    pub(crate) unanswered: BTreeMap<ReplyTo, (i32, Option<usize>)>,
+    /// Requests without a response yet: the receiver, and the index into `sent` unless the test sent the request.
+    pub(crate) pending_requests: BTreeMap<ReplyTo, (i32, Option<usize>)>,
     pub(crate) truth: Truth,
     pub(crate) reached: BTreeSet<&'static str>,
     events: BTreeMap<(u64, u64), Event>,
@@ -51,7 +52,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Voters from id 1 on, then observers. None runs yet.
+    /// Voters from id 1, followed by observers. No node is running yet.
     pub(crate) fn formatted(kraft_version: i16, voter_count: i32, observer_count: i32) -> Self {
         let voter = |id| match kraft_version {
             0 => Voter {
@@ -84,7 +85,7 @@ impl Cluster {
             version: |key| versions_of(key).max,
             sent: Vec::new(),
             replies: BTreeMap::new(),
-            unanswered: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
             truth: Truth::default(),
             reached: BTreeSet::new(),
             events: BTreeMap::new(),
@@ -125,12 +126,12 @@ impl Cluster {
         self.on(id, |_, _| {});
     }
 
-    /// The process ends; its files stay as they are, flushed or not.
+    /// Kills the process. Its files stay as they are, flushed or not.
     pub(crate) fn kill(&mut self, id: i32) -> &mut (Config, Files) {
         let node = self.nodes.remove(&id).unwrap();
         assert_eq!(node.alarms, []);
         self.stalls.remove(&id);
-        self.unanswered.retain(|_, (receiver, _)| *receiver != id);
+        self.pending_requests.retain(|_, (receiver, _)| *receiver != id);
         self.down.entry(id).or_insert((node.config, node.files))
     }
 
@@ -138,7 +139,7 @@ impl Cluster {
         self.kill(id).1.cut_power(0);
     }
 
-    /// The node is down, with an empty disk of another directory id.
+    /// Stops the node, and gives it an empty disk with a new directory id.
     pub(crate) fn wipe(&mut self, id: i32) -> &mut Config {
         let directory_id = Uuid((1000 + u128::from(self.next_serial())).to_be_bytes());
         let (config, files) = self.kill(id);
@@ -166,15 +167,15 @@ impl Cluster {
         self.on(id, |node, now| node.append(now, &values))
     }
 
-    /// Gives a node a request; the answer comes to `replies`.
-    pub(crate) fn tell(&mut self, id: i32, request: &Request<'_>) -> ReplyTo {
+    /// Delivers a request to a node without waiting. The response arrives in `replies`.
+    pub(crate) fn submit(&mut self, id: i32, request: &Request<'_>) -> ReplyTo {
         self.deliver(id, request, None)
     }
 
-    pub(crate) fn ask(&mut self, id: i32, request: &Request<'_>) -> Reply {
-        let asked = self.tell(id, request);
-        self.until(|it| it.replies.contains_key(&asked));
-        self.replies.remove(&asked).unwrap()
+    pub(crate) fn round_trip(&mut self, id: i32, request: &Request<'_>) -> Reply {
+        let reply_to = self.submit(id, request);
+        self.until(|it| it.replies.contains_key(&reply_to));
+        self.replies.remove(&reply_to).unwrap()
     }
 
     /// Runs until one node sends another a request of this API.
@@ -187,7 +188,7 @@ impl Cluster {
         find(self).unwrap()
     }
 
-    pub(crate) fn answer(&mut self, id: i32, request: RequestId, response: Response<'_>) {
+    pub(crate) fn respond(&mut self, id: i32, request: RequestId, response: Response<'_>) {
         self.on(id, |node, now| node.quorum.handle_response(now, request, Ok(response)));
     }
 
@@ -196,7 +197,7 @@ impl Cluster {
         while self.step(end_ms) {}
     }
 
-    /// Gives the milliseconds that it took; fails after a minute.
+    /// Runs until the condition holds, and returns the elapsed milliseconds. Fails after a minute.
     #[track_caller]
     pub(crate) fn until(&mut self, holds: impl Fn(&Self) -> bool) -> u64 {
         let start_ms = self.now.mono_ms;
@@ -206,7 +207,7 @@ impl Cluster {
         self.now.mono_ms - start_ms
     }
 
-    /// Runs until all running nodes follow one leader and have committed all of its log; gives that leader.
+    /// Runs until all running nodes follow one leader and have committed its whole log. Returns that leader.
     #[track_caller]
     pub(crate) fn settle(&mut self) -> i32 {
         self.until(|it| {
@@ -218,18 +219,18 @@ impl Cluster {
         self.leader().unwrap()
     }
 
-    /// Does something to a node, then all that the node asks for.
+    /// Applies `act` to a node, then executes all of the node's effects.
     pub(crate) fn on<T>(&mut self, id: i32, act: impl FnOnce(&mut Node, Now) -> T) -> T {
         let result = act(self.nodes.get_mut(&id).unwrap(), self.now);
         loop {
             let node = self.nodes.get_mut(&id).unwrap();
-            let (committed, life) = (node.committed, node.config.seed);
+            let (committed, incarnation) = (node.committed, node.config.seed);
             match node.poll(self.now) {
                 None => break self.truth.check_leader(node),
                 Some(Effect::Committed(_)) => self.truth.check_committed(node, committed),
                 Some(Effect::LoadSnapshot(snapshot)) => self.truth.check_snapshot(node, snapshot),
                 Some(Effect::Send { id: request_id, to, request }) => {
-                    self.send(Sent { from: id, to: to.port.into(), id: request_id, request, life })
+                    self.send(Sent { from: id, to: to.port.into(), id: request_id, request, incarnation })
                 }
                 Some(Effect::Reply(to, reply)) => self.reply(to, reply),
                 Some(Effect::Disk(op)) => {
@@ -245,9 +246,9 @@ impl Cluster {
                     };
                     if let Some(&ms) = self.flush_ms.get(&id) {
                         let at = (self.now.mono_ms + flushes * ms, self.next_serial());
-                        self.events.insert(at, Event::Disk { id, life });
+                        self.events.insert(at, Event::Disk { id, incarnation });
                     } else {
-                        self.schedule(self.disk_ms_max, Event::Disk { id, life });
+                        self.schedule(self.disk_ms_max, Event::Disk { id, incarnation });
                     }
                 }
                 Some(Effect::Leader(_) | Effect::Alarm(_) | Effect::Stopped) => {}
@@ -256,7 +257,7 @@ impl Cluster {
         result
     }
 
-    /// The next timer or event, unless it is after `end_ms`.
+    /// Runs the next timer or event, unless it is after `end_ms`.
     fn step(&mut self, end_ms: u64) -> bool {
         let timer = self.nodes.iter().filter_map(|(id, node)| Some((node.quorum.deadline_ms()?, *id))).min();
         let event_ms = self.events.first_key_value().map_or(u64::MAX, |((ms, _), _)| *ms);
@@ -266,17 +267,17 @@ impl Cluster {
             Some((ms, id)) if ms == next_ms => self.on(id, |node, now| node.quorum.handle_timeout(now)),
             _ if event_ms == next_ms => {
                 let (_, event) = self.events.pop_first().unwrap();
-                self.happen(event);
+                self.handle_event(event);
             }
             _ => return false,
         }
         true
     }
 
-    fn happen(&mut self, event: Event) {
-        let lives = |id, life| self.nodes.get(&id).is_some_and(|node| node.config.seed == life);
+    fn handle_event(&mut self, event: Event) {
+        let is_running = |id, incarnation| self.nodes.get(&id).is_some_and(|node| node.config.seed == incarnation);
         match event {
-            Event::Disk { id, life } if !lives(id, life) => {}
+            Event::Disk { id, incarnation } if !is_running(id, incarnation) => {}
             Event::Disk { id, .. }
                 if self.stalls.get(&id).is_some_and(|stalls| stalls(self[id].op.as_ref().unwrap())) =>
             {
@@ -298,9 +299,9 @@ impl Cluster {
                 );
             }
             Event::Response(index, bytes) => {
-                let Sent { from, to, id, life, ref request } = self.sent[index];
+                let Sent { from, to, id, incarnation, ref request } = self.sent[index];
                 let (key, version) = (request.key(), (self.version)(request.key()));
-                if lives(from, life) && !self.is_lost(to, from) {
+                if is_running(from, incarnation) && !self.is_lost(to, from) {
                     let response =
                         bytes.as_ref().map(|it| Response::decode(&mut Reader::new(it), key, version).unwrap());
                     self.on(from, |node, now| node.quorum.handle_response(now, id, response.map_err(|it| *it)));
@@ -320,13 +321,13 @@ impl Cluster {
 
     fn deliver(&mut self, id: i32, request: &Request<'_>, index: Option<usize>) -> ReplyTo {
         let reply_to = ReplyTo(self.next_serial());
-        self.unanswered.insert(reply_to, (id, index));
+        self.pending_requests.insert(reply_to, (id, index));
         self.on(id, |node, now| node.quorum.handle_request(now, reply_to, LISTENER, request));
         reply_to
     }
 
     fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        let (_, Some(index)) = self.unanswered.remove(&to).expect("one answer to a request") else {
+        let (_, Some(index)) = self.pending_requests.remove(&to).expect("one answer to a request") else {
             return drop(self.replies.insert(to, reply));
         };
         let bytes = encoded(|w| reply.encode(w, (self.version)(self.sent[index].request.key()))).unwrap();

@@ -1,4 +1,4 @@
-//! The folder of a metadata log, which knows what a power cut would leave of it.
+//! A metadata log directory in memory, which tracks what would survive a power failure.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ pub(crate) struct Files {
     pub(crate) start_offset: i64,
     pub(crate) log: Vec<Batch>,
     pub(crate) durable_offset: i64,
-    /// The end of a log that was lost, until this one is durable that far.
+    /// The end of a log that was lost, until this log is durable up to it.
     pub(crate) lost_end: OffsetAndEpoch,
     pub(crate) snapshots: BTreeMap<OffsetAndEpoch, Vec<u8>>,
     unfinished: Vec<u8>,
-    pub(crate) piece_count: usize,
+    pub(crate) chunk_count: usize,
 }
 
 impl Files {
@@ -35,7 +35,7 @@ impl Files {
         self.log.last().map_or(self.start_offset, |batch| batch.end.offset)
     }
 
-    /// Panics unless batches begin or end at both offsets.
+    /// Panics unless both offsets are batch boundaries.
     pub(crate) fn between(&self, from: i64, to: i64) -> &[Batch] {
         let index = |offset| match offset == self.start_offset {
             true => 0,
@@ -44,9 +44,9 @@ impl Files {
         &self.log[index(from)..index(to)]
     }
 
-    /// Keeps the durable batches and so many more.
-    pub(crate) fn cut_power(&mut self, lucky_count: usize) {
-        self.log.truncate(self.between(self.start_offset, self.durable_offset).len() + lucky_count);
+    /// Keeps the durable batches, and `surviving_count` unflushed ones.
+    pub(crate) fn cut_power(&mut self, surviving_count: usize) {
+        self.log.truncate(self.between(self.start_offset, self.durable_offset).len() + surviving_count);
     }
 
     pub(crate) fn durable_end(&self) -> OffsetAndEpoch {
@@ -103,14 +103,14 @@ impl Files {
                 return read;
             }
             DiskOp::ReadSnapshot { id, position, size_bytes } => {
-                self.piece_count += 1;
+                self.chunk_count += 1;
                 return self.snapshots[&id][position as usize..][..size_bytes].to_vec();
             }
             DiskOp::WriteSnapshot { position, bytes } => {
                 assert!(position == 0 || position == self.unfinished.len() as u64);
                 self.unfinished.truncate(position as usize);
                 self.unfinished.extend(bytes);
-                self.piece_count += 1;
+                self.chunk_count += 1;
             }
             DiskOp::FinishSnapshot(id) => drop(self.snapshots.insert(id, std::mem::take(&mut self.unfinished))),
         }

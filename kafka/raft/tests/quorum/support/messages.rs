@@ -1,4 +1,4 @@
-//! Who the nodes of tests are, and the messages that scripts put into a peer's mouth.
+//! The identities of the test nodes, and builders for the messages that tests send on behalf of a peer.
 
 use protocol::batch::BatchBuilder;
 use protocol::messages::*;
@@ -111,7 +111,7 @@ pub(crate) fn fetch(from: ReplicaKey, epoch: i32, end: OffsetAndEpoch, high_wate
     })
 }
 
-/// An answer of node 1, the leader of epoch 1.
+/// A Fetch response from node 1, the leader of epoch 1.
 pub(crate) fn fetched<'a>(records: &'a [u8], edit: impl FnOnce(&mut fetch::PartitionData<'a>)) -> Response<'a> {
     let current_leader = fetch::LeaderIdAndEpoch { leader_id: 1, leader_epoch: 1 };
     let mut partition = fetch::PartitionData { current_leader, records: Records::Bytes(records), ..Default::default() };
@@ -163,7 +163,7 @@ pub(crate) fn describe() -> Request<'static> {
     Request::DescribeQuorum(DescribeQuorumRequest { topics: vec![topic] })
 }
 
-/// The error of the partition, or else of the whole request.
+/// The top-level error if there is one, and otherwise the partition's.
 pub(crate) fn error_in(reply: &Reply) -> ErrorCode {
     let code = match reply.response() {
         response if response.error() != ErrorCode::None => return response.error(),

@@ -1,4 +1,5 @@
-//! A host in memory: files, a node on them, and nodes on a virtual network. Every test runs under their checks.
+//! An in-memory host: files, a node on top of them, and a cluster on a virtual network. Their checks apply to every
+//! test.
 
 mod cluster;
 mod files;

@@ -1,4 +1,5 @@
-//! One machine on its files. What it has applied is the list of all values; the network is the caller's.
+//! One state machine and its files. Its applied state is the list of all record values. The caller provides the
+//! network.
 
 use protocol::batch::{BatchView, Limits, iter_batches};
 
@@ -8,11 +9,11 @@ pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) quorum: Quorum,
     pub(crate) files: Files,
-    /// The operation that is out.
+    /// The outstanding disk operation.
     pub(crate) op: Option<DiskOp>,
     pub(crate) committed: i64,
     pub(crate) values: Vec<Vec<u8>>,
-    /// The machine is not told what was applied.
+    /// If set, the node does not report what it has applied to the state machine.
     pub(crate) lags: bool,
     pub(crate) alarms: Vec<Alarm>,
     pub(crate) stopped: bool,
@@ -30,7 +31,7 @@ impl Node {
         self.quorum.leader().leader_id == Some(self.config.local.id)
     }
 
-    /// The next effect, with this node's part of it done.
+    /// Returns the next effect, after executing its local part.
     pub(crate) fn poll(&mut self, now: Now) -> Option<Effect> {
         assert!(self.quorum.deadline_ms().is_none_or(|ms| ms > now.mono_ms), "a timer that would spin");
         let effect = self.quorum.poll_effect()?;
@@ -58,7 +59,7 @@ impl Node {
         Some(effect)
     }
 
-    /// All effects, with a disk that is done at once.
+    /// Returns all effects, completing each disk operation immediately.
     pub(crate) fn drain(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         while let Some(effect) = self.poll(now) {
@@ -99,18 +100,18 @@ impl Node {
         self.take_snapshot(now).inspect(|id| self.quorum.delete_before(*id))
     }
 
-    /// What a request promises must be on the device.
+    /// Checks that everything a request vouches for is durable.
     fn check_durable(&self, request: &Request<'_>) {
         let Files { state, durable_offset, .. } = self.files;
         match request {
             Request::Fetch(fetch) => {
-                let asked = &fetch.topics[0].partitions[0];
-                assert_eq!((asked.current_leader_epoch, asked.fetch_offset), (state.epoch, durable_offset));
+                let partition = &fetch.topics[0].partitions[0];
+                assert_eq!((partition.current_leader_epoch, partition.fetch_offset), (state.epoch, durable_offset));
             }
             Request::Vote(vote) if !vote.topics[0].partitions[0].pre_vote => {
-                let asked = &vote.topics[0].partitions[0];
-                assert_eq!((asked.replica_epoch, asked.last_offset), (state.epoch, durable_offset));
-                assert_eq!(state.voted.map(|key| key.id), Some(asked.replica_id));
+                let partition = &vote.topics[0].partitions[0];
+                assert_eq!((partition.replica_epoch, partition.last_offset), (state.epoch, durable_offset));
+                assert_eq!(state.voted.map(|key| key.id), Some(partition.replica_id));
             }
             Request::BeginQuorumEpoch(_) => assert_eq!(state.leader_id, Some(self.config.local.id)),
             _ => {}

@@ -1,4 +1,4 @@
-//! What must hold between all nodes, over the whole of a run. What holds for one alone is checked in `node`.
+//! The invariants across all nodes and the whole run. `node` checks those of a single node.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ pub(crate) struct Truth {
     leaders: BTreeMap<i32, ReplicaKey>,
     /// Committed batches by base offset, each with the number of values up to its end.
     batches: BTreeMap<i64, (Batch, usize)>,
-    /// By epoch: the end of what was first seen committed by a node in that epoch.
+    /// By epoch, the end of the records that a node in that epoch was the first to report as committed.
     committed_in: BTreeMap<i32, OffsetAndEpoch>,
     pub(crate) values: Vec<Vec<u8>>,
 }

@@ -12,7 +12,8 @@ use protocol::messages::DescribeLogDirsRequest;
 use raft::Address;
 
 impl Membership {
-    /// True if the controller or the quorum may have new output.
+    /// Runs the balancer, and sends its DescribeLogDirs requests. Returns whether the controller or the quorum may have
+    /// new output.
     pub(crate) fn balance(
         &mut self,
         cx: &mut Context<'_, Measurement>,

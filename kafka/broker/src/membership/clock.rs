@@ -1,4 +1,4 @@
-//! Carries the [comparison of clocks](crate::cluster::clock) on the heartbeats.
+//! Piggybacks the [clock comparison](crate::cluster::clock) on broker heartbeats.
 
 use super::{Context, Membership};
 use crate::Chunk;
@@ -11,7 +11,8 @@ use protocol::messages::BrokerHeartbeatResponse;
 use protocol::{ErrorCode, Writer};
 
 impl Membership {
-    /// Takes the system's time. That in the context may be the cluster's.
+    /// Evaluates this node's clock. It takes the system's wall-clock time, because the time in `cx` may be the
+    /// cluster's.
     pub(crate) fn check_clock(
         &mut self,
         cx: &mut Context<'_>,
@@ -21,7 +22,7 @@ impl Membership {
         self.system = Now { wall_ms: system_wall_ms, ..cx.now };
         let now_ms = cx.now.mono_ms;
 
-        // A controller without the broker role sends no heartbeats.
+        // A controller without the broker role sends no heartbeats, so the active one compares its own clock directly.
         if let Some(controller) = controller.filter(|_| !cx.settings.cluster().is_broker) {
             let clocks = &mut controller.sessions.clocks;
             clocks.note(cx.settings.node_id, Some(self.clock.reading(self.system)), now_ms);
@@ -32,8 +33,8 @@ impl Membership {
         self.clock.review(self.system)
     }
 
-    /// Takes the verdict from the response to a heartbeat.
-    pub(super) fn clocks_compared(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
+    /// Reads the controller's verdict on this node's clock from a heartbeat response.
+    pub(super) fn on_clock_verdict(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
         if outcome.read(BrokerHeartbeatResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code())
             && let Ok(verdict) = outcome.read(|body, _| TimedResponse::decode_verdict(body))
         {
@@ -48,7 +49,7 @@ pub(super) fn with_reading(heartbeat: Call, reading: Reading) -> Call {
     with_field(heartbeat, move |body| reading.append_to(body))
 }
 
-/// Lets `append` add a tagged field to the body of a call.
+/// Wraps a request so that `append` can add a tagged field to its encoded body.
 pub(super) fn with_field(
     Call { key, versions, encode: encode_plain }: Call,
     append: impl FnOnce(&mut Vec<u8>) + 'static,

@@ -1,5 +1,6 @@
-//! Registration and heartbeats, and which committed metadata the shards get. A broker acts
-//! on no image from before its registration: the roles there are those of an earlier process.
+//! Registration, heartbeats, and the publication of committed metadata to the shards.
+//!
+//! A broker never acts on an image from before its registration, because the roles in it belong to a previous process.
 
 use super::{Context, MemberCall, Membership};
 use crate::cluster::health::NodeHealth;
@@ -17,11 +18,11 @@ use crate::settings::ClusterSettings;
 use raft::VoterSet;
 use std::sync::Arc;
 
-/// Milliseconds between two warnings that there is no controller.
-const WARN_AGAIN_MS: u64 = 60_000;
+/// The interval between warnings that there is no active controller.
+const WARN_INTERVAL_MS: u64 = 60_000;
 
 impl Membership {
-    /// Registers, sends heartbeats, and finally leaves the quorum.
+    /// Registers and sends heartbeats. Leaves the quorum once a controlled shutdown is complete.
     pub(crate) fn drive(
         &mut self,
         cx: &mut Context<'_>,
@@ -39,21 +40,23 @@ impl Membership {
             return;
         }
 
-        // The only node's controller registers the broker in its first batch.
+        // In a single-node cluster, the controller registers the broker in its first batch.
         let needs_session =
             controller.map_or_else(|| self.replica.image().has_peers(), |it| member.needs_session(it.newest()));
         let controller = self.replica.controller().map(|(_, at)| at);
         let has_caught_up = self.replica.quorum.has_caught_up();
+
+        // If there has been no active controller for a while, warn with every hint that applies.
         if has_caught_up {
             self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
         } else if timer.is_due(self.warn_ms) {
-            self.warn_ms = timer.after(WARN_AGAIN_MS);
+            self.warn_ms = timer.after(WARN_INTERVAL_MS);
             let meanwhile = if is_ready {
                 "Partitions keep their leaders, and metadata cannot be changed"
             } else {
                 "This node waits, as it also does while another node has its node.id"
             };
-            let mut hints = voters_by_disk(self.replica.quorum.voters());
+            let mut hints = voter_directories_hint(self.replica.quorum.voters());
             if health.is_slow {
                 let ms = self.watchdog.latency_ms(timer.now_ms);
                 hints = format!(
@@ -86,7 +89,8 @@ impl Membership {
                 tracing::warn!("{}. {meanwhile}{hints}", NO_CONTROLLER);
             }
         }
-        // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.
+        // While no leader is known, heartbeats still go to the last one: this node may be the only one that has lost
+        // it.
         if controller.is_some() && controller != self.controller {
             cx.links.disconnect(&|_, channel| channel == Channel::Heartbeats);
             member.request_heartbeat();
@@ -99,7 +103,8 @@ impl Membership {
         } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
             let heartbeat = member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
             let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
-            // A single node's metadata is restored with its partitions, so it could not tell a copy by them.
+            // A single node's metadata is restored together with its partitions, so it could not use them to detect a
+            // copy.
             let flushed = image.has_peers().then(|| member.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tagged::append_as(generations::TAG, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
@@ -109,6 +114,8 @@ impl Membership {
             let registration = member.registration(image, cluster, self.replica.quorum.voters());
             cx.links.call(to, Channel::Heartbeats, registration, MemberCall::Registration, deadline_ms);
         }
+
+        // The controller registration is retried until it appears in the metadata.
         if is_ready && !self.screen.is_barred && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
             self.register_ms = member.controller_registration(image, cluster).map(|call| {
                 cx.links.call(to, Channel::BrokerToController, call, MemberCall::ControllerRegistration, deadline_ms);
@@ -117,7 +124,7 @@ impl Membership {
         }
     }
 
-    /// Makes the controller register again if this has changed, so that all nodes can report it. Returns whether it has.
+    /// Registers the controller again if the flag has changed, so that all nodes can report it. Returns whether it has.
     pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
         let has_changed = std::mem::replace(&mut self.member.has_wrong_backup_password, is_wrong) != is_wrong;
         if has_changed {
@@ -126,7 +133,7 @@ impl Membership {
         has_changed
     }
 
-    /// The image to publish to the shards, if there is a new one. The error says why the node cannot go on.
+    /// The image to publish to the shards, if there is a new one. An error is fatal for the node.
     pub(crate) fn poll_image(
         &mut self,
         cx: &mut Context<'_>,
@@ -142,7 +149,7 @@ impl Membership {
             return Ok(None);
         }
         let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
-        // A single node can do without the features that it inherited from Kafka.
+        // A single node can run without the features that it inherited from Kafka.
         if is_current && committed.has_peers() {
             check_levels(committed)?;
             if is_first {
@@ -150,14 +157,18 @@ impl Membership {
             }
         }
         self.member.follow(committed)?;
+
+        // The first image waits until the broker has registered, or until a dedicated controller has caught up.
         if is_first && !(if cluster.is_broker { self.member.epoch.is_some() } else { is_current }) {
             return Ok(None);
         }
         let image = Arc::new(committed.under(controller, health.clone()));
+
+        // Auto-join leaves a removed voter out. A replaced disk and a recommissioned node are the exceptions.
         let is_decommissioned = |image: &MetadataImage| image.decommissioned_brokers().contains(&cx.settings.node_id);
-        let may_vote = cluster.auto_join && !is_decommissioned(&image);
+        let can_auto_join = cluster.auto_join && !is_decommissioned(&image);
         let replaces_disk = is_first && !is_decommissioned(&image) && self.has_replaced_voters_disk(cluster);
-        if replaces_disk || (may_vote && is_decommissioned(cx.image)) {
+        if replaces_disk || (can_auto_join && is_decommissioned(cx.image)) {
             self.replica.quorum.rejoin(cx.now.into());
         }
         if is_first && cluster.is_broker {
@@ -169,8 +180,8 @@ impl Membership {
                      role, or run `ringlog kafka-metadata-quorum remove-controller`"
                 );
             }
-            // Only now is it sure that no other process has this id, whose place among the voters this one would take.
-            if may_vote {
+            // Only the registration proves that no other process has this id, whose voter entry this one would replace.
+            if can_auto_join {
                 self.replica.quorum.join(cx.now.into());
             }
         }
@@ -180,18 +191,18 @@ impl Membership {
                  See \"Enable log comparison\" in the manual's migration page"
             );
         }
-        if names_only_itself(&image, cluster) && (is_first || !names_only_itself(cx.image, cluster)) {
+        if lists_only_itself(&image, cluster) && (is_first || !lists_only_itself(cx.image, cluster)) {
             tracing::warn!(
                 "this node's configuration names no other controller, so after losing its disk it would create a second cluster. \
                  List all controllers in controller.quorum.bootstrap.servers, or with --join, before its next start"
             );
         }
-        tell_members(cx.image, &image);
+        log_membership_changes(cx.image, &image);
         Ok(Some(image))
     }
 
-    /// Whether this node is a voter under another directory id, and may replace that entry. The operator has made it a voter, so
-    /// only an explicit `controller.quorum.auto.join.enable=false` forbids that.
+    /// Whether this node is a voter under another directory id, and may replace that entry. The operator has made it a
+    /// voter, so only an explicit `controller.quorum.auto.join.enable=false` forbids that.
     fn has_replaced_voters_disk(&self, cluster: &ClusterSettings) -> bool {
         let settings = self.replica.image().settings();
         let own = cluster.directory_ids.get(cluster.metadata_directory);
@@ -201,8 +212,9 @@ impl Membership {
     }
 }
 
-/// Controllers that run may still not be the voters; nothing where the log does not know their disks.
-fn voters_by_disk(voters: &VoterSet) -> String {
+/// A hint that lists the voters' directory ids, because a running controller may have another disk than its voter
+/// entry. It is empty if the log has no directory ids.
+fn voter_directories_hint(voters: &VoterSet) -> String {
     let keys = voters.iter().map(|voter| voter.key).filter(|key| !key.directory_id.is_zero());
     let named: Vec<String> = keys.map(|key| format!("node {} has directory.id={}", key.id, key.directory_id)).collect();
     if named.is_empty() {
@@ -215,7 +227,7 @@ fn voters_by_disk(voters: &VoterSet) -> String {
     )
 }
 
-/// The controller sets some cluster-wide defaults by itself, and those override the brokers' files.
+/// The controller sets some cluster-wide defaults automatically, and those override the brokers' properties files.
 fn warn_of_overridden_settings(image: &MetadataImage) {
     let (layers, none) = (image.layers(), Values::new());
     // Retention is carried over only when a second broker joins.
@@ -232,19 +244,19 @@ fn warn_of_overridden_settings(image: &MetadataImage) {
 }
 
 /// Whether this node is one of several voters, but is configured as a single node that needs no format step.
-fn names_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
+fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
     let mut named = cluster.voters.values().chain(&cluster.bootstrap_servers);
     image.quorum().voters().len() > 1
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether only the feature level keeps the controller from comparing logs. A cluster keeps Kafka's levels when it is migrated.
+/// Whether only the feature level keeps the controller from comparing logs. A migrated cluster keeps Kafka's levels.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
     !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
 }
 
-/// Logs which nodes have come and gone.
-fn tell_members(old: &MetadataImage, new: &MetadataImage) {
+/// Logs the brokers that were fenced or unfenced, and the new voters.
+fn log_membership_changes(old: &MetadataImage, new: &MetadataImage) {
     for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id) && new.has_peers()) {
         tracing::info!("broker {id} {}", if new.is_alive(id) { "is unfenced" } else { "is fenced" });
     }

@@ -1,5 +1,5 @@
-//! A node's membership of its cluster, on shard 0: its place in the [`quorum`], its registration and [`heartbeats`], and the
-//! [`probes`] of its disks and neighbours.
+//! A node's cluster membership, which runs on shard 0: its replica in the metadata [`quorum`], its registration and
+//! [`heartbeats`], and the [`probes`] of its disks and neighbours.
 
 mod balancing;
 mod clock;
@@ -40,16 +40,16 @@ type Context<'a> = crate::cluster::context::Context<'a, MemberCall>;
 pub(crate) enum MemberCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
-    /// The registration of a node that has the id of the active controller at this address.
+    /// The registration of a node that has the same id as the active controller at this address.
     Duplicate(Address),
     ControllerRegistration,
     Heartbeat,
     Probe(Peer),
-    /// A piece of this node's metadata, for a recovery.
+    /// A chunk of this node's metadata, sent for a quorum recovery.
     Offer,
 }
 
-/// What the shard has to do.
+/// An action for the shard.
 pub(crate) enum MemberEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
@@ -57,13 +57,13 @@ pub(crate) enum MemberEvent {
     Committed(Offset),
     /// Replace the controller with the result of [`Membership::leader_changed`].
     Leader(LeaderAndEpoch),
-    /// The node has handed over what it could, and may stop.
+    /// The node has handed over everything that it could, and may stop.
     Left,
-    /// The node cannot go on, for this reason.
+    /// A fatal error, with its reason.
     Failed(String),
 }
 
-/// Calling order: after each input or command, [`Membership::poll_event`] until it is `None`.
+/// After each input or command, call [`Membership::poll_event`] until it returns `None`.
 #[derive(Debug)]
 pub(crate) struct Membership {
     replica: MetadataReplica,
@@ -71,31 +71,32 @@ pub(crate) struct Membership {
     watchdog: Watchdog,
     neighbours: Neighbours,
     clock: ClockWatch,
-    /// The system's clocks in this turn.
+    /// The system's monotonic and wall-clock time in this iteration of the event loop.
     system: Now,
-    /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
+    /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
     lost: (OffsetAndEpoch, i16),
-    /// Requests that the quorum has yet to answer, by their [`raft::ReplyTo`].
-    asked: FxHashMap<u64, (Origin, Header)>,
-    asked_count: u64,
-    /// The quorum's epoch, as of the last effect that was acted on, and the last leader that was known.
+    /// The requests to which the quorum has not responded yet, by their [`raft::ReplyTo`].
+    pending_requests: FxHashMap<u64, (Origin, Header)>,
+    request_count: u64,
+    /// The quorum's epoch as of the last handled effect.
     epoch: LeaderEpoch,
+    /// The last known leader. It is kept while there is none.
     last_leader: Option<i32>,
-    /// The controller's change that is in the log, and where it ends.
+    /// The controller's change that is appended but not committed, and its end offset.
     uncommitted: Option<(ChangeTicket, Offset)>,
-    /// Why the log cannot be written any more.
+    /// Why the metadata log can no longer be written.
     log_failure: Option<String>,
-    /// The log has found its disk full, and no probe has found space since.
+    /// A write to the metadata log found the disk full, and no probe has found free space since.
     is_log_full: bool,
-    /// When partitions go back to their preferred leaders next.
+    /// When the next preferred leader election is due.
     rebalance_ms: u64,
-    /// The version of the image that each shard acts on.
+    /// The metadata version that each shard has applied.
     applied: Vec<i64>,
-    /// Where heartbeats go.
+    /// The controller to which heartbeats are sent.
     controller: Option<Address>,
-    /// When this node's controller registers next; `None` once it has.
+    /// When the next controller registration is due, or `None` once it is in the metadata.
     register_ms: Option<u64>,
-    /// When the operator is told that there is no controller.
+    /// When the next warning that there is no active controller is due.
     warn_ms: u64,
     is_leaving_quorum: bool,
     recovering: recovery::Recovering,
@@ -121,8 +122,8 @@ impl Membership {
             clock: ClockWatch::default(),
             system: now,
             lost,
-            asked: FxHashMap::default(),
-            asked_count: 0,
+            pending_requests: FxHashMap::default(),
+            request_count: 0,
             epoch: LeaderEpoch(0),
             last_leader: None,
             uncommitted: None,
@@ -140,7 +141,8 @@ impl Membership {
         })
     }
 
-    /// Takes what the previous process has left, before any other call. See [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
+    /// Takes over the state that the previous process left. It must precede any other call. See
+    /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_past(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
         self.member.probe_files = ProbeFiles::new(probe_contents);
         self.screen.stored_committed = committed;
@@ -154,7 +156,7 @@ impl Membership {
         self.is_leaving_quorum
     }
 
-    /// The metadata version that all shards act on.
+    /// The metadata version that all shards have applied.
     pub(crate) fn applied(&self) -> i64 {
         self.applied.iter().copied().min().unwrap_or(0)
     }
@@ -163,7 +165,7 @@ impl Membership {
         self.applied[usize::from(shard.0)] = version;
     }
 
-    /// Takes the inputs about the metadata log and about shutting down.
+    /// Handles the inputs that concern the metadata log and shutdown.
     pub(crate) fn handle_input<C>(&mut self, now: Now, input: ClusterInput<C>) {
         match input {
             ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
@@ -175,7 +177,7 @@ impl Membership {
         }
     }
 
-    /// The error says why the node cannot go on.
+    /// Handles the response to a [`MemberCall`]. An error is fatal for the node.
     pub(crate) fn handle_response(
         &mut self,
         now: Now,
@@ -184,21 +186,21 @@ impl Membership {
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
         if matches!(call, MemberCall::Heartbeat) {
-            self.clocks_compared(outcome, now.mono_ms);
+            self.on_clock_verdict(outcome, now.mono_ms);
         }
         match call {
-            MemberCall::Quorum(id, key) => self.quorum_answered(now, id, key, outcome),
+            MemberCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
             MemberCall::Registration => {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
                 self.member.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
-            MemberCall::Duplicate(at) => return Err(self.duplicate_of(&at)),
-            // The metadata shows whether it has worked.
+            MemberCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
+            // The committed metadata shows whether the registration succeeded.
             MemberCall::ControllerRegistration => {}
             MemberCall::Heartbeat => {
                 self.member.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)
             }
-            MemberCall::Offer => self.offer_answered(now, outcome),
+            MemberCall::Offer => self.on_offer_response(now, outcome),
             MemberCall::Probe(peer) => {
                 let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);
                 self.neighbours.probed(peer, response, probes::timeout_ms(cluster), now.mono_ms);
@@ -207,7 +209,7 @@ impl Membership {
         Ok(())
     }
 
-    fn duplicate_of(&self, controller: &Address) -> String {
+    fn duplicate_id_message(&self, controller: &Address) -> String {
         let id = self.replica.image().settings().node_id;
         format!(
             "node {id} is running already at {controller}, as the active controller; give each node a node.id of its own"

@@ -1,4 +1,5 @@
-//! A node's side of a [recovery](super::recovery) whose survivor has older metadata: it sends its own, or waits with it.
+//! A node's side of a [recovery](super::recovery) whose survivor has older metadata. The node sends its own metadata to
+//! the survivor, or keeps it and waits.
 
 use super::{Context, MemberCall, Membership};
 use crate::Chunk;
@@ -11,19 +12,20 @@ use protocol::ErrorCode;
 use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
 use raft::{Address, OffsetAndEpoch};
 
-/// A Fetch response with this error asks for the node's metadata. Kafka and earlier releases only fetch again, after either code.
-pub(super) const NEWER_WANTED: ErrorCode = ErrorCode::OffsetNotAvailable;
-/// And with this one, says that it is too late for that.
-pub(super) const NEWER_REFUSED: ErrorCode = ErrorCode::OffsetOutOfRange;
+/// A Fetch response with this error requests the node's metadata. Kafka and earlier Ringlog releases merely retry the
+/// fetch, after this code and the next.
+pub(super) const NEWER_METADATA_WANTED: ErrorCode = ErrorCode::OffsetNotAvailable;
+/// A Fetch response with this error means that it is too late to send newer metadata.
+pub(super) const NEWER_METADATA_REJECTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 
 const PIECE_BYTES_MAX: usize = 1 << 20;
-/// Milliseconds from the end of one transfer to the next.
+/// The delay between the end of one transfer and the start of the next.
 const PAUSE_MS: u64 = 500;
-const WARN_AGAIN_MS: u64 = 60_000;
+const WARN_INTERVAL_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Offer {
-    /// Where the last Fetch went.
+    /// The destination of the last Fetch.
     pub(super) fetched_from: Option<Address>,
     transfer: Option<Transfer>,
     paused_until_ms: u64,
@@ -35,27 +37,27 @@ struct Transfer {
     to: Address,
     end: OffsetAndEpoch,
     snapshot: Vec<u8>,
-    /// The bytes that have been sent, including the piece in flight.
+    /// The number of bytes sent, including the chunk in flight.
     position: usize,
     is_in_flight: bool,
 }
 
 impl Membership {
-    /// Takes the error of a response to a Fetch.
-    pub(super) fn fetch_failed(&mut self, now: Now, error: ErrorCode) {
+    /// Handles the top-level error of a Fetch response.
+    pub(super) fn on_fetch_error(&mut self, now: Now, error: ErrorCode) {
         let (offer, end) = (&mut self.offer, self.replica.quorum.log_end());
         let Some(to) = offer.fetched_from.clone() else { return };
 
-        if error == NEWER_WANTED && offer.transfer.is_none() && now.mono_ms >= offer.paused_until_ms {
+        if error == NEWER_METADATA_WANTED && offer.transfer.is_none() && now.mono_ms >= offer.paused_until_ms {
             offer.paused_until_ms = now.mono_ms + PAUSE_MS;
             let Some(snapshot) = self.replica.snapshot_of_whole_log() else { return };
             tracing::info!("the quorum is being recovered from older metadata, so this node sends its own to {to}");
             offer.transfer = Some(Transfer { to, end, snapshot, position: 0, is_in_flight: false });
-        } else if error == NEWER_REFUSED {
-            // That there is no controller would be the wrong warning.
+        } else if error == NEWER_METADATA_REJECTED {
+            // Postpone the warning that there is no controller, which would be misleading.
             self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
             if now.mono_ms >= offer.warn_ms {
-                offer.warn_ms = now.mono_ms + WARN_AGAIN_MS;
+                offer.warn_ms = now.mono_ms + WARN_INTERVAL_MS;
                 tracing::error!(
                     "the quorum at {to} was recovered from older metadata than this node's, which ends at offset {} in epoch {}. This \
                      node keeps its metadata and records, and waits. See `ringlog cluster status`",
@@ -66,7 +68,7 @@ impl Membership {
         }
     }
 
-    /// Sends the next piece, if one is due.
+    /// Sends the next chunk, unless one is in flight.
     pub(crate) fn send_offer(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) {
         let Some(transfer) = self.offer.transfer.as_mut().filter(|it| !it.is_in_flight) else { return };
         let bytes_max = usize::try_from(cluster.quorum_fetch_max_bytes).unwrap_or(0).clamp(1, PIECE_BYTES_MAX);
@@ -84,12 +86,14 @@ impl Membership {
         cx.links.call(&transfer.to, Channel::Elections, call, MemberCall::Offer, cx.now.mono_ms + CONTROLLER_WAIT_MS);
     }
 
-    /// After a failure, the survivor asks again.
-    pub(super) fn offer_answered(&mut self, now: Now, outcome: &Outcome<impl Chunk>) {
-        let is_taken =
+    /// Continues or ends the transfer. After a failure, the survivor requests the metadata again.
+    pub(super) fn on_offer_response(&mut self, now: Now, outcome: &Outcome<impl Chunk>) {
+        let is_accepted =
             outcome.read(FetchSnapshotResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code());
         match &mut self.offer.transfer {
-            Some(transfer) if is_taken && transfer.position < transfer.snapshot.len() => transfer.is_in_flight = false,
+            Some(transfer) if is_accepted && transfer.position < transfer.snapshot.len() => {
+                transfer.is_in_flight = false
+            }
             _ => (self.offer.transfer, self.offer.paused_until_ms) = (None, now.mono_ms + PAUSE_MS),
         }
     }

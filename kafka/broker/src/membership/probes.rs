@@ -1,4 +1,5 @@
-//! Probes of this node's log directories and [neighbours](crate::cluster::neighbours), and the health that follows from them.
+//! Probes of this node's log directories and [neighbours](crate::cluster::neighbours), and the node health derived from
+//! them.
 
 use super::{Context, MemberCall, Membership};
 use crate::cluster::health::{DirHealth, NodeHealth, Probed};
@@ -20,7 +21,7 @@ impl Membership {
         self.watchdog.poll(timer).inspect(|dir| self.member.probe_files.begin(*dir, self.member.epoch))
     }
 
-    /// When the first log directory will refuse producers, at its recent growth rate.
+    /// The time until the first log directory rejects produce requests, at its recent growth rate.
     pub(crate) fn disk_full_in_ms(&self) -> Option<u64> {
         self.watchdog.full_in_ms()
     }
@@ -34,7 +35,7 @@ impl Membership {
             self.member.probe_files.confirm(dir);
         }
 
-        // Without a configured quorum, it is not known which directory has the log.
+        // Without a configured quorum, it is unknown which directory holds the metadata log.
         if (usize::from(dir.0) == cluster.metadata_directory || cluster.directory_ids.is_empty())
             && matches!(result, Probed::Written(volume) if volume.usable_bytes >= LOG_SPACE_BYTES)
         {
@@ -45,10 +46,10 @@ impl Membership {
             self.watchdog.note_presence(dir, result);
         }
 
-        // If no other broker could take over, a directory that cannot write stays online for reads.
+        // If no other broker could take over, a directory that cannot be written stays online for reads.
         let stays_online = match result {
             Probed::Failed(_) => !self.replica.image().has_peers(),
-            // New logs would go to the empty path, unless the metadata log is gone too, so that none can be created.
+            // New logs would be created under the empty path, unless the metadata log is gone too, which prevents that.
             Probed::Gone(_) => !self.replica.image().has_peers() && self.watchdog.dirs().count() == 1,
             _ => false,
         };
@@ -63,7 +64,8 @@ impl Membership {
         self.watchdog.flushed_ms = mono_ms;
     }
 
-    /// Evaluates the probes. An active controller whose metadata log hangs resigns, unless the other nodes are as slow.
+    /// Evaluates the probes. An active controller whose metadata log hangs resigns, unless the other nodes are equally
+    /// slow.
     pub(crate) fn check_health(
         &mut self,
         cx: &mut Context<'_>,
@@ -71,7 +73,7 @@ impl Membership {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> NodeHealth {
-        // On slow disks an election takes long, which does not mean that this node is isolated.
+        // On slow disks an election takes a long time, which does not mean that this node is isolated.
         let mut health = self.watchdog.health();
         let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
         let election_ms = if is_merely_slow { 2 * self.replica.quorum.slack_ms() } else { 0 };
@@ -89,6 +91,7 @@ impl Membership {
             );
         }
 
+        // Report a change in a log directory's health without waiting for the heartbeat interval.
         if cx.image.cluster_id().is_some() && health.dirs != cx.image.health().dirs {
             self.member.request_heartbeat();
         }
@@ -105,7 +108,7 @@ impl Membership {
         health
     }
 
-    /// The metadata has changed. Kafka and older releases take no part.
+    /// Chooses the brokers to probe after a metadata change. Kafka brokers and older releases do not take part.
     pub(crate) fn choose_neighbours(&mut self, cx: &mut Context<'_>) {
         let image = cx.image;
         let ring = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.sends_reports(*id));

@@ -1,6 +1,7 @@
-//! Hosting the quorum on shard 0: its requests and files, and the controller that exists while this node leads it.
+//! Hosts the quorum on shard 0: its requests and disk operations, and the controller that exists while this node is the
+//! leader.
 
-use super::screen::OTHER_HISTORY;
+use super::screen::HISTORY_CONFLICT;
 use super::{Context, MemberCall, MemberEvent, Membership};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
@@ -26,24 +27,26 @@ impl Membership {
         request: &Request<impl Chunk>,
         body: &raft::Request<'_>,
     ) {
-        self.asked_count += 1;
-        let reply_to = ReplyTo(self.asked_count);
-        self.asked.insert(reply_to.0, (request.origin, request.header.clone()));
+        self.request_count += 1;
+        let reply_to = ReplyTo(self.request_count);
+        self.pending_requests.insert(reply_to.0, (request.origin, request.header.clone()));
         let listener = cx.settings.controller_listener_at(request.client.local);
         self.replica.quorum.handle_request(cx.now.into(), reply_to, listener, body);
         cx.wake();
     }
 
-    /// The level of `kraft.version`: it is known before anything is committed.
+    /// The `kraft.version` to report. It is known before anything is committed.
     pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> i16 {
         let quorum = self.quorum();
-        // An empty node that heard level 0 during a refetch would take itself for a static voter.
+        // If version 0 were reported while the log is fetched again, an empty node would consider itself a static
+        // voter.
         let (lost_end, lost_version) = self.lost;
         let version = if quorum.log_end() < lost_end { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
     }
 
-    /// The active controller or -1, and where the voters and the other registered controllers have this `listener`.
+    /// The active controller's id or -1, and the `listener` endpoints of the voters and the other registered
+    /// controllers.
     pub(crate) fn controllers(&self, image: &MetadataImage, listener: &str) -> (i32, Vec<Endpoint>) {
         let voters = self.replica.quorum.voters().iter().filter_map(|voter| {
             let at = voter.endpoints.address(listener)?;
@@ -59,7 +62,7 @@ impl Membership {
         (self.replica.quorum.leader().leader_id.unwrap_or(-1), all)
     }
 
-    pub(super) fn quorum_answered(
+    pub(super) fn on_quorum_response(
         &mut self,
         now: Now,
         id: raft::RequestId,
@@ -72,17 +75,20 @@ impl Membership {
                 CallError::Broken => raft::Failure::Unreachable,
                 CallError::Version => raft::Failure::UnsupportedVersion,
             });
-        if response.as_ref().is_ok_and(|it| it.error() == OTHER_HISTORY) {
-            self.history_refused(now);
+
+        // The quorum treats these errors as ordinary failures and retries, so their special meaning is handled here.
+        if response.as_ref().is_ok_and(|it| it.error() == HISTORY_CONFLICT) {
+            self.on_history_conflict(now);
         } else if let Ok(fetched @ raft::Response::Fetch(_)) = &response
             && fetched.error() != ErrorCode::None
         {
-            self.fetch_failed(now, fetched.error());
+            self.on_fetch_error(now, fetched.error());
         }
         self.replica.quorum.handle_response(now.into(), id, response);
     }
 
-    /// Whether the log takes the changes that lead to `next`. A node without peers keeps the last of its disk for deletions.
+    /// Whether the log accepts the changes that lead to `next`. A single node reserves the last of its disk for
+    /// deletions.
     pub(crate) fn can_store(&self, next: &MetadataImage) -> bool {
         let grows = || next.partition_count() > self.replica.image().partition_count();
         self.log_failure.is_none() && !(self.is_log_full && !next.has_peers() && grows())
@@ -100,13 +106,13 @@ impl Membership {
         }
     }
 
-    /// The snapshot to store before a clean stop.
+    /// The snapshot to store before a clean shutdown.
     pub(crate) fn last_snapshot(&self) -> Option<ClusterEffect> {
         self.replica.last_snapshot().map(|(id, bytes)| ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Gives the quorum a change of the controller's. If it does not take all of it, this node gives up the lead: the next controller
-    /// begins with what the log has.
+    /// Appends a controller change to the log. If the quorum does not accept all of it, this node resigns, and the next
+    /// controller starts from what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
         let (applied, next) = (self.replica.image().version(), from.newest());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
@@ -122,6 +128,7 @@ impl Membership {
                     self.replica.planned = Some(MetadataImage::clone(next));
                 }
             }
+            // The leadership is already lost, and the `Leader` event that follows replaces the controller.
             Err(raft::AppendError::NotLeader(_)) => {}
             Err(error) => {
                 tracing::error!("a metadata change cannot be written: {error}");
@@ -131,7 +138,7 @@ impl Membership {
         cx.wake();
     }
 
-    /// Acts on the quorum's timers. Returns the snapshot to store, if one is due.
+    /// Handles the quorum's timer. Returns the snapshot to store, if one is due.
     pub(crate) fn drive_quorum(&mut self, now: Now) -> Option<ClusterEffect> {
         if self.replica.quorum.deadline_ms().is_some_and(|ms| ms <= now.mono_ms) {
             self.replica.quorum.handle_timeout(now.into());
@@ -141,8 +148,8 @@ impl Membership {
         Some(ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections. Returns whether
-    /// it was due.
+    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections.
+    /// Returns whether it was due.
     pub(crate) fn review_brokers(
         &mut self,
         now: Now,
@@ -150,7 +157,7 @@ impl Membership {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> bool {
-        // With no session to watch, the rest can wait until the shard wakes anyway.
+        // Without sessions to expire, the remaining work needs no timer, and can wait until the shard wakes anyway.
         let has_sessions = self.member.needs_session(controller.newest());
         let timer = if has_sessions { timer } else { &mut Timer::new(now) };
         if !timer.is_due(controller.sessions.deadline_ms()) {
@@ -180,15 +187,15 @@ impl Membership {
             self.rebalance_ms = timer.after(ms);
         }
         self.record_refusals(&mut plan);
-        if may_name_disks(&self.replica.quorum, plan.image()) {
-            // It is refused until all voters have said their directories.
+        if should_upgrade_kraft_version(&self.replica.quorum, plan.image()) {
+            // The upgrade is rejected until all voters have reported their directory ids.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
         }
         controller.stage(plan);
         true
     }
 
-    /// Passes on to the controller that the log is committed up to `offset`.
+    /// Notifies the controller that the log is committed up to `offset`.
     pub(crate) fn commit(&mut self, controller: &mut Controller, offset: Offset) {
         if let Some((ticket, _)) = self.uncommitted.take_if(|(_, end)| *end <= offset) {
             controller.appended(ticket, Ok(()));
@@ -196,7 +203,7 @@ impl Membership {
         controller.follow(self.replica.image());
     }
 
-    /// Sends the quorum's requests, up to the next thing that the shard has to do.
+    /// Executes the quorum's effects until one needs the shard, and returns that one.
     pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MemberEvent> {
         loop {
             let effect = match self.replica.poll(cx.now) {
@@ -206,6 +213,8 @@ impl Membership {
             match effect {
                 raft::Effect::Send { id, to, request } => {
                     let key = request.key();
+
+                    // A fetch waits at the leader, so it must not share a connection with votes.
                     let channel = if matches!(key, ApiKey::Fetch | ApiKey::FetchSnapshot) {
                         Channel::Metadata
                     } else {
@@ -229,17 +238,17 @@ impl Membership {
                     cx.links.call(to, channel, call, MemberCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
-                    let Some((origin, header)) = self.asked.remove(&to.0) else {
+                    let Some((origin, header)) = self.pending_requests.remove(&to.0) else {
                         unreachable!("each request has one answer")
                     };
                     return Some(MemberEvent::Respond(origin, header, reply));
                 }
                 raft::Effect::Disk(op) => return Some(MemberEvent::Disk(op)),
                 raft::Effect::Committed(offset) => {
-                    self.follow_duplicates(cx.now, cluster);
+                    self.apply_duplicates(cx.now, cluster);
                     return Some(MemberEvent::Committed(Offset(offset)));
                 }
-                raft::Effect::LoadSnapshot(_) => self.follow_duplicates(cx.now, cluster),
+                raft::Effect::LoadSnapshot(_) => self.apply_duplicates(cx.now, cluster),
                 raft::Effect::Leader(leader) => return Some(MemberEvent::Leader(leader)),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
                     "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
@@ -247,14 +256,17 @@ impl Membership {
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                // The controller learns of the duplicate from its registration, and refuses it from then on.
+                // The controller learns of the duplicate from its registration, and rejects it from then on.
                 raft::Effect::Alarm(Alarm::Twin(at)) if cluster.is_broker => {
                     let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
                     let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
                     cx.links.call(&at, Channel::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
                 }
-                raft::Effect::Alarm(Alarm::Twin(at)) => return Some(MemberEvent::Failed(self.duplicate_of(&at))),
-                // Once elected, it would send its followers there. Configured voters override what is advertised.
+                raft::Effect::Alarm(Alarm::Twin(at)) => {
+                    return Some(MemberEvent::Failed(self.duplicate_id_message(&at)));
+                }
+                // This node advertises the leader's address, and would send its followers there once elected. Static
+                // voters are not affected, because their configured addresses override the advertised ones.
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
                     let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");
                     return Some(MemberEvent::Failed(why));
@@ -265,7 +277,7 @@ impl Membership {
         }
     }
 
-    /// Returns the new controller if this node leads.
+    /// Handles a change of the quorum's leader or epoch. Returns the new controller if this node is the leader.
     pub(crate) fn leader_changed(
         &mut self,
         cx: &mut Context<'_>,
@@ -278,7 +290,7 @@ impl Membership {
         let leader = leader_id?;
         let predecessor = self.last_leader.replace(leader);
         if predecessor.is_none() && leader != cx.settings.node_id {
-            // A start may have this from its files, and has not heard from that node then.
+            // After a restart the leader may come from `quorum-state`, so this node may not have heard from it yet.
             tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
         } else if predecessor != leader_id && cluster.has_quorum_address() {
             tracing::info!("node {leader} is the active controller, in epoch {epoch}");
@@ -287,6 +299,7 @@ impl Membership {
             return None;
         }
 
+        // This node is announced as the leader only after it has applied the whole log, so the image is complete.
         let image = Arc::new(self.replica.image().clone());
         let mut controller =
             Controller::new(Arc::clone(&image), 1, cx.settings.incarnation ^ u64::from(epoch.unsigned_abs()));
@@ -298,6 +311,8 @@ impl Membership {
         }
         controller.sessions.allow_for_search(&image, self.replica.quorum.slack_ms());
         let mut plan = controller.plan();
+
+        // The previous controller failed in the middle of a metadata transaction.
         if self.replica.is_in_transaction() {
             plan.abort_transaction();
         }
@@ -310,15 +325,15 @@ impl Membership {
     }
 }
 
-/// Whether the voters of `controller.quorum.voters` are to go into the log with their directory ids (KIP-853), so that one that has
-/// lost its disk cannot vote. A quorum with a Kafka in it is left as its operator made it.
-fn may_name_disks(quorum: &Quorum, image: &MetadataImage) -> bool {
+/// Whether to move the static voters into the log with their directory ids (KIP-853), so that a voter that has lost its
+/// disk cannot vote. A quorum that includes a Kafka controller is left as its operator configured it.
+fn should_upgrade_kraft_version(quorum: &Quorum, image: &MetadataImage) -> bool {
     let members = image.members();
-    let is_ours = |id| {
+    let is_ringlog = |id| {
         members.controllers.get(&id).is_some_and(|node| node.features.iter().any(|it| it.name == RINGLOG_REPLICATION))
     };
     quorum.kraft_version() == 0
-        && quorum.voters().iter().all(|voter| is_ours(voter.key.id))
+        && quorum.voters().iter().all(|voter| is_ringlog(voter.key.id))
         && members.brokers.values().all(|broker| {
             let ranges =
                 broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version));

@@ -1,10 +1,10 @@
 //! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in `offer`.
 //!
-//! The survivor does not stand for election until it has [the newest log](crate::cluster::newest_log). A newer one that appears later is
-//! refused, because the quorum's ordinary response would truncate it.
+//! The survivor does not become a candidate until it has [the newest log](crate::cluster::newest_log). A node with a
+//! newer log that appears later is rejected, because the quorum's ordinary response would make it truncate that log.
 
 use super::Membership;
-use super::offer::{NEWER_REFUSED, NEWER_WANTED};
+use super::offer::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
 use crate::Chunk;
 use crate::cluster::newest_log::{Piece, Received, Search};
 use crate::controller::plan::Plan;
@@ -19,39 +19,41 @@ use protocol::messages::FetchRequest;
 use raft::OffsetAndEpoch;
 use std::collections::BTreeMap;
 
-/// Milliseconds between two warnings that name the same nodes.
-const WARN_AGAIN_MS: u64 = 60_000;
-/// Logs that are so many epochs apart are from before and after an earlier recovery.
+/// The interval between warnings that name the same nodes.
+const WARN_INTERVAL_MS: u64 = 60_000;
+/// Logs that are this many epochs apart are from before and after an earlier recovery.
 const EPOCHS_APART: i32 = 500;
 
-/// What a possible controller knows of a recovery, beyond the committed metadata.
+/// What a controller knows about a recovery, beyond the committed metadata.
 #[derive(Debug, Default)]
 pub(super) struct Recovering {
-    /// With the metadata at the end of the log.
+    /// The search for the newest log, and the metadata at the end of this node's log.
     search: Option<(Search, MetadataImage)>,
-    /// The recovery at the end of the log, and that offset, until it has been applied. A new leader serves fetches before that.
+    /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
+    /// applied the record, and uses this until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's last fetch was refused, since that was last recorded.
+    /// Whether each node's latest fetch was rejected, since the last call of `record_refusals`.
     refusals: BTreeMap<i32, bool>,
-    /// The nodes that the operator was last told to start, and when that is repeated.
+    /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
 }
 
 impl Membership {
-    /// Takes up the recovery that the log had at the start, if any.
+    /// Resumes the recovery that was in the log at startup, if any.
     pub(crate) fn resume_recovery(&mut self, now: Now) {
         let Some(image) = self.replica.recovered.take() else { return };
-        let (Some(recovery), me) = (image.recovery(), image.settings().node_id) else { return };
-        if recovery::is_before_election(&image, me) {
+        let (Some(recovery), local_id) = (image.recovery(), image.settings().node_id) else { return };
+        if recovery::is_before_election(&image, local_id) {
             self.recovering.search =
-                Some((Search::new(recovery.clone(), recovery.awaited(&image, me), now.mono_ms), image.clone()));
+                Some((Search::new(recovery.clone(), recovery.awaited(&image, local_id), now.mono_ms), image.clone()));
         }
         self.recovering.logged = Some((recovery, image.version()));
     }
 
-    /// Another node knows that the log is committed up to `end`. If the survivor lacks that although its log ends later, it was restored
-    /// from a backup and has led since. What it has written then gives way.
-    pub(super) fn note_forgotten(&mut self, end: OffsetAndEpoch) {
+    /// Another node knows that the log is committed up to `end`. If the survivor lacks those records although its log
+    /// ends later, it was restored from a backup and has been the leader since. The other node's log then takes
+    /// precedence.
+    pub(super) fn note_committed_elsewhere(&mut self, end: OffsetAndEpoch) {
         let Some((Search { recovery, .. }, _)) = &mut self.recovering.search else { return };
         if end <= recovery.included
             && recovery.included.epoch.saturating_sub(end.epoch) < EPOCHS_APART
@@ -61,7 +63,7 @@ impl Membership {
         }
     }
 
-    /// The error code of the response, if a recovery keeps this request from the quorum.
+    /// Intercepts the requests that a recovery keeps from the quorum, and returns the error code of their response.
     pub(crate) fn intercept(
         &mut self,
         now: Now,
@@ -70,9 +72,10 @@ impl Membership {
     ) -> Option<ErrorCode> {
         match body {
             raft::Request::Fetch(fetch) => self.intercept_fetch(now, fetch),
+            // A FetchSnapshot without topics carries a chunk of another node's metadata (`offer`).
             raft::Request::FetchSnapshot(fetch) if fetch.topics.is_empty() => {
                 let piece = request.body(|body, _| Piece::decode(body)).ok()??;
-                Some(if self.take_piece(now, piece) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
+                Some(if self.receive_piece(now, piece) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
             }
             _ => None,
         }
@@ -89,7 +92,7 @@ impl Membership {
 
         if let Some((search, _)) = &mut self.recovering.search {
             let is_wanted = search.handle_fetch(node, end, now.mono_ms);
-            return Some(if is_wanted { NEWER_WANTED } else { ErrorCode::NotLeaderOrFollower });
+            return Some(if is_wanted { NEWER_METADATA_WANTED } else { ErrorCode::NotLeaderOrFollower });
         } else if self.replica.quorum.state() != raft::State::Leader {
             return None;
         }
@@ -99,12 +102,12 @@ impl Membership {
             _ => image.recovery()?.lacks(end),
         };
         self.recovering.refusals.insert(node, is_newer);
-        is_newer.then_some(NEWER_REFUSED)
+        is_newer.then_some(NEWER_METADATA_REJECTED)
     }
 
-    /// Returns whether the sender should go on.
-    fn take_piece(&mut self, now: Now, piece: Piece<'_>) -> bool {
-        let me = self.replica.image().settings().node_id;
+    /// Handles a chunk of another node's metadata. Returns whether the sender should continue.
+    fn receive_piece(&mut self, now: Now, piece: Piece<'_>) -> bool {
+        let local_id = self.replica.image().settings().node_id;
         let (Some((search, own)), quorum) = (&mut self.recovering.search, &mut self.replica.quorum) else {
             return false;
         };
@@ -124,7 +127,7 @@ impl Membership {
                     end.offset,
                     end.epoch
                 );
-                search.adopt(recovery.clone(), recovery.awaited(&image, me));
+                search.adopt(recovery.clone(), recovery.awaited(&image, local_id));
                 self.recovering.logged = Some((recovery, image.version()));
                 *own = image;
             }
@@ -136,10 +139,10 @@ impl Membership {
         true
     }
 
-    /// Ends the search once it is over, and says meanwhile what it waits for.
+    /// Ends the search once it is complete. Until then, logs which nodes it is waiting for.
     pub(crate) fn drive_recovery(&mut self, now: Now, timer: &mut Timer) {
         let Recovering { search: Some((search, _)), warned, .. } = &mut self.recovering else { return };
-        // That there is no controller has another reason than the usual warning gives.
+        // Postpone the usual warning that there is no controller, which would name the wrong cause.
         self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
 
         if search.is_over(timer) {
@@ -157,11 +160,11 @@ impl Membership {
                 "the recovery waits for nodes {missing:?}, which may have newer metadata. Start them. If one is lost, stop this node, \
                  and repeat `ringlog cluster recover` with all lost nodes in --lost"
             );
-            *warned = (missing, timer.after(WARN_AGAIN_MS));
+            *warned = (missing, timer.after(WARN_INTERVAL_MS));
         }
     }
 
-    /// Records which nodes are refused, so that every broker can report it.
+    /// Records the rejected nodes in the metadata, so that every broker can report them.
     pub(super) fn record_refusals(&mut self, plan: &mut Plan) {
         let refusals = std::mem::take(&mut self.recovering.refusals);
         let Some(old) = plan.image().recovery() else { return };

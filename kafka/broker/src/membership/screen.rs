@@ -1,14 +1,17 @@
-//! Screens the requests to the quorum by their sender's [`Provenance`], for what Raft assumes and an operator can break: that the nodes
-//! have one history, that a voter remembers what it has acknowledged, and that a node id is one process.
+//! Screens requests to the quorum by their sender's [`Provenance`]. It enforces three assumptions of Raft that an
+//! operator can break: all nodes share one history, a voter remembers what it has acknowledged, and a node id belongs
+//! to one process.
 //!
-//! | The sender | What follows |
+//! | The sender | Result |
 //! |---|---|
-//! | calls this node as its voter, and this node has just started as a cluster of its own, with the sender's cluster id or no topics | this node exits |
-//! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | it is refused, and keeps its log |
-//! | knows of committed records that this leader lacks | the same |
-//! | knows of committed records that this voter lacks | this voter [elects no log without them](raft::Quorum::learn_committed) |
-//! | is a refused [duplicate](crate::controller::duplicates) | it gets the log, but no vote, and acknowledges nothing |
-//! | may be a duplicate | it cannot change the voter's address yet |
+//! | addresses this node as a voter, but this node has just started as its own cluster (*) | This node exits |
+//! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | It is rejected, and keeps its log |
+//! | knows of committed records that this leader lacks | It is rejected, and keeps its log |
+//! | knows of committed records that this voter lacks | [No vote without them](raft::Quorum::learn_committed) |
+//! | is a rejected [duplicate](crate::controller::duplicates) | It can fetch, but gets no vote and does not count |
+//! | may be a duplicate | It cannot change the voter's address yet |
+//!
+//! (*) Only if this node has the sender's cluster id, or no topics.
 
 use super::Membership;
 use crate::Chunk;
@@ -26,42 +29,45 @@ use protocol::{ErrorCode, Uuid};
 use raft::{OffsetAndEpoch, ReplicaKey};
 use std::collections::BTreeMap;
 
-/// The error of a whole response to a node whose committed metadata the receiver lacks. Only nodes that know it get it.
-pub(super) const OTHER_HISTORY: ErrorCode = ErrorCode::InconsistentTopicId;
+/// The top-level error for a node whose committed metadata the receiver lacks. It is sent only to nodes that understand
+/// it.
+pub(super) const HISTORY_CONFLICT: ErrorCode = ErrorCode::InconsistentTopicId;
 
-/// For so many milliseconds after its start, a single node exits if it is called as a voter. Running peers call within one second.
+/// For this long after startup, a single node exits if it is addressed as a voter. Running peers send a request within
+/// one second.
 const NEW_CLUSTER_MS: u64 = 10_000;
-const WARN_AGAIN_MS: u64 = 60_000;
-/// A conflict is reported for so many milliseconds after the last refusal. The node retries far more often.
+const WARN_INTERVAL_MS: u64 = 60_000;
+/// A conflict is reported for this long after the last rejection. The node retries far more often.
 const CONFLICT_MS: u64 = 15_000;
-/// Duplicates that wait for the controller's next review.
+/// The maximum number of duplicates that wait for the controller's next review.
 const PROVEN_MAX: usize = 64;
 
-/// What becomes of a request.
+/// The result of screening a request.
 #[derive(Debug)]
 pub(crate) enum Screened {
     Admitted,
     Refused(ErrorCode),
-    /// The node cannot go on, for this reason.
+    /// A fatal error for this node, with its reason.
     Fatal(String),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Screen {
-    /// What an earlier process knew to be committed.
+    /// The log end that a previous process knew to be committed.
     pub(super) stored_committed: OffsetAndEpoch,
     /// The node that knows of the newest committed records that this one lacks.
     pub(super) witness: Option<i32>,
-    /// This process is a refused duplicate.
+    /// This process has been rejected as a duplicate.
     pub(super) is_barred: bool,
-    /// While this node leads.
+    /// Used only while this node is the leader.
     pub(super) incumbents: Incumbents,
-    /// Duplicates that have fetched since the last review, each with the processes in its log directory.
+    /// The duplicates that have fetched since the last review, each with the processes that have used its log
+    /// directory.
     proven: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
     started_ms: u64,
-    /// When a controller last refused this node with [`OTHER_HISTORY`].
+    /// When a controller last rejected this node with [`HISTORY_CONFLICT`].
     refused_ms: Option<u64>,
-    /// When the operator is told again of a refusal by this node, and of one by another.
+    /// When the next warning is due about a rejection by this node, and about a rejection of this node.
     warn_ms: [u64; 2],
 }
 
@@ -78,7 +84,7 @@ impl Membership {
         quorum.committed_end().max(if quorum.has_batch_end(stored) { stored } else { OffsetAndEpoch::default() })
     }
 
-    /// That of this node's requests.
+    /// The provenance that this node attaches to its requests.
     pub(super) fn provenance(&self, cluster: &ClusterSettings) -> Provenance {
         let listener = cluster.controller.as_ref().filter(|_| !cluster.is_broker);
         Provenance {
@@ -89,7 +95,7 @@ impl Membership {
         }
     }
 
-    /// Decides by the table above. A duplicate's Fetch is changed into that of a client.
+    /// Screens a request according to the module's table. A duplicate's Fetch is rewritten as a consumer's.
     pub(crate) fn screen(
         &mut self,
         now: Now,
@@ -107,6 +113,8 @@ impl Membership {
                  in controller.quorum.bootstrap.servers or with --join"
             ));
         }
+
+        // The quorum itself rejects a request from another cluster.
         if body.cluster_id() != image.settings().cluster_id.as_deref() {
             return Screened::Admitted;
         }
@@ -120,9 +128,11 @@ impl Membership {
                      metadata\" in the manual's recovery page"
                 );
             }
-            return Screened::Refused(OTHER_HISTORY);
+            return Screened::Refused(HISTORY_CONFLICT);
         }
-        self.note_forgotten(sender.committed);
+
+        // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
+        self.note_committed_elsewhere(sender.committed);
         let missing = self.replica.quorum.missing_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
         if self.replica.quorum.missing_end() > missing {
@@ -132,7 +142,7 @@ impl Membership {
         let is_newcomer = sender.processes.first().is_some_and(|it| self.screen.incumbents.is_newcomer(id, *it));
         match body {
             raft::Request::Fetch(fetch) => {
-                self.watch_fetch(now, fetch, (sender, is_barred), cluster);
+                self.detect_duplicate_controller(now, fetch, (sender, is_barred), cluster);
                 if is_barred {
                     fetch.replica_state.replica_id = -1;
                 }
@@ -147,24 +157,25 @@ impl Membership {
         }
     }
 
-    /// Nothing on the empty disk of a first node says that it has had peers, but they keep calling it.
+    /// Whether this node has bootstrapped a second cluster. Nothing on a first node's empty disk shows that it once had
+    /// peers, but those peers keep sending it requests.
     fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &Provenance) -> bool {
         let image = self.replica.image();
-        let me = image.settings().node_id;
+        let local_id = image.settings().node_id;
         let receiver = match body {
             raft::Request::Vote(vote) => vote.voter_id,
             raft::Request::BeginQuorumEpoch(begin) => begin.voter_id,
             _ => return false,
         };
-        // A node with topics under a cluster id of its own is established, and the sender has a stale voter.
+        // A node with topics under its own cluster id is an established cluster, so the sender's voter entry is stale.
         let is_established = image.topic_count() > 0 && body.cluster_id() != image.settings().cluster_id.as_deref();
-        receiver == me
+        receiver == local_id
             && !is_established
             && sender.committed.offset > 0
             && now.mono_ms < self.screen.started_ms + NEW_CLUSTER_MS
-            && self.replica.quorum.leader().leader_id == Some(me)
+            && self.replica.quorum.leader().leader_id == Some(local_id)
             && !image.is_recovering()
-            && image.is_cluster_of(me)
+            && image.is_cluster_of(local_id)
     }
 
     fn has_other_history(&self, body: &raft::Request<'_>, sender: &Provenance) -> bool {
@@ -182,10 +193,10 @@ impl Membership {
         self.screen.refused_ms.is_some_and(|refused_ms| now.mono_ms < refused_ms + CONFLICT_MS)
     }
 
-    /// A response has had [`OTHER_HISTORY`].
-    pub(super) fn history_refused(&mut self, now: Now) {
+    /// Handles a response with the error [`HISTORY_CONFLICT`].
+    pub(super) fn on_history_conflict(&mut self, now: Now) {
         self.screen.refused_ms = Some(now.mono_ms);
-        // That there is no controller would be the wrong warning.
+        // Postpone the warning that there is no controller, which would be misleading.
         self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
         if is_due(&mut self.screen.warn_ms[1], now) {
             tracing::error!(
@@ -197,8 +208,8 @@ impl Membership {
         }
     }
 
-    /// On the leader, looks for a duplicate that is only a controller. Brokers are found by their registrations.
-    fn watch_fetch(
+    /// On the leader, detects a duplicate of a dedicated controller. Duplicate brokers are detected when they register.
+    fn detect_duplicate_controller(
         &mut self,
         now: Now,
         fetch: &FetchRequest<'_>,
@@ -241,7 +252,8 @@ impl Membership {
         }
     }
 
-    /// Records the duplicates that have fetched. The active controller itself is none: the operator has recovered the quorum on it.
+    /// Records the duplicates that have fetched. The active controller is never one: if it was barred, the operator has
+    /// since recovered the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.screen.proven).into_values() {
             attempts.bar(plan, duplicate, &earlier, now_ms);
@@ -251,8 +263,8 @@ impl Membership {
         }
     }
 
-    /// Acts on the refused duplicates in the committed metadata.
-    pub(super) fn follow_duplicates(&mut self, now: Now, cluster: &ClusterSettings) {
+    /// Applies the list of rejected duplicates in the committed metadata to this process.
+    pub(super) fn apply_duplicates(&mut self, now: Now, cluster: &ClusterSettings) {
         let image = self.replica.image();
         let (id, refused) = (image.settings().node_id, image.duplicates());
         let is_barred =
@@ -264,7 +276,7 @@ impl Membership {
             );
         }
 
-        // A duplicate registers before it is found.
+        // A duplicate registers before it is detected, so this process must replace that registration.
         let registered = image.members().controllers.get(&id).map(|it| it.incarnation_id);
         if !is_barred && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
             self.register_ms.get_or_insert(0);
@@ -280,7 +292,7 @@ fn sender_id(request: &raft::Request<'_>) -> Option<i32> {
         raft::Request::Vote(it) => it.topics.first()?.partitions.first()?.replica_id,
         raft::Request::BeginQuorumEpoch(it) => it.topics.first()?.partitions.first()?.leader_id,
         raft::Request::EndQuorumEpoch(it) => it.topics.first()?.partitions.first()?.leader_id,
-        // A node sends these only about its own entry.
+        // A node sends these requests only about its own entry.
         raft::Request::AddRaftVoter(it) => it.voter_id,
         raft::Request::RemoveRaftVoter(it) => it.voter_id,
         raft::Request::UpdateRaftVoter(it) => it.voter_id,
@@ -288,11 +300,11 @@ fn sender_id(request: &raft::Request<'_>) -> Option<i32> {
     })
 }
 
-/// Whether a warning is due; it counts as given then.
+/// Returns whether a warning is due, and if so schedules the next one.
 fn is_due(warn_ms: &mut u64, now: Now) -> bool {
     let is_due = now.mono_ms >= *warn_ms;
     if is_due {
-        *warn_ms = now.mono_ms + WARN_AGAIN_MS;
+        *warn_ms = now.mono_ms + WARN_INTERVAL_MS;
     }
     is_due
 }

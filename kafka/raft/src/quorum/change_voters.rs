@@ -203,6 +203,7 @@ impl Quorum {
     fn await_step(&mut self, requester: Requester, step: Result<Step, Refusal>) {
         match (step, &mut self.role) {
             (Ok(step @ (Step::Probe(_) | Step::Commit)), Role::Leader(leader)) => {
+                assert!(leader.change.is_none(), "voters change one at a time");
                 leader.change = Some(Change { requester, step })
             }
             (result, _) => self.respond_to_voter_change(&requester, result.map(drop)),

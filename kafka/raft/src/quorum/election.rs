@@ -156,6 +156,7 @@ impl Quorum {
         if ballot.replica_epoch > self.state.epoch {
             self.enter_epoch(ballot.replica_epoch);
         }
+        assert_eq!(ballot.replica_epoch, self.state.epoch, "a vote is decided in the requester's epoch");
         self.check_receiver(ReplicaKey { id: voter_id, directory_id: ballot.voter_directory_id })?;
 
         // Raft's election restriction: the winner must have every committed record, so its log must be at least as up
@@ -181,6 +182,10 @@ impl Quorum {
         if granted && !ballot.pre_vote && self.state.voted.is_none() {
             self.become_unattached(QuorumState { voted: Some(requester), ..self.state });
         }
+        if granted && !ballot.pre_vote {
+            assert!(self.state.voted.is_some_and(|voted| voted.matches(requester)), "a granted vote is recorded");
+        }
+
         // The followers of a failed leader time out together. If two won their pre-votes, each would vote for itself.
         // So this replica yields to a rival with a longer log or a lower id.
         let is_preferred = requester_end > self.log.end() || requester.id < self.config.local.id;

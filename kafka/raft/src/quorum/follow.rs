@@ -266,6 +266,7 @@ impl Quorum {
     }
 
     fn fetch_request(&self) -> Request<'static> {
+        assert!(self.is_flushed(), "a fetch would acknowledge unflushed records");
         let partition = FetchPartition {
             current_leader_epoch: self.state.epoch,
             fetch_offset: self.log.end().offset,

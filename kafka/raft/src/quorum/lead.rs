@@ -74,6 +74,7 @@ impl Quorum {
     }
 
     pub(super) fn become_leader(&mut self, election: &Election) {
+        assert_eq!(self.state(), super::State::Candidate, "only a candidate wins an election");
         assert_eq!(self.lost_end, None, "a replica that lacks acknowledged records never leads");
         let id = self.config.local.id;
         let leader = Leader {
@@ -154,6 +155,7 @@ impl Quorum {
     }
 
     fn append_as_leader(&mut self, batch: Vec<u8>) -> Result<(), LogError> {
+        assert_eq!(self.state(), super::State::Leader, "only the leader writes new batches");
         self.log.append(&BatchView::parse(&batch)?.0)?;
         self.disk.push(DiskOp::Append(batch), Completion::Nothing);
         Ok(())

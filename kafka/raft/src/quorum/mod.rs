@@ -357,7 +357,34 @@ impl Quorum {
             self.flush();
         }
         self.notify_host();
+        self.assert_invariants();
         result
+    }
+
+    /// What holds between any two events, whatever peers send and whatever was on disk.
+    fn assert_invariants(&self) {
+        let (log_end, local) = (self.log.end(), self.config.local);
+        assert!(log_end.epoch <= self.state.epoch, "the log has a batch of a future epoch");
+
+        // applied <= committed <= flushed <= flushing <= log end, and committed <= high watermark <= log end.
+        assert!(self.applied_offset <= self.committed_offset, "uncommitted records were applied");
+        assert!(self.committed_offset <= self.flushed_offset, "unflushed records were reported as committed");
+        assert!(self.flushed_offset <= self.flushing_offset, "a flush completed that was never queued");
+        assert!(self.flushing_offset <= log_end.offset, "a flush is queued beyond the log end");
+        assert!(self.committed_offset <= self.high_watermark, "records above the high watermark were committed");
+        assert!(self.high_watermark <= log_end.offset, "the high watermark is beyond the log end");
+
+        // The role agrees with the persistent state, from which `resume` derives it after a restart.
+        let leader_id = self.state.leader_id;
+        let has_voted_for_itself = self.state.voted.is_some_and(|voted| voted.matches(local));
+        let is_consistent = match self.state() {
+            State::Unattached | State::Prospective => true,
+            State::Candidate => has_voted_for_itself && leader_id.is_none(),
+            State::Leader => has_voted_for_itself && leader_id == Some(local.id) && log_end.epoch == self.state.epoch,
+            State::Resigned => leader_id == Some(local.id),
+            State::Follower => leader_id.is_some_and(|id| id != local.id),
+        };
+        assert!(is_consistent, "{:?} contradicts {:?}", self.state(), self.state);
     }
 
     fn notify_host(&mut self) {

@@ -21,6 +21,7 @@ pub(super) struct Progress {
 impl Progress {
     /// Records a fetch offset. It can decrease, because a static voter can return with an empty disk (KAFKA-12181).
     pub(super) fn acknowledge(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
+        assert!(end_offset <= leader_end_offset, "a replica acknowledges records that the leader lacks");
         match self.offered.replace((leader_end_offset, now)) {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
             // Under constant appends a replica never reaches the log end. It was caught up as of its previous fetch.

@@ -81,6 +81,7 @@ impl Quorum {
 
     pub(super) fn truncate(&mut self, end_offset: i64) {
         assert!(self.is_flushed(), "a flush under way would report offsets that are cut");
+        assert!(end_offset >= self.high_watermark, "committed records are never truncated");
         self.log.truncate(end_offset);
         (self.flushed_offset, self.flushing_offset) = (end_offset, end_offset);
         self.disk.push(DiskOp::Truncate(end_offset), Completion::Nothing);
@@ -90,6 +91,7 @@ impl Quorum {
     pub(super) fn install(&mut self, snapshot: Snapshot) {
         assert!(self.is_flushed(), "a flush under way would report offsets of the old log");
         let id = snapshot.id;
+        assert!(id.offset > self.high_watermark, "installing a snapshot advances the high watermark");
         self.log = Log::new(snapshot, self.config.static_voters.clone());
         // The old log stays on disk until the reset completes, and the new high watermark does not apply to it. So no
         // more of it may be reported as committed.

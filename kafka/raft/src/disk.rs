@@ -94,7 +94,7 @@ impl<T> DiskQueue<T> {
 
     pub(crate) fn finish(&mut self) -> T {
         let Some(completion) = self.outstanding.take() else {
-            panic!("the host reported a disk operation that was not out")
+            panic!("the host reported a disk operation that was not outstanding")
         };
         self.done_count += 1;
         completion

@@ -176,7 +176,7 @@ impl Log {
     }
 
     pub(crate) fn truncate(&mut self, end_offset: i64) {
-        assert!(end_offset >= self.start().offset, "a cut at {end_offset}, below the log's start");
+        assert!(end_offset >= self.start().offset, "a truncation to {end_offset}, below the log start");
         self.ends.truncate(self.ends.partition_point(|end| end.offset <= end_offset));
         self.memberships.truncate(self.memberships_until(end_offset).len());
     }

@@ -221,7 +221,7 @@ impl Membership {
                         Channel::Elections
                     };
                     let Some(row) = raft::VERSIONS.iter().find(|row| row.key == key) else {
-                        unreachable!("{key:?} is the quorum's")
+                        unreachable!("{key:?} is not an API of the quorum")
                     };
                     let provenance = self.provenance(cluster);
                     let call = Call {
@@ -239,7 +239,7 @@ impl Membership {
                 }
                 raft::Effect::Reply(to, reply) => {
                     let Some((origin, header)) = self.pending_requests.remove(&to.0) else {
-                        unreachable!("each request has one answer")
+                        unreachable!("each request has one response")
                     };
                     return Some(MemberEvent::Respond(origin, header, reply));
                 }

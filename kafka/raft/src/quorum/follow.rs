@@ -257,7 +257,7 @@ impl Quorum {
     }
 
     fn follower(&mut self) -> &mut Follower {
-        let Role::Follower(follower) = &mut self.role else { unreachable!("only a follower takes what was fetched") };
+        let Role::Follower(follower) = &mut self.role else { unreachable!("only a follower handles fetched data") };
         follower
     }
 

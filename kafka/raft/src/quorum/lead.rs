@@ -151,7 +151,7 @@ impl Quorum {
     }
 
     pub(super) fn append_control(&mut self, batch: ControlBatch) {
-        assert_eq!(self.append_as_leader(batch.build()), Ok(()), "a control batch of our own");
+        assert_eq!(self.append_as_leader(batch.build()), Ok(()), "the leader's own control batch is valid");
     }
 
     fn append_as_leader(&mut self, batch: Vec<u8>) -> Result<(), LogError> {

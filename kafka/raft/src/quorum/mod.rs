@@ -427,7 +427,7 @@ impl Quorum {
     }
 
     fn send(&mut self, purpose: Purpose, to: Address, request: Request<'static>) {
-        assert!(!self.disk.is_saving_state(), "a request would leave before the state is durable");
+        assert!(!self.disk.is_saving_state(), "a request would be sent before the state is durable");
         let timeouts = self.config.timeouts;
         let timeout_ms =
             if self.state() == State::Unattached { timeouts.discovery_timeout_ms() } else { timeouts.request_ms };

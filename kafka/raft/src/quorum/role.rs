@@ -183,7 +183,7 @@ impl Quorum {
             assert!(old.leader_id.is_none() || old.leader_id == state.leader_id, "a second leader: {old:?}, {state:?}");
             assert!(old.voted.is_none() || old.voted == state.voted, "a second vote: {old:?}, {state:?}");
         } else {
-            assert!(state.epoch > old.epoch, "the epoch falls: {old:?}, {state:?}");
+            assert!(state.epoch > old.epoch, "the epoch decreases: {old:?}, {state:?}");
             self.leader_endpoints = Endpoints::default();
         }
         // Flush the log first. A candidate that restarts keeps the votes that it was granted, so it must still have the

@@ -75,7 +75,7 @@ impl Quorum {
         if chunk.is_empty() {
             return self.respond_to_fetch_snapshot(fetch, Err(ErrorCode::SnapshotNotFound));
         }
-        assert_eq!(fetch.chunk().map(|(_, size_bytes)| size_bytes), Ok(chunk.len()), "the host read another piece");
+        assert_eq!(fetch.chunk().map(|(_, size_bytes)| size_bytes), Ok(chunk.len()), "the host read a wrong size");
         self.respond_to_fetch_snapshot(fetch, self.check_is_leader(fetch.epoch).map(|()| chunk));
     }
 

@@ -80,7 +80,7 @@ impl Quorum {
     }
 
     pub(super) fn truncate(&mut self, end_offset: i64) {
-        assert!(self.is_flushed(), "a flush under way would report offsets that are cut");
+        assert!(self.is_flushed(), "a pending flush would report truncated offsets");
         assert!(end_offset >= self.high_watermark, "committed records are never truncated");
         self.log.truncate(end_offset);
         (self.flushed_offset, self.flushing_offset) = (end_offset, end_offset);
@@ -89,7 +89,7 @@ impl Quorum {
 
     /// Replaces the log with the snapshot whose last chunk has been queued for the disk.
     pub(super) fn install(&mut self, snapshot: Snapshot) {
-        assert!(self.is_flushed(), "a flush under way would report offsets of the old log");
+        assert!(self.is_flushed(), "a pending flush would report offsets of the old log");
         let id = snapshot.id;
         assert!(id.offset > self.high_watermark, "installing a snapshot advances the high watermark");
         self.log = Log::new(snapshot, self.config.static_voters.clone());

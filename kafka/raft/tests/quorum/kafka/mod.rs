@@ -167,7 +167,7 @@ fn change(port: u16, request: &Request<'_>) {
 fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < Duration::from_secs(90), "waited in vain until {what}");
+        assert!(started.elapsed() < Duration::from_secs(90), "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(100));
     }
     println!("{what}, after {} ms", started.elapsed().as_millis());

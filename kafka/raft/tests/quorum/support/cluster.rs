@@ -327,7 +327,7 @@ impl Cluster {
     }
 
     fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        let (_, Some(index)) = self.pending_requests.remove(&to).expect("one answer to a request") else {
+        let (_, Some(index)) = self.pending_requests.remove(&to).expect("one response per request") else {
             return drop(self.replies.insert(to, reply));
         };
         let bytes = encoded(|w| reply.encode(w, (self.version)(self.sent[index].request.key()))).unwrap();

@@ -38,7 +38,7 @@ impl Node {
         match &effect {
             Effect::Send { request, .. } => self.check_durable(request),
             Effect::Reply(..) => assert_eq!(self.files.state.epoch, self.quorum.leader().epoch, "an unsaved epoch"),
-            Effect::Disk(op) => assert_eq!(self.op.replace(op.clone()), None, "two operations are out"),
+            Effect::Disk(op) => assert_eq!(self.op.replace(op.clone()), None, "two operations are outstanding"),
             Effect::Committed(offset) => {
                 assert!(*offset <= self.files.durable_offset, "committed before the flush");
                 self.values

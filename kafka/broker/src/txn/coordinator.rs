@@ -1,10 +1,12 @@
-//! The ids of one shard: loading them, writing down what is decided of them, and answering once that is durable.
+//! One shard's transactional ids: loads them, appends each state change to `__transaction_state`, and responds once it
+//! is durable.
 //!
-//! Kafka refuses every request while a record of its id is being written. Here it is decided against the newest record, durable or not,
-//! and answered when that one is. Each record has the whole state, so one that fails takes nothing from those behind it.
+//! Kafka rejects a request while a record for its transactional id is being written. Here the request is evaluated
+//! against the newest record, durable or not, and the response waits until that record is durable. Each record holds
+//! the full state, so a failed write does not invalidate later ones.
 
-use super::decide::{Decision, Means, decide};
-use super::ending::Marking;
+use super::decide::{Decision, DecisionContext, decide};
+use super::ending::PendingMarkers;
 use super::limits::{
     DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, PARTITION_BYTES, PARTITION_COPY_BYTES, WRITE_WAIT_MS,
 };
@@ -27,7 +29,7 @@ use protocol::btree::CollectBTree;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-/// One thing to do.
+/// An action that the shard performs for the coordinator.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
     QueryResult(ReplyTo, TxnResult),
@@ -37,51 +39,56 @@ pub(crate) enum TxnOutput {
         batch: Vec<u8>,
         token: u64,
     },
-    /// Have markers written, and call [`TxnCoordinator::marked`] for each.
+    /// Send transaction markers, then call [`TxnCoordinator::handle_marker_result`] for each partition.
     Mark(Markers),
     /// Get a block of producer ids, then call [`TxnCoordinator::ids_granted`].
     RequestProducerIds,
 }
 
-/// Markers of one transaction.
+/// The markers to send for one transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Markers {
     pub(crate) id: TxnId,
-    /// Tells these from those of the id's other transactions, and from those of an earlier time as its coordinator.
+    /// Distinguishes these markers from those of the id's other transactions, and of earlier coordinator epochs.
     pub(crate) round: u64,
-    /// The id's partition of `__transaction_state`, whose leader epoch is the coordinator's.
+    /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
     pub(crate) home: i32,
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) is_commit: bool,
+    /// The wall-clock time of the prepare record. It becomes a commit marker's timestamp.
     pub(crate) decided_ms: i64,
+    /// The transaction's protocol version: see [`Transaction::version`].
     pub(crate) version: i16,
     pub(crate) partitions: Vec<TopicPartition>,
 }
 
-/// A record on its way.
+/// A state change that is not durable yet.
 #[derive(Debug)]
 struct Write {
-    /// `None` until it is handed to the log; up to then a newer state takes its place.
+    /// `None` until the record is submitted to the log. Until then, a newer state replaces it.
     token: Option<u64>,
-    /// Until when it is kept from the log, in monotonic milliseconds.
+    /// The record is deferred until this time, in monotonic milliseconds. 0 if it is not deferred.
     due_ms: u64,
-    /// `None` forgets the id.
+    /// `None` is a tombstone, which removes the transactional id.
     state: Option<Transaction>,
-    answers: Vec<(ReplyTo, TxnResult)>,
+    /// The responses to send once the record is durable.
+    responses: Vec<(ReplyTo, TxnResult)>,
 }
 
-/// One id.
+/// The state of one transactional id.
 #[derive(Debug)]
 pub(super) struct Entry {
+    /// Its partition of `__transaction_state`.
     pub(super) partition: i32,
+    /// The state in its last durable record. Markers are sent only for this state.
     pub(super) durable: Option<Transaction>,
-    /// Oldest first.
+    /// Oldest first. Only the last one may still be unsubmitted.
     writes: VecDeque<Write>,
-    /// When an open transaction is aborted, in monotonic milliseconds.
+    /// When the ongoing transaction times out, in monotonic milliseconds.
     pub(super) abort_ms: u64,
-    /// While the durable state is a prepared one.
-    pub(super) marking: Option<Box<Marking>>,
+    /// Set while the durable state is `PrepareCommit` or `PrepareAbort`.
+    pub(super) pending_markers: Option<Box<PendingMarkers>>,
     _id_charge: Charge,
     charge: Charge,
     /// The partitions' part of `charge`.
@@ -92,21 +99,30 @@ impl Entry {
     fn new(id: &str, partition: i32, durable: Option<Transaction>, pools: [&Pool; 2], long_ids: &LongIds) -> Box<Self> {
         let (writes, _id_charge) = (VecDeque::new(), long_ids.charge(id));
         let [charge, open_charge] = pools.map(|pool| pool.charge(0));
-        let mut entry =
-            Box::new(Entry { partition, durable, writes, abort_ms: 0, marking: None, _id_charge, charge, open_charge });
+        let mut entry = Box::new(Entry {
+            partition,
+            durable,
+            writes,
+            abort_ms: 0,
+            pending_markers: None,
+            _id_charge,
+            charge,
+            open_charge,
+        });
         entry.recharge(id);
         entry
     }
 
-    /// Call it after every change of `durable` or `writes`.
+    /// Updates the memory accounting. It must follow every change of `durable` or `writes`.
     fn recharge(&mut self, id: &str) {
         let states = self.durable.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
-        let (most, all) =
-            states.map(|it| it.partitions.len()).fold((0, 0), |(most, all), len| (len.max(most), all + len));
-        self.open_charge.resize(most * PARTITION_BYTES + (all - most) * PARTITION_COPY_BYTES);
+        let (largest, total) =
+            states.map(|it| it.partitions.len()).fold((0, 0), |(largest, total), len| (len.max(largest), total + len));
+        self.open_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
         self.charge.resize(ID_BYTES + id.len() + self.open_charge.bytes());
     }
 
+    /// The state against which requests are evaluated. It may not be durable yet.
     pub(super) fn newest(&self) -> Option<&Transaction> {
         self.writes.back().map_or(&self.durable, |write| &write.state).as_ref()
     }
@@ -116,25 +132,26 @@ impl Entry {
     }
 }
 
-/// A request that waits for the end of a transaction, or for producer ids.
+/// A request, with the time until which it may wait for the previous transaction to complete, or for producer ids.
 #[derive(Debug)]
 pub(super) struct Held {
-    pub(super) ticket: ReplyTo,
+    pub(super) reply_to: ReplyTo,
     request: TxnRequest,
     pub(super) until_ms: u64,
 }
 
-/// See the module.
+/// The transaction coordinator of one shard.
 ///
-/// Tell it which partitions are its own ([`TxnCoordinator::begin_load`], `replay`, `finish_load`), then for every turn: hand in
-/// questions, call [`TxnCoordinator::handle_timers`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
-/// Every question is answered exactly once.
+/// Load each partition that the shard leads with [`TxnCoordinator::begin_load`], `replay` and `finish_load`. Then, in
+/// each turn of the event loop, pass in queries, call [`TxnCoordinator::handle_timers`] if
+/// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every query gets exactly one
+/// result.
 #[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
     pub(crate) settings: TxnSettings,
-    /// Of `__transaction_state`; 0 without that topic.
+    /// The partition count of `__transaction_state`, or 0 if that topic does not exist.
     pub(crate) partition_count: i32,
-    /// As of the current call.
+    /// The time of the current call.
     pub(super) now: Now,
     pub(super) partitions: BTreeMap<i32, Load>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
@@ -144,49 +161,56 @@ pub(crate) struct TxnCoordinator {
     pub(crate) memory: Pool,
     /// Counts the partitions' part of `memory`.
     pub(super) open_memory: Pool,
+    /// The waiting requests of each id, in order of arrival.
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
     /// The deadline of each held request, in monotonic milliseconds.
     pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
-    /// When an id's markers may be due again, in monotonic milliseconds.
+    /// When each id's failed markers or completion are retried, in monotonic milliseconds.
     pub(super) retry_timers: BTreeSet<(u64, TxnId)>,
-    /// When all ids are looked at for their timeouts, and for their age.
+    /// The next scan for timed-out transactions, and the next for expired ids, in monotonic milliseconds.
     pub(super) sweeps_ms: (u64, u64),
+    /// The producer ids that are left to assign.
     pub(crate) ids: Block,
-    pub(super) wants_ids: bool,
-    /// Ids with a record that the log has not got.
-    pub(super) unwritten: VecDeque<TxnId>,
-    /// Ids with a record that nobody waits for, and when the log gets it, in monotonic milliseconds.
+    /// A request for a block of producer ids is in flight.
+    pub(super) is_requesting_ids: bool,
+    /// Ids with a record that [`TxnCoordinator::poll`] has yet to submit.
+    pub(super) unsubmitted: VecDeque<TxnId>,
+    /// Ids with a deferred record, and when it is due, in monotonic milliseconds.
     pub(super) deferred: VecDeque<(u64, TxnId)>,
-    /// Whose each append is.
+    /// The id of each append in flight, by token.
     appends: FxHashMap<u64, TxnId>,
-    /// Until when each is waited for, in monotonic milliseconds; one that is late is not here.
-    pub(super) awaited: BTreeMap<u64, u64>,
-    /// The last number given to an append or to a round of markers.
-    pub(super) serial: u64,
+    /// The deadline of each append in flight, by token, in monotonic milliseconds. An append that has timed out has
+    /// none.
+    pub(super) append_deadlines: BTreeMap<u64, u64>,
+    /// The last token given to an append or to a round of markers.
+    pub(super) last_token: u64,
     pub(super) outputs: VecDeque<TxnOutput>,
 }
 
 impl TxnCoordinator {
-    /// A coordinator of nothing.
+    /// Creates a coordinator without partitions.
     pub(crate) fn new(settings: TxnSettings) -> TxnCoordinator {
         TxnCoordinator { settings, ..TxnCoordinator::default() }
     }
 
-    /// A partition is ours: [`TxnCoordinator::replay`] all of it, then [`TxnCoordinator::finish_load`].
+    /// This shard has become a partition's leader. [`TxnCoordinator::replay`] its whole log, then call
+    /// [`TxnCoordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
         self.partitions.insert(partition, Load::Reading);
     }
 
-    /// Takes in the next batch of a partition that is being read. Without one of its records an id could be given an old epoch again,
-    /// or a commit be aborted: so the error ends the partition's service.
+    /// Applies the next batch of a partition that is loading.
+    ///
+    /// An error takes the partition out of service: skipping a record could reissue an old producer epoch, or abort a
+    /// committed transaction.
     pub(crate) fn replay(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
         if batch.is_control() || self.partitions.get(&partition) != Some(&Load::Reading) {
             return Ok(());
         }
         let mut read = || -> Result<(), Box<dyn std::error::Error>> {
-            for found in batch.records(&Limits::default())?.iter() {
-                let found = found?;
-                match record::decode(found.key.unwrap_or_default(), found.value)? {
+            for stored in batch.records(&Limits::default())?.iter() {
+                let stored = stored?;
+                match record::decode(stored.key.unwrap_or_default(), stored.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
                         let entry =
@@ -201,40 +225,47 @@ impl TxnCoordinator {
         read().map_err(|error| error.to_string()).inspect_err(|_| self.fail_load(partition))
     }
 
-    /// All of a partition was read: what was decided is carried out, and what is open has the rest of its time.
+    /// Starts to serve a partition that has been replayed. Prepared transactions get their markers, and ongoing ones
+    /// keep the rest of their timeout.
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
         self.now = now;
         let Some(load @ Load::Reading) = self.partitions.get_mut(&partition) else { return };
         *load = Load::Done;
         let mut prepared = BTreeSet::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
-            let Some(known) = &entry.durable else { continue };
-            let spent_ms = now.wall_ms.saturating_sub(known.started_ms).max(0);
-            entry.abort_ms = now.mono_ms + i64::from(known.timeout_ms).saturating_sub(spent_ms).max(0).unsigned_abs();
-            prepared.extend(known.state.is_prepared().then(|| id.clone()));
+            let Some(txn) = &entry.durable else { continue };
+
+            // The log has wall-clock times, but timers run on the monotonic clock.
+            let elapsed_ms = now.wall_ms.saturating_sub(txn.started_ms).max(0);
+            entry.abort_ms = now.mono_ms + i64::from(txn.timeout_ms).saturating_sub(elapsed_ms).max(0).unsigned_abs();
+            prepared.extend(txn.state.is_prepared().then(|| id.clone()));
         }
+
+        // The log does not record which markers the previous coordinator delivered, so all are sent again.
         for id in &prepared {
             marks::reached!("coordinator: a decided transaction was found at startup");
-            self.begin_marking(id, !marks::planted!("coordinator: send no markers after a restart"));
+            self.start_markers(id, !marks::planted!("coordinator: send no markers after a restart"));
         }
     }
 
-    /// A partition cannot be read, and is not served.
+    /// Takes a partition that cannot be read out of service.
     pub(crate) fn fail_load(&mut self, partition: i32) {
         self.unload(partition);
         self.partitions.insert(partition, Load::Failed);
     }
 
-    /// A partition is not ours any more: who waits is told to look elsewhere.
+    /// This shard no longer leads a partition. Waiting requests fail with NOT_COORDINATOR.
     pub(crate) fn unload(&mut self, partition: i32) {
         self.partitions.remove(&partition);
-        let gone = self.ids_where(|_, entry| entry.partition == partition);
-        let gone = gone.iter().filter_map(|id| self.entries.remove(id));
-        for (ticket, _) in gone.flat_map(|entry| entry.writes).flat_map(|write| write.answers) {
-            self.outputs.push_back(TxnOutput::QueryResult(ticket, Err(ErrorCode::NotCoordinator)));
+        let unloaded = self.ids_where(|_, entry| entry.partition == partition);
+        let unloaded = unloaded.iter().filter_map(|id| self.entries.remove(id));
+        for (reply_to, _) in unloaded.flat_map(|entry| entry.writes).flat_map(|write| write.responses) {
+            self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::NotCoordinator)));
         }
-        let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.home_of(id).is_err()).cloned().collect();
-        orphans.iter().for_each(|id| self.refuse_held(id, ErrorCode::NotCoordinator));
+
+        // A request that waits for producer ids may have no entry, so held requests are found by their ids.
+        let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.partition_for(id).is_err()).cloned().collect();
+        orphans.iter().for_each(|id| self.fail_held(id, ErrorCode::NotCoordinator));
     }
 
     /// The ids that pass a filter, sorted so that the coordinator is deterministic.
@@ -242,36 +273,37 @@ impl TxnCoordinator {
         self.entries.iter().filter(|(id, entry)| is_wanted(id, entry)).map(|(id, _)| id.clone()).collect_set()
     }
 
-    /// The partition of an id that is served here and now.
-    fn home_of(&self, id: &str) -> Result<i32, ErrorCode> {
+    /// The id's partition of `__transaction_state`. Fails unless this shard leads it and has loaded it.
+    fn partition_for(&self, id: &str) -> Result<i32, ErrorCode> {
         let partition = (self.partition_count > 0).then(|| hash::partition_of(id, self.partition_count));
         let (&partition, load) =
             partition.and_then(|it| self.partitions.get_key_value(&it)).ok_or(ErrorCode::NotCoordinator)?;
         load.check().map(|()| partition)
     }
 
-    /// Takes a question; its answer comes as [`TxnOutput::QueryResult`].
-    pub(crate) fn ask(&mut self, now: Now, ticket: ReplyTo, question: TxnQuery) {
+    /// Handles a query. Its result comes as [`TxnOutput::QueryResult`].
+    pub(crate) fn handle_query(&mut self, now: Now, reply_to: ReplyTo, query: TxnQuery) {
         self.now = now;
-        let answer = match question {
+        let response = match query {
             TxnQuery::Request(id, _) | TxnQuery::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
                 Err(ErrorCode::InvalidRequest)
             }
             TxnQuery::Request(id, request) => {
-                return self.serve(&id, Held { ticket, request, until_ms: now.mono_ms + HOLD_MS });
+                return self.serve(&id, Held { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
-            TxnQuery::Describe(id) => self.home_of(&id).and_then(|_| {
-                let known = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.marking) {
-                    (Some(prepared), Some(marking)) => {
-                        Some(Transaction { partitions: marking.left.clone(), ..*prepared })
+            TxnQuery::Describe(id) => self.partition_for(&id).and_then(|_| {
+                let txn = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.pending_markers) {
+                    // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
+                    (Some(prepared), Some(pending_markers)) => {
+                        Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
                     }
                     (durable, _) => durable.clone(),
                 });
-                known.map(|known| TxnOutcome::Transactions(vec![(id, known)])).ok_or(ErrorCode::TransactionalIdNotFound)
+                txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
             TxnQuery::List(filter) => self.list(&filter),
         };
-        self.outputs.push_back(TxnOutput::QueryResult(ticket, answer));
+        self.outputs.push_back(TxnOutput::QueryResult(reply_to, response));
     }
 
     fn list(&self, filter: &Filter) -> TxnResult {
@@ -288,107 +320,121 @@ impl TxnCoordinator {
         Ok(TxnOutcome::Transactions(listed.collect()))
     }
 
-    fn serve(&mut self, id: &TxnId, asked: Held) {
-        if let Err(code) = self.home_of(id).and_then(|_| self.admit(id, &asked.request)) {
-            return self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, Err(code)));
+    /// Evaluates a request against the id's newest state. The request then fails, is held, or gets its response once
+    /// that state is durable.
+    fn serve(&mut self, id: &TxnId, pending: Held) {
+        if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
+            return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, Err(code)));
         }
+
+        // Fail fast while the id's oldest append has timed out: any response would have to wait behind it.
         let entry = self.entries.get(id);
         let oldest = entry.and_then(|entry| entry.writes.front()?.token);
-        if oldest.is_some_and(|token| !self.awaited.contains_key(&token)) {
+        if oldest.is_some_and(|token| !self.append_deadlines.contains_key(&token)) {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(asked.ticket, Err(ErrorCode::CoordinatorNotAvailable)));
+                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
         }
-        let known = entry.and_then(|entry| entry.newest());
-        if known.is_some_and(|known| known.state.is_prepared()) {
+
+        // The next transaction must not begin until every partition has the previous one's marker.
+        let txn = entry.and_then(|entry| entry.newest());
+        if txn.is_some_and(|txn| txn.state.is_prepared()) {
             marks::reached!("coordinator: a request waited for the end of a transaction");
-            return self.hold(id, asked);
+            return self.hold(id, pending);
         }
-        let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
-        let answer = match decide(known, &asked.request, means) {
-            Decision::Answer(answer) => {
-                // A producer dies of a refusal and believes a commit, so neither may come from a coordinator of yesterday, which can
-                // commit no record. That a partition is in the open transaction is asked too often for that, and no state
-                // makes a timeout valid.
-                let is_routine = matches!(&answer, Ok(TxnOutcome::Missing(missing)) if missing.is_empty())
-                    || answer == Err(ErrorCode::InvalidTransactionTimeout);
-                if self.settings.may_be_deposed && !is_routine && !marks::planted!("coordinator: refuse from memory") {
-                    self.write(id, known.cloned());
+
+        // Deciding changes no state, except that it may take a producer id.
+        let context = &mut DecisionContext { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
+        let response = match decide(txn, &pending.request, context) {
+            Decision::Respond(response) => {
+                // An error is fatal to a producer, and a confirmed commit is final, so neither may come from a zombie
+                // coordinator. Rewriting the record proves leadership, because a zombie cannot commit it. Two responses
+                // are exempt: that a partition is in the ongoing transaction, which is too frequent, and an invalid
+                // timeout, which does not depend on the state.
+                let is_routine = matches!(&response, Ok(TxnOutcome::Missing(missing)) if missing.is_empty())
+                    || response == Err(ErrorCode::InvalidTransactionTimeout);
+                if self.settings.may_be_zombie && !is_routine && !marks::planted!("coordinator: refuse from memory") {
+                    self.write(id, txn.cloned());
                 }
-                answer
+                response
             }
-            Decision::Write(next, told) => {
-                let added = next.partitions.len().saturating_sub(known.map_or(0, |known| known.partitions.len()));
+            Decision::Write(next, outcome) => {
+                let added = next.partitions.len().saturating_sub(txn.map_or(0, |txn| txn.partitions.len()));
                 if !self.has_room_for_partitions(added) {
                     let consequence = "a transaction waits to add partitions";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
-                    return self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, refusal));
+                    return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, refusal));
                 }
                 self.write(id, Some(next));
-                Ok(told)
+                Ok(outcome)
             }
             Decision::AbortFirst(next) => {
                 self.write(id, Some(next));
-                return self.hold(id, asked);
+                return self.hold(id, pending);
             }
-            Decision::NeedsId => {
-                self.want_ids();
-                return self.hold(id, asked);
+            Decision::NeedsProducerId => {
+                self.request_producer_ids();
+                return self.hold(id, pending);
             }
         };
+
+        // The response depends on the newest state, so it waits until that is durable. For EndTxn, this is the prepare
+        // record.
         match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
             Some(write) if !marks::planted!("coordinator: respond before the record is durable") => {
+                // A record that a response waits for is no longer deferred.
                 if std::mem::take(&mut write.due_ms) > 0 {
-                    self.unwritten.push_back(id.clone());
+                    self.unsubmitted.push_back(id.clone());
                 }
-                write.answers.push((asked.ticket, answer))
+                write.responses.push((pending.reply_to, response))
             }
-            _ => self.outputs.push_back(TxnOutput::QueryResult(asked.ticket, answer)),
+            _ => self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, response)),
         }
     }
 
-    fn hold(&mut self, id: &TxnId, asked: Held) {
+    /// Makes a request wait, or fails it if too many wait for this id.
+    fn hold(&mut self, id: &TxnId, pending: Held) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(asked.ticket, Err(ErrorCode::ConcurrentTransactions)));
+                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::ConcurrentTransactions)));
         }
-        self.hold_timers.insert((asked.until_ms, id.clone()));
-        held.push_back(asked);
+        self.hold_timers.insert((pending.until_ms, id.clone()));
+        held.push_back(pending);
     }
 
-    /// Looks again at the requests that wait for an id.
+    /// Evaluates the id's held requests again, in order of arrival.
     pub(super) fn serve_held(&mut self, id: &TxnId) {
-        for asked in self.take_held(id) {
-            self.serve(id, asked);
+        for pending in self.take_held(id) {
+            self.serve(id, pending);
         }
     }
 
-    fn refuse_held(&mut self, id: &TxnId, code: ErrorCode) {
+    fn fail_held(&mut self, id: &TxnId, code: ErrorCode) {
         let held = self.take_held(id);
-        self.outputs.extend(held.into_iter().map(|asked| TxnOutput::QueryResult(asked.ticket, Err(code))));
+        self.outputs.extend(held.into_iter().map(|pending| TxnOutput::QueryResult(pending.reply_to, Err(code))));
     }
 
     fn take_held(&mut self, id: &TxnId) -> VecDeque<Held> {
         let held = self.held.remove(id).unwrap_or_default();
-        for asked in &held {
-            self.hold_timers.remove(&(asked.until_ms, id.clone()));
+        for pending in &held {
+            self.hold_timers.remove(&(pending.until_ms, id.clone()));
         }
         held
     }
 
-    pub(super) fn want_ids(&mut self) {
-        if !std::mem::replace(&mut self.wants_ids, true) {
+    pub(super) fn request_producer_ids(&mut self) {
+        if !std::mem::replace(&mut self.is_requesting_ids, true) {
             self.outputs.push_back(TxnOutput::RequestProducerIds);
         }
     }
 
-    /// Takes a block of producer ids if it has asked for one, and gives it back otherwise. Without one, who waits is told to come again
-    /// when its time is over.
+    /// Takes a block of producer ids if the coordinator has requested one, and returns it otherwise. If `block` is
+    /// `None`, the held requests time out with a retriable error.
     pub(crate) fn ids_granted(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
-        if !std::mem::take(&mut self.wants_ids) {
+        if !std::mem::take(&mut self.is_requesting_ids) {
             return block;
         }
         (self.now, self.ids) = (now, block?);
@@ -396,13 +442,14 @@ impl TxnCoordinator {
         None
     }
 
-    /// Makes `state` the newest of an id that is served here, and has it written in this turn.
+    /// Makes `state` the id's newest state, and has its record appended in this turn of the event loop.
     pub(super) fn write(&mut self, id: &TxnId, state: Option<Transaction>) {
         self.stage(id, state, 0);
-        self.unwritten.push_back(id.clone());
+        self.unsubmitted.push_back(id.clone());
     }
 
-    /// The same for a record that nobody waits for: the id's next one may take its place, and spare a flush.
+    /// Like [`TxnCoordinator::write`], but defers a record that no response waits for. The id's next record may replace
+    /// it, which saves a flush.
     pub(super) fn write_later(&mut self, id: &TxnId, state: Option<Transaction>) {
         let due_ms = self.now.mono_ms + DEFER_MS;
         self.stage(id, state, due_ms);
@@ -410,19 +457,24 @@ impl TxnCoordinator {
     }
 
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
-        let Ok(partition) = self.home_of(id) else { return };
+        let Ok(partition) = self.partition_for(id) else { return };
         let entry = self
             .entries
             .entry(id.clone())
             .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.open_memory], &self.long_ids));
         assert_transition(entry.newest(), state.as_ref());
+
+        // The timeout runs from the transaction's first partition. Adding more does not extend it.
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
             entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
         }
+
+        // Each record holds the full state, so an unsubmitted one is replaced. Its responses then wait for the new
+        // state.
         match entry.writes.back_mut() {
             Some(write @ Write { token: None, .. }) => (write.state, write.due_ms) = (state, due_ms),
-            _ => entry.writes.push_back(Write { token: None, due_ms, state, answers: Vec::new() }),
+            _ => entry.writes.push_back(Write { token: None, due_ms, state, responses: Vec::new() }),
         }
         entry.recharge(id);
     }
@@ -430,54 +482,63 @@ impl TxnCoordinator {
     /// False if [`Self::poll`] is sure to return `None`.
     #[inline]
     pub(crate) fn may_have_output(&self) -> bool {
-        !self.outputs.is_empty() || !self.unwritten.is_empty()
+        !self.outputs.is_empty() || !self.unsubmitted.is_empty()
     }
 
-    /// The next thing to do.
+    /// Returns the next action. Records are submitted last, so that all of a turn's changes to an id share one.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {
-            let id = self.unwritten.pop_front()?;
+            let id = self.unsubmitted.pop_front()?;
+
+            // An id may be queued more than once, or have been unloaded since.
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let Some(write @ Write { token: None, .. }) = entry.writes.back_mut() else { continue };
             if write.due_ms > self.now.mono_ms {
                 continue;
             }
-            self.serial += 1;
-            write.token = Some(self.serial);
-            let batch = record::batch(&id, write.state.as_ref(), self.settings.level, self.now.wall_ms);
-            let earlier = self.appends.insert(self.serial, id);
+            self.last_token += 1;
+            write.token = Some(self.last_token);
+            let batch = record::batch(&id, write.state.as_ref(), self.settings.feature_level, self.now.wall_ms);
+            let earlier = self.appends.insert(self.last_token, id);
             assert!(earlier.is_none(), "each append has its own token");
-            self.awaited.insert(self.serial, self.now.mono_ms + WRITE_WAIT_MS);
-            return Some(TxnOutput::Append { partition: entry.partition, batch, token: self.serial });
+            self.append_deadlines.insert(self.last_token, self.now.mono_ms + WRITE_WAIT_MS);
+            return Some(TxnOutput::Append { partition: entry.partition, batch, token: self.last_token });
         }
         self.outputs.pop_front()
     }
 
-    /// Refuses who waits for a record that is late, which may still come to count: other ids' answers wait behind theirs.
-    pub(super) fn give_up_late(&mut self) {
-        while let Some(late) = self.awaited.first_entry().filter(|first| *first.get() <= self.now.mono_ms) {
+    /// Fails the responses that wait for an append that has timed out, because later responses on their connections
+    /// wait behind them. The record stays in flight, and may still become durable.
+    pub(super) fn expire_appends(&mut self) {
+        while let Some(late) = self.append_deadlines.first_entry().filter(|first| *first.get() <= self.now.mono_ms) {
             let entry = self.appends.get(&late.remove_entry().0).and_then(|id| self.entries.get_mut(id));
-            for (ticket, _) in
-                entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.answers.drain(..))
+            for (reply_to, _) in
+                entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.responses.drain(..))
             {
-                self.outputs.push_back(TxnOutput::QueryResult(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
+                self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
             }
         }
     }
 
-    /// The record of [`TxnOutput::Append`] is durable, or will never count while this shard coordinates its id.
+    /// Handles the result of a [`TxnOutput::Append`]. The record is durable, or will never take effect while this shard
+    /// coordinates its id.
     pub(crate) fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>) {
         self.now = now;
-        self.awaited.remove(&token);
+        self.append_deadlines.remove(&token);
+
+        // The id may have been unloaded since the append, or even loaded again.
         let Some(id) = self.appends.remove(&token) else { return };
         let Some(entry) = self.entries.get_mut(&id) else { return };
-        let at = entry.writes.iter().position(|write| write.token == Some(token));
-        let Some(Write { state, answers, .. }) = at.and_then(|at| entry.writes.remove(at)) else { return };
+        let index = entry.writes.iter().position(|write| write.token == Some(token));
+        let Some(Write { state, responses, .. }) = index.and_then(|index| entry.writes.remove(index)) else { return };
+
+        // If this is a prepare record, EndTxn gets its response here, before any marker is sent.
         let result = result.map_err(|code| append_error(code, ErrorCode::CoordinatorNotAvailable));
-        self.outputs
-            .extend(answers.into_iter().map(|(ticket, answer)| TxnOutput::QueryResult(ticket, result.and(answer))));
+        self.outputs.extend(
+            responses.into_iter().map(|(reply_to, response)| TxnOutput::QueryResult(reply_to, result.and(response))),
+        );
         if result.is_ok() {
-            (entry.durable, entry.marking) = (state, None);
+            (entry.durable, entry.pending_markers) = (state, None);
         }
         entry.recharge(&id);
         if entry.writes.is_empty() {
@@ -486,10 +547,13 @@ impl TxnCoordinator {
                 self.entries.remove(&id);
             }
         }
+
+        // A durable prepare record starts the markers. A failed completion is retried, since no client will request it
+        // again.
         match result {
-            Ok(()) => self.begin_marking(&id, true),
+            Ok(()) => self.start_markers(&id, true),
             Err(code) => {
-                self.refuse_held(&id, code);
+                self.fail_held(&id, code);
                 self.retry_later(&id);
             }
         }
@@ -501,7 +565,7 @@ mod tests {
     use super::*;
     use crate::{BrokerSettings, ShardId};
 
-    const TICKET: ReplyTo = ReplyTo { shard: ShardId(0), request_id: 0, slot: 0 };
+    const REPLY_TO: ReplyTo = ReplyTo { shard: ShardId(0), request_id: 0, slot: 0 };
 
     /// The coordinator of a single, empty partition.
     fn loaded() -> TxnCoordinator {
@@ -513,20 +577,23 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_waits_until_its_coordinator_is_known_to_be_the_real_one() {
+    fn an_error_waits_until_the_coordinator_has_proved_its_leadership() {
         let outcomes = [
             (Ok(()), ErrorCode::InvalidProducerIdMapping),
             (Err(ErrorCode::NotLeaderOrFollower), ErrorCode::NotCoordinator),
         ];
-        for (appended, told) in outcomes {
+        for (appended, expected) in outcomes {
             let (mut it, now) = (loaded(), Now::default());
-            it.settings.may_be_deposed = true;
+            it.settings.may_be_zombie = true;
             let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
-            it.ask(now, TICKET, TxnQuery::Request("id".into(), end));
-            let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it has answered from memory") };
+            it.handle_query(now, REPLY_TO, TxnQuery::Request("id".into(), end));
+            let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it responded without writing") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
-            assert!(matches!(it.poll(), Some(TxnOutput::QueryResult(_, Err(code))) if code == told), "{appended:?}");
+            assert!(
+                matches!(it.poll(), Some(TxnOutput::QueryResult(_, Err(code))) if code == expected),
+                "{appended:?}"
+            );
         }
     }
 
@@ -536,11 +603,11 @@ mod tests {
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.ids = Block::starting(0);
             let request = TxnQuery::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
-            it.ask(now, TICKET, request);
+            it.handle_query(now, REPLY_TO, request);
             loop {
                 match it.poll() {
                     Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
-                    Some(TxnOutput::QueryResult(_, answer)) => return answer.err(),
+                    Some(TxnOutput::QueryResult(_, response)) => return response.err(),
                     other => panic!("{other:?}"),
                 }
             }
@@ -557,33 +624,36 @@ mod tests {
     }
 
     #[test]
-    fn the_next_transaction_spares_the_record_of_a_complete_one() {
+    fn the_next_transaction_replaces_the_deferred_completion_record() {
         let mut it = loaded();
         let (now, id): (_, TxnId) = (Now::default(), "id".into());
-        let at = TopicPartition { topic: "t".into(), partition: 0 };
-        // Does all that it wants, and says how many records that were.
-        let settle = |it: &mut TxnCoordinator, now| {
+        let topic_partition = TopicPartition { topic: "t".into(), partition: 0 };
+        // Performs all outputs, and returns the number of records appended.
+        let drain_outputs = |it: &mut TxnCoordinator, now| {
             let mut records = 0;
             while let Some(output) = it.poll() {
                 records += usize::from(matches!(output, TxnOutput::Append { .. }));
                 match output {
                     TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
-                    TxnOutput::Mark(markers) => it.marked(now, &id, markers.round, &at, Ok(())),
+                    TxnOutput::Mark(markers) => {
+                        it.handle_marker_result(now, &id, markers.round, &topic_partition, Ok(()))
+                    }
                     TxnOutput::RequestProducerIds => _ = it.ids_granted(now, Some(Block::starting(0))),
-                    TxnOutput::QueryResult(_, answer) => assert!(answer.is_ok(), "{answer:?}"),
+                    TxnOutput::QueryResult(_, response) => assert!(response.is_ok(), "{response:?}"),
                 }
             }
             records
         };
-        let add = |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![at.clone()], version: 2 };
+        let add =
+            |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![topic_partition.clone()], version: 2 };
         let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
         for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
-            it.ask(now, TICKET, TxnQuery::Request(id.clone(), request));
-            assert_eq!(settle(&mut it, now), 1);
+            it.handle_query(now, REPLY_TO, TxnQuery::Request(id.clone(), request));
+            assert_eq!(drain_outputs(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };
         it.handle_timers(later);
-        assert_eq!(settle(&mut it, later), 1);
+        assert_eq!(drain_outputs(&mut it, later), 1);
         assert_eq!(it.entries[&id].durable.as_ref().map(|it| it.state), Some(State::CompleteCommit));
         assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");
     }

@@ -1,5 +1,7 @@
-//! What a request makes of an id's state: Kafka's checks in Kafka's order, as pure functions. None is called while a transaction is
-//! prepared, when Kafka says CONCURRENT_TRANSACTIONS: requests wait for its end.
+//! The state transition that each request causes: Kafka's checks in Kafka's order, as functions without I/O.
+//!
+//! None is called while a transaction is prepared. Kafka returns CONCURRENT_TRANSACTIONS then, but here the request
+//! waits.
 
 use super::query::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
@@ -9,201 +11,227 @@ use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 
-/// What a decision has at hand.
-pub(super) struct Means<'a> {
+/// The inputs of a decision, besides the request and the id's state.
+pub(super) struct DecisionContext<'a> {
     pub(super) settings: &'a TxnSettings,
     pub(super) ids: &'a mut Block,
     /// Wall clock, milliseconds.
     pub(super) now_ms: i64,
 }
 
-/// What is to be done.
+/// What the coordinator does with a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Nothing changes.
-    Answer(TxnResult),
-    /// The answer is true once this is durable.
+    /// Respond without changing the state.
+    Respond(TxnResult),
+    /// Write this state, and respond once it is durable.
     Write(Transaction, TxnOutcome),
-    /// The transaction is aborted so, and then the request is looked at again.
+    /// Write this `PrepareAbort` state, and evaluate the request again once the abort is complete.
     AbortFirst(Transaction),
-    /// The same once there are producer ids.
-    NeedsId,
+    /// Evaluate the request again once there are producer ids.
+    NeedsProducerId,
 }
 
-pub(super) fn decide(known: Option<&Transaction>, request: &TxnRequest, means: &mut Means<'_>) -> Decision {
-    assert!(known.is_none_or(|it| !it.state.is_prepared()), "a request never changes a decided transaction");
-    let decided = match (request, known) {
-        (&TxnRequest::Init { timeout_ms, current }, _) => init(known, timeout_ms, current, means),
+/// `txn` is the id's newest state, or `None` for an unknown id.
+pub(super) fn decide(txn: Option<&Transaction>, request: &TxnRequest, context: &mut DecisionContext<'_>) -> Decision {
+    assert!(txn.is_none_or(|it| !it.state.is_prepared()), "a request never changes a decided transaction");
+    let decided = match (request, txn) {
+        (&TxnRequest::Init { timeout_ms, current }, _) => init(txn, timeout_ms, current, context),
         (_, None) => Err(ErrorCode::InvalidProducerIdMapping),
-        (TxnRequest::Add { producer, partitions, version }, Some(known)) => {
-            known.check_producer(*producer).map(|()| add(known, partitions, *version, means.now_ms))
+        (TxnRequest::Add { producer, partitions, version }, Some(txn)) => {
+            txn.check_producer(*producer).map(|()| add(txn, partitions, *version, context.now_ms))
         }
-        (TxnRequest::Verify { producer, partitions }, Some(known)) => known.check_producer(*producer).map(|()| {
-            let missing =
-                partitions.iter().filter(|at| known.state != State::Ongoing || !known.partitions.contains(at));
-            Decision::Answer(Ok(TxnOutcome::Missing(missing.cloned().collect_set())))
+        (TxnRequest::Verify { producer, partitions }, Some(txn)) => txn.check_producer(*producer).map(|()| {
+            let missing = partitions
+                .iter()
+                .filter(|topic_partition| txn.state != State::Ongoing || !txn.partitions.contains(topic_partition));
+            Decision::Respond(Ok(TxnOutcome::Missing(missing.cloned().collect_set())))
         }),
-        (&TxnRequest::End { producer, is_commit, version }, Some(known)) => {
-            end(known, producer, is_commit, version, means)
+        (&TxnRequest::End { producer, is_commit, version }, Some(txn)) => {
+            end(txn, producer, is_commit, version, context)
         }
     };
-    decided.unwrap_or_else(|code| Decision::Answer(Err(code)))
+    decided.unwrap_or_else(|code| Decision::Respond(Err(code)))
 }
 
+/// InitProducerId. `current` is the producer id and epoch of a producer that requests an epoch bump (KIP-360).
 fn init(
-    known: Option<&Transaction>,
+    txn: Option<&Transaction>,
     timeout_ms: i32,
     current: Option<(i64, i16)>,
-    means: &mut Means<'_>,
+    context: &mut DecisionContext<'_>,
 ) -> Result<Decision, ErrorCode> {
-    if !(1..=means.settings.timeout_ms_max).contains(&timeout_ms) {
+    if !(1..=context.settings.timeout_ms_max).contains(&timeout_ms) {
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
-    if let (Some(known), Some(current)) = (known, current)
-        && current != (known.producer_id, known.epoch)
+
+    // A producer with an old epoch is fenced, unless it is retrying after the response with its new epoch was lost.
+    if let (Some(txn), Some(current)) = (txn, current)
+        && current != (txn.producer_id, txn.epoch)
     {
-        let has_missed_it =
-            current == (known.producer_id, known.last_epoch) || known.has_replaced(current, means.settings);
-        if !has_missed_it || known.state == State::Ongoing {
+        let is_retry = current == (txn.producer_id, txn.last_epoch) || txn.has_replaced(current, context.settings);
+        if !is_retry || txn.state == State::Ongoing {
             return Err(ErrorCode::ProducerFenced);
         }
-        if known.epoch <= means.settings.epoch_max {
-            return Ok(Decision::Answer(Ok(TxnOutcome::Producer(known.producer_id, known.epoch))));
+        if txn.epoch <= context.settings.epoch_max {
+            return Ok(Decision::Respond(Ok(TxnOutcome::Producer(txn.producer_id, txn.epoch))));
         }
     }
-    if let Some(open) = known.filter(|known| known.state == State::Ongoing) {
-        return Ok(fence(open, means).map_or(Decision::NeedsId, Decision::AbortFirst));
+
+    // The previous producer's transaction must be aborted before the new one gets an epoch.
+    if let Some(ongoing) = txn.filter(|txn| txn.state == State::Ongoing) {
+        return Ok(fence(ongoing, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
     }
-    // Who does not say what it has is another process, and the one before must not get the new epoch by asking again.
-    let before = known.and(current);
-    let (producer_id, epoch) = match known {
-        Some(known) if known.epoch < means.settings.epoch_max => (known.producer_id, known.epoch + 1),
-        _ => match means.ids.take() {
+    // A request without a producer id and epoch comes from a new instance. The previous epoch is then not remembered,
+    // so that the old instance cannot get the new one by retrying.
+    let previous = txn.and(current);
+
+    // Bump the epoch. A new id, or one whose epochs are exhausted, gets a new producer id.
+    let (producer_id, epoch) = match txn {
+        Some(txn) if txn.epoch < context.settings.epoch_max => (txn.producer_id, txn.epoch + 1),
+        _ => match context.ids.take() {
             Some(producer_id) => (producer_id, 0),
-            None => return Ok(Decision::NeedsId),
+            None => return Ok(Decision::NeedsProducerId),
         },
     };
     let next = Transaction {
         producer_id,
         epoch,
-        previous_producer_id: before.map(|(id, _)| id).filter(|id| *id != producer_id).unwrap_or(NO_PRODUCER),
+        previous_producer_id: previous.map(|(id, _)| id).filter(|id| *id != producer_id).unwrap_or(NO_PRODUCER),
         next_producer_id: NO_PRODUCER,
-        last_epoch: before.filter(|(id, _)| *id == producer_id).map_or(-1, |(_, epoch)| epoch),
+        last_epoch: previous.filter(|(id, _)| *id == producer_id).map_or(-1, |(_, epoch)| epoch),
         timeout_ms,
         state: State::Empty,
         partitions: Default::default(),
-        updated_ms: means.now_ms,
+        updated_ms: context.now_ms,
         started_ms: -1,
         version: 0,
     };
     Ok(Decision::Write(next, TxnOutcome::Producer(producer_id, epoch)))
 }
 
-fn add(known: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
-    let is_open = known.state == State::Ongoing;
-    if is_open && partitions.iter().all(|at| known.partitions.contains(at)) {
-        return Decision::Answer(Ok(TxnOutcome::Missing(Default::default())));
+/// AddPartitionsToTxn and AddOffsetsToTxn. The first partition begins the transaction.
+fn add(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
+    let is_ongoing = txn.state == State::Ongoing;
+    if is_ongoing && partitions.iter().all(|topic_partition| txn.partitions.contains(topic_partition)) {
+        return Decision::Respond(Ok(TxnOutcome::Missing(Default::default())));
     }
     let next = Transaction {
         last_epoch: -1,
         state: State::Ongoing,
-        partitions: known.partitions.iter().filter(|_| is_open).chain(partitions).cloned().collect_set(),
-        updated_ms: now_ms.max(known.updated_ms),
-        started_ms: if is_open { known.started_ms } else { now_ms },
+        partitions: txn.partitions.iter().filter(|_| is_ongoing).chain(partitions).cloned().collect_set(),
+        updated_ms: now_ms.max(txn.updated_ms),
+        started_ms: if is_ongoing { txn.started_ms } else { now_ms },
         version,
-        ..*known
+        ..*txn
     };
     Decision::Write(next, TxnOutcome::Missing(Default::default()))
 }
 
+/// EndTxn. The response is sent once the prepare record is durable, without waiting for the markers.
 fn end(
-    known: &Transaction,
+    txn: &Transaction,
     producer: (i64, i16),
     is_commit: bool,
     version: i16,
-    means: &mut Means<'_>,
+    context: &mut DecisionContext<'_>,
 ) -> Result<Decision, ErrorCode> {
-    let bumps = version >= BUMPS_SINCE;
-    let done = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
-    let go_on = Decision::Answer(Ok(TxnOutcome::Producer(known.producer_id, known.epoch)));
-    let is_repeated =
-        producer == (known.producer_id, known.epoch.wrapping_sub(1)) || known.has_replaced(producer, means.settings);
-    // If the last end has not raised the epoch, it was a twin's, and the epoch is that one's too.
-    let was_raised = known.version >= BUMPS_SINCE || (known.last_epoch >= 0 && known.last_epoch == producer.1);
-    if bumps && is_repeated && was_raised {
-        return match known.state {
-            state if state == done && known.epoch <= means.settings.epoch_max => Ok(go_on),
+    let bumps_epoch = version >= BUMPS_SINCE;
+    let completed = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
+    let confirm_retry = Decision::Respond(Ok(TxnOutcome::Producer(txn.producer_id, txn.epoch)));
+
+    // With transaction version 2, EndTxn bumps the epoch, so a retry carries the previous epoch or producer id.
+    let is_retry =
+        producer == (txn.producer_id, txn.epoch.wrapping_sub(1)) || txn.has_replaced(producer, context.settings);
+    // If the last EndTxn did not bump the epoch, it came from another instance of the producer, which owns the current
+    // epoch.
+    let was_bumped = txn.version >= BUMPS_SINCE || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
+    if bumps_epoch && is_retry && was_bumped {
+        return match txn.state {
+            state if state == completed && txn.epoch <= context.settings.epoch_max => Ok(confirm_retry),
             State::CompleteCommit => Err(ErrorCode::InvalidTxnState),
-            // A commit that its timeout has beaten, too: INVALID_TXN_STATE would kill the application (KAFKA-20785).
+            // This includes a commit that arrives after the timeout has aborted the transaction. INVALID_TXN_STATE
+            // would be fatal to the application (KAFKA-20785).
             _ => Err(ErrorCode::ProducerFenced),
         };
     }
-    known.check_producer(producer)?;
-    match known.state {
-        State::Ongoing if is_commit && means.settings.is_read_only => {
-            return Ok(fence(known, means).map_or(Decision::NeedsId, Decision::AbortFirst));
+    txn.check_producer(producer)?;
+    match txn.state {
+        // The other region aborts the open transactions in a failover, so a read-only region must not commit one.
+        State::Ongoing if is_commit && context.settings.is_read_only => {
+            return Ok(fence(txn, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
         }
         State::Ongoing => {}
-        // Its requests may still be under way, and the next epoch fences them.
-        _ if bumps && !is_commit => {}
-        state if state == done && !bumps => return Ok(go_on),
+        // An abort is valid without an ongoing transaction: the producer's requests may still be in flight, and the
+        // epoch bump fences them.
+        _ if bumps_epoch && !is_commit => {}
+        // A retry in the original protocol, which keeps the epoch.
+        state if state == completed && !bumps_epoch => return Ok(confirm_retry),
         _ => return Err(ErrorCode::InvalidTxnState),
     }
-    Ok(prepare(known, is_commit, version, bumps, means).map_or(Decision::NeedsId, |next| {
+
+    // The response carries the producer id and epoch for the next transaction.
+    Ok(prepare(txn, is_commit, version, bumps_epoch, context).map_or(Decision::NeedsProducerId, |next| {
         let (producer_id, epoch) = next.next_producer();
         Decision::Write(next, TxnOutcome::Producer(producer_id, epoch))
     }))
 }
 
-/// Aborts a transaction against its producer's will, in an epoch that it does not have. `None` without a producer id.
-pub(super) fn fence(open: &Transaction, means: &mut Means<'_>) -> Option<Transaction> {
-    assert_eq!(open.state, State::Ongoing, "only an open transaction is aborted against its producer");
-    let bumps = !marks::planted!("coordinator: abort without raising the epoch");
-    let version = if means.settings.level >= BUMPS_SINCE && bumps { BUMPS_SINCE } else { 0 };
-    prepare(open, false, version, bumps, means)
+/// Aborts an ongoing transaction, and fences its producer with an epoch bump. Returns `None` if that needs a new
+/// producer id and none is available.
+pub(super) fn fence(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
+    assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted against its producer");
+    let bumps_epoch = !marks::planted!("coordinator: abort without raising the epoch");
+    let version = if context.settings.feature_level >= BUMPS_SINCE && bumps_epoch { BUMPS_SINCE } else { 0 };
+    prepare(ongoing, false, version, bumps_epoch, context)
 }
 
+/// The `PrepareCommit` or `PrepareAbort` state. Returns `None` if it needs a new producer id and none is available.
 fn prepare(
-    known: &Transaction,
+    txn: &Transaction,
     is_commit: bool,
     version: i16,
-    bumps: bool,
-    means: &mut Means<'_>,
+    bumps_epoch: bool,
+    context: &mut DecisionContext<'_>,
 ) -> Option<Transaction> {
-    assert!(!is_commit || known.state == State::Ongoing, "only an open transaction commits, not {:?}", known.state);
-    let is_exhausted = version >= BUMPS_SINCE && known.epoch >= means.settings.epoch_max;
+    assert!(!is_commit || txn.state == State::Ongoing, "only an open transaction commits, not {:?}", txn.state);
+
+    // The markers use the old producer id's last epoch. The next producer id takes effect once the transaction is
+    // complete.
+    let is_exhausted = version >= BUMPS_SINCE && txn.epoch >= context.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");
     }
     Some(Transaction {
-        epoch: known.epoch.saturating_add(bumps.into()),
-        next_producer_id: if is_exhausted { means.ids.take()? } else { NO_PRODUCER },
-        last_epoch: if bumps { known.epoch } else { -1 },
+        epoch: txn.epoch.saturating_add(bumps_epoch.into()),
+        next_producer_id: if is_exhausted { context.ids.take()? } else { NO_PRODUCER },
+        last_epoch: if bumps_epoch { txn.epoch } else { -1 },
         state: if is_commit { State::PrepareCommit } else { State::PrepareAbort },
-        partitions: known.partitions.clone(),
-        updated_ms: if bumps {
-            means.now_ms
+        partitions: txn.partitions.clone(),
+        // Within one epoch, the time must rise with each commit, because it identifies the commit.
+        updated_ms: if bumps_epoch {
+            context.now_ms
         } else {
-            means.now_ms.max(known.updated_ms.saturating_add(is_commit.into()))
+            context.now_ms.max(txn.updated_ms.saturating_add(is_commit.into()))
         },
-        started_ms: if known.state == State::Ongoing { known.started_ms } else { means.now_ms },
+        started_ms: if txn.state == State::Ongoing { txn.started_ms } else { context.now_ms },
         version,
-        ..*known
+        ..*txn
     })
 }
 
 impl Transaction {
     fn check_producer(&self, (producer_id, epoch): (i64, i16)) -> Result<(), ErrorCode> {
         if producer_id != self.producer_id {
-            // That id has had its last epoch.
-            let is_old = producer_id == self.previous_producer_id && producer_id != NO_PRODUCER;
-            return Err(if is_old { ErrorCode::ProducerFenced } else { ErrorCode::InvalidProducerIdMapping });
+            // The previous producer id has exhausted its epochs.
+            let is_previous = producer_id == self.previous_producer_id && producer_id != NO_PRODUCER;
+            return Err(if is_previous { ErrorCode::ProducerFenced } else { ErrorCode::InvalidProducerIdMapping });
         }
-        // The last epoch of all is a fence, and nobody's.
+        // The highest epoch is reserved for fencing, and is never given to a producer.
         if epoch == self.epoch && epoch != i16::MAX { Ok(()) } else { Err(ErrorCode::ProducerFenced) }
     }
 
-    /// Whether this producer id has just taken the place of one that ran out of epochs.
+    /// Whether the current producer id has just replaced the given one, whose epochs were exhausted.
     fn has_replaced(&self, (producer_id, epoch): (i64, i16), settings: &TxnSettings) -> bool {
         producer_id != NO_PRODUCER
             && producer_id == self.previous_producer_id

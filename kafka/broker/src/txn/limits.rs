@@ -1,4 +1,4 @@
-//! The coordinator's bounds and times, each beside its reason.
+//! The transaction coordinator's limits and timeouts, each with its reason.
 
 /// Estimated bytes in memory of a transactional id without partitions, besides its text.
 pub(crate) const ID_BYTES: usize = 320;
@@ -6,35 +6,39 @@ pub(crate) const ID_BYTES: usize = 320;
 /// Estimated bytes in memory of a transaction's partition: its entry, and its marker once the transaction ends.
 pub(crate) const PARTITION_BYTES: usize = 256;
 
-/// The same of a further copy of the entry, in a record that is being written.
+/// Estimated bytes of each further copy of that entry, in a record that is being written.
 pub(crate) const PARTITION_COPY_BYTES: usize = 64;
 
-/// New ids leave the memory limit divided by this free. Ids last for days, and must not take the room of known ids' transactions.
+/// New ids must leave the memory limit divided by this free. Ids last for days, and must not starve the transactions of
+/// existing ids.
 pub(crate) const OPEN_MEMORY_DIVISOR: usize = 4;
 
-/// A record's key has a length of 16 bits for the id.
+/// A record's key stores the id's length in 16 bits.
 pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Milliseconds that a request waits for the end of the transaction before it. A connection's later answers wait behind it.
+/// How long a request waits for the previous transaction to complete. The connection's later responses wait behind it.
 pub(crate) const HOLD_MS: u64 = 500;
 
-/// Milliseconds that the record of a complete transaction waits for the next transaction, whose first record says the same.
+/// How long a completion record is deferred. The next transaction's first record implies it, and replaces it.
 pub(crate) const DEFER_MS: u64 = 20;
 
-/// Requests that wait for one id: one for each shard or broker with partitions of its next transaction, and their repetitions.
+/// The most requests that wait for one id: one from each shard or broker with partitions of its next transaction, and
+/// their retries.
 pub(crate) const HELD_MAX: usize = 1_024;
 
-/// Milliseconds before a marker is sent again: mostly its leader is just that far behind in the metadata. It doubles each time.
+/// The first backoff before a marker is resent. It is short, because usually the leader's metadata only lags briefly.
+/// It doubles with each retry.
 pub(crate) const RETRY_MS_MIN: u64 = 5;
-/// Up to this.
+/// The longest backoff before a marker is resent.
 pub(crate) const RETRY_MS_MAX: u64 = 320;
 
-/// Milliseconds that an answer waits for a marker or a coordinator's record; who has asked tries again.
+/// How long a response waits for a marker or a coordinator's record to be committed. The requester then retries.
 pub(crate) const WRITE_WAIT_MS: u64 = 2_500;
 
-/// Milliseconds that another broker has for an answer about a transaction, before its connection is given up.
+/// The timeout of an inter-broker request about a transaction. The connection is then closed.
 pub(crate) const CALL_MS: u64 = 2 * WRITE_WAIT_MS;
 
-/// Milliseconds that a Kafka gets to notice that it coordinates no more. Until it has, it refuses a commit from memory, and a producer
-/// dies of that: so no transaction grows meanwhile behind its back.
+/// How long a Kafka broker is given to notice that it is no longer the coordinator. Until then it would reject a commit
+/// based on its stale state, which is fatal to the producer. So no partition is added to a transaction during this
+/// time.
 pub(crate) const KAFKA_RESIGNS_MS: u64 = 1_000;

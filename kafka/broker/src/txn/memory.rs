@@ -9,8 +9,9 @@ use protocol::ErrorCode;
 impl TxnCoordinator {
     /// Refuses a request for an unknown id that does not fit.
     ///
-    /// Ids last for days, so a producer fails at once if they have taken the room. InitProducerId has no error message, and librdkafka
-    /// retries every code that is not about authorization, fencing or the timeout (`rd_kafka_idemp_check_error`).
+    /// Ids last for days, so a producer fails at once if they have used up the memory. InitProducerId has no error
+    /// message, and librdkafka retries every code that is not about authorization, fencing or the timeout
+    /// (`rd_kafka_idemp_check_error`).
     pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / OPEN_MEMORY_DIVISOR;
         let is_short_enough = self.long_ids.has_room_for(id);
@@ -28,7 +29,7 @@ impl TxnCoordinator {
         })
     }
 
-    /// Loaded ids may exceed the limit for days, so partitions always have their part of it.
+    /// Loaded ids may exceed the limit for days, so a share of it is always available to partitions.
     pub(super) fn has_room_for_partitions(&self, count: usize) -> bool {
         let bytes = count * PARTITION_BYTES;
         self.memory.has_room(bytes) || self.open_memory.used() + bytes <= self.memory.max() / OPEN_MEMORY_DIVISOR

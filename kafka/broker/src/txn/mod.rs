@@ -1,8 +1,14 @@
-//! The coordinator of transactions (KIP-98, KIP-890): a pure machine over the partitions of `__transaction_state` that one shard leads.
-//! [`service`] is its interface, [`remote`] its requests to other brokers; `kafka/broker/design/transactions.md` has the whole picture.
+//! The transaction coordinator (KIP-98, KIP-890): a state machine without I/O, for the partitions of
+//! `__transaction_state` that one shard leads. The design is in `kafka/broker/design/transactions.md`.
 //!
-//! [`state`] is what is known of one transactional id, [`record`] that as Kafka's bytes. [`decide`] says what a request makes of it.
-//! [`coordinator`] writes that down and answers, [`ending`] sees a decided transaction to its end. `query` has its requests and results.
+//! A commit takes these steps:
+//!
+//! 1. EndTxn arrives as a [`query`], which [`service`] passes to the [`coordinator`].
+//! 2. [`decide`] validates it against the transactional id's [`state`], and returns the next state, `PrepareCommit`.
+//! 3. The coordinator appends that as a [`record`], and responds once it is durable. The transaction is now committed.
+//! 4. [`ending`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
+//!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
+//! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
 
 pub(crate) mod coordinator;
 mod decide;

@@ -7,74 +7,65 @@ use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// One question.
+/// A query for one shard's coordinator.
 #[derive(Clone, Debug)]
 pub(crate) enum TxnQuery {
-    /// Of the id's producer, or on its behalf.
+    /// A request from the id's producer, or from a partition's leader on its behalf.
     Request(TxnId, TxnRequest),
     Describe(TxnId),
-    /// About all ids of a shard.
+    /// ListTransactions, over all ids of the shard.
     List(Arc<Filter>),
 }
 
-/// What may change an id's state.
+/// A request that may change an id's state. `producer` is a producer id and epoch, and `version` that of the
+/// transaction protocol.
 #[derive(Clone, Debug)]
 pub(crate) enum TxnRequest {
-    /// A producer begins, or wants its epoch raised.
+    /// InitProducerId: a producer starts, or requests an epoch bump.
     Init {
         timeout_ms: i32,
-        /// Producer id and epoch that it has.
+        /// The producer's current id and epoch, if it has any.
         current: Option<(i64, i16)>,
     },
-    /// Partitions are to be in its transaction.
-    Add {
-        producer: (i64, i16),
-        partitions: Vec<TopicPartition>,
-        version: i16,
-    },
-    /// Whether they are.
-    Verify {
-        producer: (i64, i16),
-        partitions: Vec<TopicPartition>,
-    },
-    End {
-        producer: (i64, i16),
-        is_commit: bool,
-        version: i16,
-    },
+    /// AddPartitionsToTxn or AddOffsetsToTxn: adds partitions to the transaction.
+    Add { producer: (i64, i16), partitions: Vec<TopicPartition>, version: i16 },
+    /// Checks that partitions are in the ongoing transaction, without adding them (KIP-890).
+    Verify { producer: (i64, i16), partitions: Vec<TopicPartition> },
+    /// EndTxn: commits or aborts the transaction.
+    End { producer: (i64, i16), is_commit: bool, version: i16 },
 }
 
-/// Which ids are listed. A list that is empty, or what is `None`, lets all pass.
+/// The filters of ListTransactions. A filter that is `None` or empty matches every id, except as noted.
 #[derive(Debug, Default)]
 pub(crate) struct Filter {
-    /// `Some` and empty where none of the names was a state.
+    /// `Some` and empty if none of the requested names is a state. It then matches no id.
     pub(crate) states: Option<Vec<State>>,
     pub(crate) producer_ids: Vec<i64>,
-    /// The transaction began more than so many milliseconds ago.
+    /// Matches transactions that began more than this many milliseconds ago.
     pub(crate) duration_ms: Option<i64>,
     pub(crate) pattern: Option<Pattern>,
-    /// A shard with older metadata does not know yet what it coordinates.
+    /// A shard with older metadata than this fails the query, because it may not know all its partitions yet.
     pub(crate) metadata_version: i64,
 }
 
-/// The answer to a [`TxnQuery`].
+/// The result of a [`TxnQuery`].
 pub(crate) type TxnResult = Result<TxnOutcome, ErrorCode>;
 
-/// What went well.
+/// The result of a successful query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TxnOutcome {
-    /// The id and epoch to go on with.
+    /// The producer id and epoch to use from now on.
     Producer(i64, i16),
-    /// All but these are in the transaction.
+    /// The requested partitions that are not in the transaction.
     Missing(BTreeSet<TopicPartition>),
-    /// Those that were described or listed.
+    /// The transactions that were described or listed.
     Transactions(Vec<(TxnId, Transaction)>),
 }
 
 impl TxnOutcome {
-    /// What an answer to [`TxnRequest::Add`] or [`TxnRequest::Verify`] means for one partition.
-    pub(crate) fn of_partition(answer: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
-        match answer {
+    /// One partition's share of the result of a [`TxnRequest::Add`] or [`TxnRequest::Verify`].
+    pub(crate) fn of_partition(result: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
+        match result {
             Ok(TxnOutcome::Missing(missing))
                 if !missing.is_empty() && missing.contains(&TopicPartition { topic: topic.into(), partition }) =>
             {

@@ -1,8 +1,9 @@
-//! Records of `__transaction_state`, byte for byte Kafka's: each has all that is known of its id, and the newest counts.
+//! The records of `__transaction_state`, in Kafka's format. Each holds the full state of its id, so only the newest
+//! matters.
 //!
 //! ```text
 //! key    0 i16 │ TransactionLogKey
-//! value  version i16 │ TransactionLogValue, or no value at all: the id is forgotten
+//! value  version i16 │ TransactionLogValue, or a tombstone, which removes the id
 //! ```
 
 use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction, TxnId};
@@ -13,8 +14,9 @@ use protocol::messages::transaction_log_record::{PartitionsSchema, TransactionLo
 use protocol::{DecodeError, Reader};
 use std::sync::Arc;
 
-/// The batch that says `transaction` of `id`. Its value has tagged fields only where the cluster's `level` allows them.
-pub(super) fn batch(id: &str, transaction: Option<&Transaction>, level: i16, now_ms: i64) -> Vec<u8> {
+/// Encodes a batch with the id's state, or with a tombstone. The value has tagged fields only if the cluster's
+/// `transaction.version` or the transaction's own is above 0.
+pub(super) fn batch(id: &str, transaction: Option<&Transaction>, feature_level: i16, now_ms: i64) -> Vec<u8> {
     let key =
         prefixed(TransactionLogKey::RECORD_TYPE, |w| TransactionLogKey { transactional_id: id.into() }.encode(w, 0));
     let value = transaction.map(|it| {
@@ -31,7 +33,7 @@ pub(super) fn batch(id: &str, transaction: Option<&Transaction>, level: i16, now
             transaction_start_timestamp_ms: it.started_ms,
             ..TransactionLogValue::default()
         };
-        let version = i16::from(level.max(it.version) > 0);
+        let version = i16::from(feature_level.max(it.version) > 0);
         if version > 0 {
             (value.previous_producer_id, value.next_producer_id) = (it.previous_producer_id, it.next_producer_id);
             value.client_transaction_version = it.version;
@@ -43,7 +45,7 @@ pub(super) fn batch(id: &str, transaction: Option<&Transaction>, level: i16, now
     builder.build()
 }
 
-/// What a record says; `None` for a kind that later versions may write.
+/// Decodes a record into its id and state. Returns `None` for an unknown record type, which a later version may write.
 pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, Option<Transaction>)>, DecodeError> {
     let mut reader = Reader::new(key);
     if reader.i16()? != TransactionLogKey::RECORD_TYPE {
@@ -66,6 +68,9 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, 
         partitions
             .extend(partition_ids.into_iter().map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
     }
+
+    // `last_epoch` is not stored. Deriving it lets a new coordinator recognize the retry of an EndTxn that bumped the
+    // epoch.
     let was_bumped = value.client_transaction_version >= BUMPS_SINCE && !matches!(state, State::Empty | State::Ongoing);
     let transaction = Transaction {
         producer_id: value.producer_id,

@@ -1,5 +1,5 @@
-//! What brokers ask each other about transactions: a partition's leader the coordinator (AddPartitionsToTxn from version 4), and the
-//! coordinator the leaders (WriteTxnMarkers). The two have connections of their own, since a question may wait for markers.
+//! Inter-broker requests: AddPartitionsToTxn from a partition's leader to the coordinator, and WriteTxnMarkers from the
+//! coordinator to the leaders. They use separate connections, because a verification may wait for markers.
 
 use super::coordinator::TxnCoordinator;
 use super::service::{Sent, Verifications};
@@ -16,12 +16,12 @@ use protocol::messages::{
 use protocol::{ErrorCode, VersionRange, decision_times};
 use std::collections::HashMap;
 
-/// From this version on brokers ask.
+/// The first version of AddPartitionsToTxn that brokers send, and clients do not.
 pub(crate) const INTER_BROKER_SINCE: i16 = 4;
 
 type Context<'a> = crate::cluster::context::Context<'a, TxnCall>;
 
-/// What a request to another broker is for.
+/// The context that is needed to handle another broker's response.
 #[derive(Debug)]
 pub(crate) enum TxnCall {
     Verifications(Verifications),
@@ -38,7 +38,7 @@ fn call_broker(cx: &mut Context<'_>, id: i32, channel: Channel, call: Call, purp
 
 pub(crate) fn send_verifications(cx: &mut Context<'_>, coordinator: i32, verifications: Verifications) {
     let (_, first) = &verifications[0];
-    let topics = by_topic(verifications.iter().map(|(at, _)| at)).into_iter();
+    let topics = by_topic(verifications.iter().map(|(topic_partition, _)| topic_partition)).into_iter();
     let transaction = AddPartitionsToTxnTransaction {
         transactional_id: first.txn_verification.transactional_id.to_string().into(),
         producer_id: first.producer_id,
@@ -59,15 +59,19 @@ pub(crate) fn handle_verification_response(
     verifications: &Verifications,
     outcome: &Outcome<impl Chunk>,
 ) {
-    let answer = outcome.read(AddPartitionsToTxnResponse::decode).unwrap_or_default();
+    let response = outcome.read(AddPartitionsToTxnResponse::decode).unwrap_or_default();
     let mut codes = HashMap::new();
-    for topic in answer.results_by_transaction.iter().flat_map(|it| &it.topic_results) {
+    for topic in response.results_by_transaction.iter().flat_map(|it| &it.topic_results) {
         codes.extend(
             topic.results_by_partition.iter().map(|it| ((&*topic.name, it.partition_index), it.partition_error_code)),
         );
     }
-    for (at, question) in verifications {
-        partitions.handle_verification(now, question, result_of(codes.get(&(&*at.topic, at.partition))));
+    for (topic_partition, request) in verifications {
+        partitions.handle_verification(
+            now,
+            request,
+            result_of(codes.get(&(&*topic_partition.topic, topic_partition.partition))),
+        );
     }
 }
 
@@ -85,6 +89,8 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
         transaction_version: markers.version as i8,
     });
     let request = WriteTxnMarkersRequest { markers: markers.collect() };
+
+    // Ringlog extends the request with the time of each decision, which becomes a commit marker's timestamp.
     let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.decided_ms).collect();
     let call = Call {
         key: WriteTxnMarkersRequest::KEY,
@@ -100,22 +106,27 @@ pub(crate) fn handle_markers_response(
     sent: &[Sent],
     outcome: &Outcome<impl Chunk>,
 ) {
-    let answer = outcome.read(WriteTxnMarkersResponse::decode).unwrap_or_default();
+    let response = outcome.read(WriteTxnMarkersResponse::decode).unwrap_or_default();
     let mut codes = HashMap::new();
     for (marker, topic) in
-        answer.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
+        response.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
     {
         codes.extend(
             topic.partitions.iter().map(|it| ((marker.producer_id, &*topic.name, it.partition_index), it.error_code)),
         );
     }
-    for (markers, at) in sent.iter().flat_map(|(markers, _)| markers.partitions.iter().map(move |at| (markers, at))) {
-        let result = result_of(codes.get(&(markers.producer_id, &*at.topic, at.partition)));
-        coordinator.marked(now, &markers.id, markers.round, at, result);
+
+    // Every marker that was sent gets a result, even if the response omits it. Otherwise it would never be retried.
+    for (markers, topic_partition) in sent
+        .iter()
+        .flat_map(|(markers, _)| markers.partitions.iter().map(move |topic_partition| (markers, topic_partition)))
+    {
+        let result = result_of(codes.get(&(markers.producer_id, &*topic_partition.topic, topic_partition.partition)));
+        coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, result);
     }
 }
 
-/// What an answer has said of a partition, if anything.
+/// A partition's result. One that is missing from the response counts as timed out.
 fn result_of(code: Option<&i16>) -> Result<(), ErrorCode> {
     match code.map_or(Ok(ErrorCode::RequestTimedOut), |code| ErrorCode::try_from(*code)) {
         Ok(ErrorCode::None) => Ok(()),

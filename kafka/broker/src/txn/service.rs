@@ -20,23 +20,25 @@ use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// What partitions ask about one transaction, each with the name that its coordinator knows it by. Not empty.
+/// The verification requests of one transaction, each with its topic name and partition. It is never empty.
 pub(crate) type Verifications = Vec<(TopicPartition, VerificationRequest)>;
 
 /// Markers, and the epoch of the coordinator that sends them.
 pub(crate) type Sent = (Markers, i32);
 
-/// Transactions on one shard.
+/// One shard's transaction coordinator, and its verifications and markers in flight.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     pub(crate) coordinator: TxnCoordinator,
 
-    /// What partitions have asked in this turn.
+    /// The verifications that this shard's partitions have requested in this turn of the event loop.
     pub(crate) verifications: Vec<VerificationRequest>,
-    /// Markers that are out at this broker's shards, by the number of their tickets, and how many have not been answered.
-    marking: FxHashMap<u64, (Markers, usize)>,
+    /// The markers in flight to this broker's partitions, by request id, and the number of results that are
+    /// outstanding.
+    local_markers: FxHashMap<u64, (Markers, usize)>,
 
-    /// Partitions of `__transaction_state` that have come from a running Kafka, and until when that may not know, in monotonic milliseconds.
+    /// The partitions of `__transaction_state` that were taken over from a running Kafka broker, and until when that
+    /// broker may still act as their coordinator, in monotonic milliseconds.
     contested: HashMap<i32, u64>,
 }
 
@@ -48,7 +50,7 @@ impl Transactions {
         Transactions {
             coordinator,
             verifications: Vec::new(),
-            marking: FxHashMap::default(),
+            local_markers: FxHashMap::default(),
             contested: HashMap::new(),
         }
     }
@@ -58,14 +60,15 @@ impl Transactions {
         &mut self,
         now: Now,
         image: &MetadataImage,
-        ticket: ReplyTo,
-        question: TxnQuery,
+        reply_to: ReplyTo,
+        query: TxnQuery,
     ) -> Result<(), ErrorCode> {
-        let is_unknown =
-            |at: &TopicPartition| image.topic(&at.topic).and_then(|topic| topic.partition(at.partition)).is_none();
-        let is_behind = match &question {
+        let is_unknown = |topic_partition: &TopicPartition| {
+            image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition)).is_none()
+        };
+        let is_behind = match &query {
             TxnQuery::Request(id, TxnRequest::Add { .. }) if self.is_contested(now, image, id) => true,
-            // A partition that the metadata does not have would be taken for deleted, and get no marker.
+            // A partition that is missing from the metadata would be treated as deleted, and get no marker.
             TxnQuery::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
@@ -75,23 +78,23 @@ impl Transactions {
         if is_behind {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        self.coordinator.ask(now, ticket, question);
+        self.coordinator.handle_query(now, reply_to, query);
         Ok(())
     }
 
     /// Takes this turn's verification requests, by transaction.
     pub(crate) fn take_verifications(&mut self, image: &MetadataImage) -> impl Iterator<Item = Verifications> + use<> {
         let mut by_transaction: BTreeMap<_, Verifications> = BTreeMap::new();
-        for question in std::mem::take(&mut self.verifications) {
-            // A partition that is gone has told those who waited.
-            let Some(topic) = image.topic_by_id(question.key.topic) else { continue };
-            let at = TopicPartition { topic: Arc::clone(&topic.name), partition: question.key.index };
-            let of = (
-                Arc::clone(&question.txn_verification.transactional_id),
-                (question.producer_id, question.epoch),
-                question.txn_verification.adds_partition,
+        for request in std::mem::take(&mut self.verifications) {
+            // A deleted partition has already failed its waiting appends.
+            let Some(topic) = image.topic_by_id(request.key.topic) else { continue };
+            let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: request.key.index };
+            let transaction = (
+                Arc::clone(&request.txn_verification.transactional_id),
+                (request.producer_id, request.epoch),
+                request.txn_verification.adds_partition,
             );
-            by_transaction.entry(of).or_default().push((at, question));
+            by_transaction.entry(transaction).or_default().push((topic_partition, request));
         }
         by_transaction.into_values()
     }
@@ -104,46 +107,50 @@ impl Transactions {
         markers: &Markers,
     ) -> BTreeMap<i32, Markers> {
         let mut by_leader = BTreeMap::new();
-        for at in &markers.partitions {
-            let Some(state) = image.topic(&at.topic).and_then(|topic| topic.partition(at.partition)) else {
-                // Its records went with it (KAFKA-5202).
-                self.coordinator.marked(now, &markers.id, markers.round, at, Ok(()));
+        for topic_partition in &markers.partitions {
+            let Some(state) =
+                image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition))
+            else {
+                // The partition was deleted, so it needs no marker (KAFKA-5202).
+                self.coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, Ok(()));
                 continue;
             };
             let leader = state.leader;
-            let none = || Markers { id: markers.id.clone(), partitions: Vec::new(), ..*markers };
-            by_leader.entry(leader).or_insert_with(none).partitions.push(at.clone());
+            let empty = || Markers { id: markers.id.clone(), partitions: Vec::new(), ..*markers };
+            by_leader.entry(leader).or_insert_with(empty).partitions.push(topic_partition.clone());
         }
         by_leader
     }
 
-    /// These markers go to this broker's partitions, with tickets numbered `gather`.
-    pub(crate) fn await_markers(&mut self, gather: u64, markers: Markers) {
-        let open = markers.partitions.len();
-        assert!(open > 0, "an empty round would never complete");
-        self.marking.insert(gather, (markers, open));
+    /// Tracks markers that are sent to this broker's partitions. Each result's slot is an index into
+    /// `markers.partitions`.
+    pub(crate) fn await_markers(&mut self, request_id: u64, markers: Markers) {
+        let outstanding = markers.partitions.len();
+        assert!(outstanding > 0, "an empty round would never complete");
+        self.local_markers.insert(request_id, (markers, outstanding));
     }
 
-    /// A partition of this broker has answered; false if that was not to this shard's coordinator.
-    pub(crate) fn handle_marker_result(&mut self, now: Now, ticket: ReplyTo, result: Result<(), ErrorCode>) -> bool {
-        let Some((markers, open)) = self.marking.get_mut(&ticket.request_id) else { return false };
-        let at = &markers.partitions[ticket.slot as usize];
-        self.coordinator.marked(now, &markers.id, markers.round, at, result);
-        *open -= 1;
-        if *open == 0 {
-            self.marking.remove(&ticket.request_id);
+    /// Handles a marker's result from a partition of this broker. Returns false if this shard's coordinator did not
+    /// send it.
+    pub(crate) fn handle_marker_result(&mut self, now: Now, reply_to: ReplyTo, result: Result<(), ErrorCode>) -> bool {
+        let Some((markers, outstanding)) = self.local_markers.get_mut(&reply_to.request_id) else { return false };
+        let topic_partition = &markers.partitions[reply_to.slot as usize];
+        self.coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, result);
+        *outstanding -= 1;
+        if *outstanding == 0 {
+            self.local_markers.remove(&reply_to.request_id);
         }
         true
     }
 
-    /// Notes what this broker has taken over since the image `old` from a Kafka that still runs.
+    /// Records the partitions that this broker has taken over from a running Kafka broker since the image `old`.
     fn note_contested(&mut self, now: Now, image: &MetadataImage, old: &MetadataImage) {
-        let (me, name) = (image.settings().node_id, Coordinated::Transactions.topic());
-        let Some((was, is)) = old.topic(name).zip(image.topic(name)) else { return };
-        for (was, is) in was.partitions.iter().zip(is.partitions.iter()) {
-            let runs = || image.members().brokers.get(&was.leader).is_some_and(|broker| !broker.fenced);
-            if is.leader == me && was.leader != me && runs() && !image.is_ringlog(was.leader) {
-                self.contested.insert(is.partition_id, now.mono_ms + KAFKA_RESIGNS_MS);
+        let (node_id, name) = (image.settings().node_id, Coordinated::Transactions.topic());
+        let Some((before, after)) = old.topic(name).zip(image.topic(name)) else { return };
+        for (before, after) in before.partitions.iter().zip(after.partitions.iter()) {
+            let is_running = || image.members().brokers.get(&before.leader).is_some_and(|broker| !broker.fenced);
+            if after.leader == node_id && before.leader != node_id && is_running() && !image.is_ringlog(before.leader) {
+                self.contested.insert(after.partition_id, now.mono_ms + KAFKA_RESIGNS_MS);
             }
         }
     }
@@ -163,10 +170,10 @@ impl Coordinator for Transactions {
         self.note_contested(now, new, old);
         let coordinator = &mut self.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(new);
-        coordinator.settings.level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
-        coordinator.settings.may_be_deposed = new.has_peers();
+        coordinator.settings.feature_level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
+        coordinator.settings.may_be_zombie = new.has_peers();
         coordinator.settings.is_expiry_suspended = !new.permits_expiry();
-        coordinator.take_read_only(new.region_role().is_read_only());
+        coordinator.apply_read_only(new.region_role().is_read_only());
     }
 
     fn begin_load(&mut self, partition: i32) {

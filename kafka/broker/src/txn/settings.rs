@@ -1,4 +1,4 @@
-//! What the coordinator knows of the configuration.
+//! The coordinator's settings, from the broker's configuration and the cluster's metadata.
 
 use crate::settings::BrokerSettings;
 
@@ -9,24 +9,24 @@ pub(crate) struct TxnSettings {
     pub(crate) timeout_ms_max: i32,
     /// `transactional.id.expiration.ms`.
     pub(crate) expiration_ms: i64,
-    /// Between two looks for transactions whose time is over.
+    /// The interval between scans for transactions that have timed out.
     pub(crate) abort_interval_ms: u64,
-    /// Between two looks for ids to forget.
+    /// The interval between scans for expired transactional ids.
     pub(crate) expiration_interval_ms: u64,
     /// The highest epoch that a producer gets.
     pub(crate) epoch_max: i16,
     /// Another node may have become the coordinator without this one's knowledge.
-    pub(crate) may_be_deposed: bool,
+    pub(crate) may_be_zombie: bool,
     /// The level of `transaction.version`.
-    pub(crate) level: i16,
-    /// The region takes no records. The other one aborts what is open, so nothing may be committed here.
+    pub(crate) feature_level: i16,
+    /// This region is read-only. The other region aborts the ongoing transactions, so none may be committed here.
     pub(crate) is_read_only: bool,
     /// Transactional ids do not expire for now.
     pub(crate) is_expiry_suspended: bool,
 }
 
 impl TxnSettings {
-    /// At level 0, until the metadata says more.
+    /// The settings that depend on metadata keep their defaults until the first image is applied.
     pub(crate) fn of(settings: &BrokerSettings) -> TxnSettings {
         TxnSettings {
             timeout_ms_max: settings.transaction_max_timeout_ms,
@@ -34,8 +34,8 @@ impl TxnSettings {
             abort_interval_ms: settings.transaction_abort_timed_out_transaction_cleanup_interval_ms.max(1),
             expiration_interval_ms: settings.transaction_remove_expired_transaction_cleanup_interval_ms.max(1),
             epoch_max: settings.producer_epoch_max,
-            may_be_deposed: false,
-            level: 0,
+            may_be_zombie: false,
+            feature_level: 0,
             is_read_only: false,
             is_expiry_suspended: false,
         }

@@ -1,4 +1,4 @@
-//! What is known of one transactional id.
+//! The state of one transactional id (Kafka's `TransactionMetadata`), and its valid transitions.
 
 use crate::group::offsets::TopicPartition;
 use std::collections::BTreeSet;
@@ -7,18 +7,18 @@ use std::sync::Arc;
 /// A transactional id.
 pub(crate) type TxnId = Arc<str>;
 
-/// The level of `transaction.version` from which every end of a transaction raises the epoch (KIP-890).
+/// The `transaction.version` from which every commit and abort bumps the producer epoch (KIP-890).
 pub(crate) const BUMPS_SINCE: i16 = 2;
 
-/// Stands for no producer id.
+/// The value of an absent producer id.
 pub(crate) const NO_PRODUCER: i64 = -1;
 
-/// Kafka's states, by their numbers. The last two are never stored, and never taken here.
+/// Kafka's transaction states, in the order of their numeric ids. This coordinator never enters or writes the last two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Empty,
     Ongoing,
-    /// Decided: from this record on the transaction is committed, wherever its markers are.
+    /// The transaction is committed once this record is durable, even if no partition has its marker yet.
     PrepareCommit,
     PrepareAbort,
     CompleteCommit,
@@ -28,18 +28,18 @@ pub(crate) enum State {
 }
 
 impl State {
-    /// In the order of their numbers.
+    /// All states, in the order of their numeric ids.
     pub(crate) const ALL: [State; 8] = {
         use State::*;
         [Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, Dead, PrepareEpochFence]
     };
 
-    /// As Kafka's tools show it.
+    /// The name that Kafka's tools show.
     pub(crate) fn name(self) -> String {
         format!("{self:?}")
     }
 
-    /// Whether its markers may be missing somewhere.
+    /// Whether the outcome is decided, but some partitions may still lack their marker.
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
@@ -50,20 +50,22 @@ impl State {
 pub(crate) struct Transaction {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    /// The id that ran out of epochs, for a producer that has not heard of the new one.
+    /// The producer id whose epochs were exhausted. It identifies the retries of a producer that has not received the
+    /// new one.
     pub(crate) previous_producer_id: i64,
-    /// The one that it gets when this transaction is complete.
+    /// The producer id that replaces `producer_id` once this transaction is complete, or [`NO_PRODUCER`].
     pub(crate) next_producer_id: i64,
-    /// The epoch before, while its owner may not have heard of this one; -1 otherwise. No record has it.
+    /// The previous epoch, while its producer may not have received the current one. Otherwise -1. It is not stored.
     pub(crate) last_epoch: i16,
     pub(crate) timeout_ms: i32,
     pub(crate) state: State,
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Wall clock, milliseconds. It never falls within an epoch, and rises with each commit, which it thereby identifies.
+    /// Wall clock, milliseconds. Within an epoch it never decreases, and it increases with each commit, so it
+    /// identifies the commit.
     pub(crate) updated_ms: i64,
     /// Wall clock, milliseconds; -1 before the first transaction.
     pub(crate) started_ms: i64,
-    /// The level of the protocol that it runs in.
+    /// The version of the transaction protocol that the client uses: see [`BUMPS_SINCE`].
     pub(crate) version: i16,
 }
 
@@ -73,7 +75,7 @@ impl Transaction {
         if self.next_producer_id == NO_PRODUCER { (self.producer_id, self.epoch) } else { (self.next_producer_id, 0) }
     }
 
-    /// A prepared one, when every partition has its marker.
+    /// The state that follows a prepared one, once every partition has its marker.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
         assert!(self.state.is_prepared(), "only a decided transaction completes, not {:?}", self.state);
         let (producer_id, epoch) = self.next_producer();
@@ -110,7 +112,8 @@ pub(super) fn assert_transition(old: Option<&Transaction>, new: Option<&Transact
     };
     assert!(is_valid, "a transaction goes from {from:?} to {to:?}");
 
-    // Its markers must reach every partition that may have its records, under a producer id and epoch that are accepted there.
+    // The markers must reach every partition that may have the transaction's records, with a producer id and epoch that
+    // it accepts.
     if let (Some(Ongoing), Some(old), Some(new)) = (from, old, new) {
         assert_eq!(new.producer_id, old.producer_id, "an open transaction keeps its producer id");
         assert!(new.epoch >= old.epoch, "the epoch of an open transaction falls from {} to {}", old.epoch, new.epoch);

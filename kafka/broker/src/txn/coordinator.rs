@@ -359,6 +359,10 @@ impl TxnCoordinator {
                 response
             }
             Decision::Write(next, outcome) => {
+                assert!(
+                    matches!(next.state, State::Empty | State::Ongoing | State::PrepareCommit | State::PrepareAbort),
+                    "only the markers complete a transaction, not a request"
+                );
                 let added = next.partitions.len().saturating_sub(txn.map_or(0, |txn| txn.partitions.len()));
                 if !self.has_room_for_partitions(added) {
                     let consequence = "a transaction waits to add partitions";
@@ -370,6 +374,7 @@ impl TxnCoordinator {
                 Ok(outcome)
             }
             Decision::AbortFirst(next) => {
+                assert_eq!(next.state, State::PrepareAbort, "the request waits for an abort to complete");
                 self.write(id, Some(next));
                 return self.hold(id, pending);
             }
@@ -451,6 +456,10 @@ impl TxnCoordinator {
     /// Like [`TxnCoordinator::write`], but defers a record that no response waits for. The id's next record may replace
     /// it, which saves a flush.
     pub(super) fn write_later(&mut self, id: &TxnId, state: Option<Transaction>) {
+        assert!(
+            state.as_ref().is_some_and(|it| matches!(it.state, State::CompleteCommit | State::CompleteAbort)),
+            "only a completion record is deferred"
+        );
         let due_ms = self.now.mono_ms + DEFER_MS;
         self.stage(id, state, due_ms);
         self.deferred.push_back((due_ms, id.clone()));
@@ -476,6 +485,8 @@ impl TxnCoordinator {
             Some(write @ Write { token: None, .. }) => (write.state, write.due_ms) = (state, due_ms),
             _ => entry.writes.push_back(Write { token: None, due_ms, state, responses: Vec::new() }),
         }
+        let previous = entry.writes.iter().nth_back(1);
+        assert!(previous.is_none_or(|write| write.token.is_some()), "records are submitted in order");
         entry.recharge(id);
     }
 
@@ -494,6 +505,7 @@ impl TxnCoordinator {
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let Some(write @ Write { token: None, .. }) = entry.writes.back_mut() else { continue };
             if write.due_ms > self.now.mono_ms {
+                assert!(write.responses.is_empty(), "no response waits for a deferred record");
                 continue;
             }
             self.last_token += 1;

@@ -194,6 +194,7 @@ fn prepare(
     bumps_epoch: bool,
     context: &mut DecisionContext<'_>,
 ) -> Option<Transaction> {
+    assert!(!txn.state.is_prepared(), "the outcome of a transaction is decided once");
     assert!(!is_commit || txn.state == State::Ongoing, "only an open transaction commits, not {:?}", txn.state);
 
     // The markers use the old producer id's last epoch. The next producer id takes effect once the transaction is

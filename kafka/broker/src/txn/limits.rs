@@ -32,11 +32,15 @@ pub(crate) const RETRY_MS_MIN: u64 = 5;
 /// The longest backoff before a marker is resent.
 pub(crate) const RETRY_MS_MAX: u64 = 320;
 
+const _: () = assert!(0 < RETRY_MS_MIN && RETRY_MS_MIN <= RETRY_MS_MAX, "the backoff doubles up to its limit");
+
 /// How long a response waits for a marker or a coordinator's record to be committed. The requester then retries.
 pub(crate) const WRITE_WAIT_MS: u64 = 2_500;
 
 /// The timeout of an inter-broker request about a transaction. The connection is then closed.
 pub(crate) const CALL_MS: u64 = 2 * WRITE_WAIT_MS;
+
+const _: () = assert!(HOLD_MS + WRITE_WAIT_MS < CALL_MS, "a verification may be held, and then wait for its record");
 
 /// How long a Kafka broker is given to notice that it is no longer the coordinator. Until then it would reject a commit
 /// based on its stale state, which is fatal to the producer. So no partition is added to a transaction during this

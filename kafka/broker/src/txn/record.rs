@@ -20,6 +20,7 @@ pub(super) fn batch(id: &str, transaction: Option<&Transaction>, feature_level: 
     let key =
         prefixed(TransactionLogKey::RECORD_TYPE, |w| TransactionLogKey { transactional_id: id.into() }.encode(w, 0));
     let value = transaction.map(|it| {
+        assert!(!matches!(it.state, State::Dead | State::PrepareEpochFence), "{:?} is never stored", it.state);
         let topic =
             |(topic, partition_ids): (Arc<str>, _)| PartitionsSchema { topic: topic.to_string().into(), partition_ids };
         let mut value = TransactionLogValue {

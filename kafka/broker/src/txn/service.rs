@@ -127,7 +127,8 @@ impl Transactions {
     pub(crate) fn await_markers(&mut self, request_id: u64, markers: Markers) {
         let outstanding = markers.partitions.len();
         assert!(outstanding > 0, "an empty round would never complete");
-        self.local_markers.insert(request_id, (markers, outstanding));
+        let earlier = self.local_markers.insert(request_id, (markers, outstanding));
+        assert!(earlier.is_none(), "each send of markers has its own request id");
     }
 
     /// Handles a marker's result from a partition of this broker. Returns false if this shard's coordinator did not

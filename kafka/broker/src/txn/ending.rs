@@ -55,9 +55,9 @@ impl TxnCoordinator {
     fn send_markers_or_complete(&mut self, id: &TxnId) {
         // A record that follows the prepare record means that the transaction has already been completed in memory.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
-        let (Some(prepared), Some(pending_markers)) = (&entry.durable, &mut entry.pending_markers) else { return };
+        let (Some(prepared), Some(progress)) = (&entry.durable, &mut entry.pending_markers) else { return };
         assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
-        if pending_markers.unacknowledged.is_empty() {
+        if progress.unacknowledged.is_empty() {
             // No response waits for this record: if it is lost, the next coordinator only sends the markers again. So
             // it is deferred, and the held requests proceed at once.
             let complete = prepared.completed(self.now.wall_ms);
@@ -66,14 +66,14 @@ impl TxnCoordinator {
         }
         self.outputs.push_back(TxnOutput::Mark(Markers {
             id: id.clone(),
-            round: pending_markers.round,
+            round: progress.round,
             home: entry.partition,
             producer_id: prepared.producer_id,
             epoch: prepared.epoch,
             is_commit: prepared.state == State::PrepareCommit,
             decided_ms: prepared.updated_ms,
             version: prepared.version,
-            partitions: std::mem::take(&mut pending_markers.unsent),
+            partitions: std::mem::take(&mut progress.unsent),
         }));
     }
 
@@ -89,10 +89,10 @@ impl TxnCoordinator {
         self.now = now;
 
         // Ignore a result from an earlier round, or a duplicate.
-        let pending_markers = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
-        let Some(pending_markers) = pending_markers.filter(|pending_markers| {
-            pending_markers.round == round && pending_markers.unacknowledged.contains(topic_partition)
-        }) else {
+        let progress = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
+        let Some(progress) =
+            progress.filter(|progress| progress.round == round && progress.unacknowledged.contains(topic_partition))
+        else {
             return;
         };
 
@@ -101,33 +101,32 @@ impl TxnCoordinator {
         if matches!(result, Ok(()) | Err(ErrorCode::InvalidProducerEpoch))
             || marks::planted!("coordinator: send each marker once")
         {
-            pending_markers.unacknowledged.remove(topic_partition);
-            if pending_markers.unacknowledged.is_empty() {
+            progress.unacknowledged.remove(topic_partition);
+            if progress.unacknowledged.is_empty() {
                 self.send_markers_or_complete(id);
             }
         } else {
             marks::reached!("coordinator: a marker was sent again");
             if let Err(code) = result
-                && pending_markers.backoff_ms == RETRY_MS_MAX
-                && !std::mem::replace(&mut pending_markers.has_warned, true)
+                && progress.backoff_ms == RETRY_MS_MAX
+                && !std::mem::replace(&mut progress.has_warned, true)
             {
                 let TopicPartition { topic, partition } = topic_partition;
                 tracing::warn!(
                     "the transaction of {id:?} cannot end until {topic}-{partition} accepts its marker: {code}"
                 );
             }
-            pending_markers.unsent.push(topic_partition.clone());
+            progress.unsent.push(topic_partition.clone());
             self.retry_later(id);
         }
     }
 
     /// Schedules a retry with exponential backoff, after a marker or the completion record has failed.
     pub(super) fn retry_later(&mut self, id: &TxnId) {
-        let pending_markers = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
-        if let Some(pending_markers) = pending_markers.filter(|pending_markers| pending_markers.retry_ms.is_none()) {
-            pending_markers.backoff_ms = (pending_markers.backoff_ms * 2).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
-            self.retry_timers
-                .insert((*pending_markers.retry_ms.insert(self.now.mono_ms + pending_markers.backoff_ms), id.clone()));
+        let progress = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
+        if let Some(progress) = progress.filter(|progress| progress.retry_ms.is_none()) {
+            progress.backoff_ms = (progress.backoff_ms * 2).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+            self.retry_timers.insert((*progress.retry_ms.insert(self.now.mono_ms + progress.backoff_ms), id.clone()));
         }
     }
 
@@ -170,10 +169,8 @@ impl TxnCoordinator {
 
         // A retry timer may outlive its round, so the round's own deadline decides.
         while let Some(id) = pop_due(&mut self.retry_timers, now) {
-            let pending_markers = self.entries.get_mut(&id).and_then(|entry| entry.pending_markers.as_mut());
-            if pending_markers
-                .is_some_and(|pending_markers| pending_markers.retry_ms.take_if(|ms| *ms <= now.mono_ms).is_some())
-            {
+            let progress = self.entries.get_mut(&id).and_then(|entry| entry.pending_markers.as_mut());
+            if progress.is_some_and(|progress| progress.retry_ms.take_if(|ms| *ms <= now.mono_ms).is_some()) {
                 self.send_markers_or_complete(&id);
             }
         }

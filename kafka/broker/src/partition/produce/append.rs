@@ -83,6 +83,7 @@ impl<S: Storage> Partitions<S> {
             params.may_be_message_set = false;
         }
 
+        // Validation also detects duplicates, so a retry gets its original result even after its transaction has ended.
         let validation = if partition.schemas.validates() {
             match partition.validate_with_schemas(
                 &self.schema_feed,
@@ -104,6 +105,8 @@ impl<S: Storage> Partitions<S> {
                 return Ok(Attempt::Done);
             }
         };
+
+        // A batch that is valid by itself must also fit its producer's transaction and order of arrival.
         partition.check_transaction(&info, params.txn_verification.as_ref())?;
         if info.sequence.is_some_and(|batch| partition.producers.overtakes_first_batch(&batch)) {
             return Err(overtaking_error());
@@ -179,6 +182,8 @@ fn append_as_leader<S: Storage>(
         appended.bytes += info.size_bytes as u64;
     }
 
+    // The producer state changes only after storage has accepted the batch, so that the retry of a refused one is not
+    // taken for a duplicate. A transaction's first batch holds back the last stable offset until its marker.
     if let Some(sequence) = &info.sequence {
         partition.producers.record(sequence, base_offset, max_timestamp, now_ms);
         if info.is_transactional {

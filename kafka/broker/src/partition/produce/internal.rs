@@ -97,6 +97,7 @@ impl<S: Storage> Replicas<'_, S> {
             }
         }
 
+        // A marker ends its transaction in the producer state here, and a transactional offset commit opens one.
         if let Some(mut producer_batch) = ProducerBatch::of(&batch) {
             producer_batch.header.base_offset = base_offset;
             partition.apply_producer_batch(&producer_batch, bytes.len(), max_timestamp);

@@ -93,6 +93,8 @@ fn append_batches<S: Storage>(
     while !rest.is_empty() {
         let (batch, after) =
             BatchView::parse(rest).map_err(|error| ProduceError::new(ErrorCode::CorruptMessage, error.to_string()))?;
+
+        // A batch must carry this leader's epoch. Only a restored one may have an earlier epoch.
         let own_epoch = partition.metadata.leader_epoch().0;
         if batch.leader_epoch() > own_epoch || (batch.leader_epoch() < own_epoch && !partition.region.is_restoring()) {
             return reject(ErrorCode::FencedLeaderEpoch, "the batch is for another epoch of this leader");
@@ -103,6 +105,7 @@ fn append_batches<S: Storage>(
         match store.append_as_follower(partition.log, &batch) {
             Ok(()) => partition.offsets.advance_log_end(Offset(batch.next_offset())),
             Err(FollowerAppendError::Refused(AppendError::Busy)) => {
+                // The earlier batches are in the log, so the retry continues after them.
                 let remaining = params.records.len() - rest.len()..params.records.len();
                 params.records = params.records.slice(remaining);
                 params.expected_end_offset = Some(partition.offsets.log_end().0);

@@ -14,6 +14,8 @@ use protocol::batch::Marker;
 use protocol::region::revoked_from;
 
 impl<S: Storage> Partitions<S> {
+    /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
+    /// coordinator's prepare record, if known.
     pub(super) fn try_append_marker(
         &mut self,
         now: Now,
@@ -59,8 +61,12 @@ impl<S: Storage> Partitions<S> {
             return Ok(Attempt::Blocked);
         }
 
+        // A verification in flight may confirm the transaction that this marker has just ended.
         let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
         partition.purgatory.verifications_mut().handle_marker(params);
+
+        // The coordinator never resends an acknowledged marker, so the response waits until it is committed. A group
+        // coordinator is notified first, so that the transaction's offset commits have taken effect by then.
         let end = partition.offsets.log_end();
         if is_offsets_topic {
             let callback = AppendCallback::Marker { partition: key.index, producer_id, is_commit: marker.is_commit };
@@ -82,6 +88,8 @@ impl<C> Partition<C> {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 
+        // A marker that bumps the epoch ends only a transaction of a lower epoch. With an equal epoch it is a late
+        // duplicate, which must not end the next transaction. The highest epoch cannot be bumped.
         let has_stale_epoch = match self.producers.transactions.open_transaction(producer_id) {
             Some(open) if bumps_epoch && epoch != i16::MAX => epoch <= open.epoch,
             Some(open) => epoch < open.epoch,

@@ -78,6 +78,7 @@ impl<S: Storage> Partitions<S> {
             return Some(append);
         }
 
+        // Waiting batches hold memory, and each verification may open a transaction. The error is retriable.
         let is_at_limit = match pending.get(&producer_id) {
             Some(in_flight) => in_flight.appends.len() >= UNVERIFIED_BATCHES_MAX,
             None => pending.len() + producers.transactions.open().len() >= OPEN_TRANSACTIONS_MAX,
@@ -87,6 +88,7 @@ impl<S: Storage> Partitions<S> {
             return None;
         }
 
+        // Only the producer's first waiting batch sends a request. The later ones share its result.
         let in_flight = pending.entry(producer_id).or_insert_with(|| {
             self.appends.verification_token += 1;
             let token = self.appends.verification_token;
@@ -105,6 +107,7 @@ impl<S: Storage> Partitions<S> {
         request: &VerificationRequest,
         result: Result<(), ErrorCode>,
     ) {
+        // Ignore the response to a verification that was abandoned, for example by a leader change.
         let VerificationRequest { key, producer_id, token, .. } = *request;
         let Some(partition) = self.table.get_mut(&key) else { return };
         let PendingVerifications(pending) = partition.purgatory.verifications_mut();

@@ -1,4 +1,5 @@
-//! The active controller's comparison of the brokers' clocks and its own. What a node makes of the result is in `cluster::clock`.
+//! The active controller's comparison of the brokers' clocks and its own. `cluster::clock` has a node's reaction to the
+//! result.
 //!
 //! Both directions are a [tagged field](super::tagged) of BrokerHeartbeat, big-endian; further bytes are ignored:
 //!
@@ -16,9 +17,9 @@ use protocol::messages::BrokerHeartbeatResponse;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 use std::collections::BTreeMap;
 
-/// The clock of a node that has been silent for so long no longer counts.
+/// A reading expires after this long.
 const READING_MS: u64 = 5_000;
-/// In every version of the response, the fields before the count of tagged fields have so many bytes.
+/// The size of the response's fields before the count of tagged fields, in every version.
 const RESPONSE_FIXED_BYTES: usize = 9;
 
 /// A node's clocks when it sent a heartbeat.
@@ -29,7 +30,7 @@ pub(crate) struct Reading {
     pub(crate) is_outvoted: bool,
 }
 
-/// What the clocks say together.
+/// The result of comparing the clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// More than half of them, and at least two, are within the tolerance of this time.
@@ -57,7 +58,7 @@ pub(crate) struct Clocks(BTreeMap<i32, (Option<Reading>, u64)>);
 
 impl Clocks {
     pub(crate) fn note(&mut self, node: i32, reading: Option<Reading>, now_ms: u64) {
-        self.0.retain(|_, (_, heard_ms)| now_ms < *heard_ms + READING_MS);
+        self.0.retain(|_, (_, received_ms)| now_ms < *received_ms + READING_MS);
         self.0.insert(node, (reading, now_ms));
     }
 
@@ -67,8 +68,8 @@ impl Clocks {
             return Verdict::NoPeer;
         }
 
-        let time = |(reading, heard_ms): &(Option<Reading>, u64)| {
-            Some(reading.as_ref()?.system.wall_ms.saturating_add_unsigned(now_ms.saturating_sub(*heard_ms)))
+        let time = |(reading, received_ms): &(Option<Reading>, u64)| {
+            Some(reading.as_ref()?.system.wall_ms.saturating_add_unsigned(now_ms.saturating_sub(*received_ms)))
         };
         let mut times: Vec<i64> = self.0.values().filter_map(time).collect();
         if times.len() < 2 {
@@ -76,6 +77,7 @@ impl Clocks {
             return if is_only_broker || times.len() < self.0.len() { Verdict::Unchecked } else { Verdict::NoPeer };
         }
 
+        // The median is the cluster's time if a majority agrees with it, so one wrong clock never sets it.
         times.sort_unstable();
         let wall_ms = times[(times.len() - 1) / 2];
         let agreeing = times.iter().filter(|time| time.abs_diff(wall_ms) <= CLOCK_TOLERANCE_MS).count();

@@ -59,19 +59,19 @@ impl Cluster {
         };
         let previous = if directory == disk(id) { self.plan.image().broker_epoch(id) } else { -1 };
         self.plan.register_broker(&self.sessions, record, previous).map_err(|why| why.code)?;
-        self.beat(id, |_| {})
+        self.heartbeat(id, |_| {})
     }
 
-    fn beat(&mut self, broker_id: i32, change: impl FnOnce(&mut BrokerHeartbeatRequest)) -> Result<(), ErrorCode> {
+    fn heartbeat(&mut self, broker_id: i32, change: impl FnOnce(&mut BrokerHeartbeatRequest)) -> Result<(), ErrorCode> {
         let broker_epoch = self.plan.image().broker_epoch(broker_id);
-        let mut beat = BrokerHeartbeatRequest {
+        let mut request = BrokerHeartbeatRequest {
             broker_id,
             broker_epoch,
             current_metadata_offset: broker_epoch,
             ..Default::default()
         };
-        change(&mut beat);
-        self.plan.heartbeat(&mut self.sessions, &beat, ConnId(broker_id as u64), 0).map(drop)
+        change(&mut request);
+        self.plan.heartbeat(&mut self.sessions, &request, ConnId(broker_id as u64), 0).map(drop)
     }
 
     fn kill(&mut self, ids: &[i32]) {
@@ -226,10 +226,10 @@ fn a_broker_that_is_cut_off_leads_only_where_min_isr_needs_it() {
     for id in [1, 2] {
         cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.is_cut_off = true;
     }
-    cluster.beat(1, |_| {}).unwrap();
+    cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(1, &[1, 2, 3], &[]);
     cluster.sessions.touch(cluster.plan.image(), 2, None, 0).disks.is_cut_off = false;
-    cluster.beat(1, |_| {}).unwrap();
+    cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(2, &[2, 3], &[]);
 }
 
@@ -247,18 +247,18 @@ fn a_recovery_does_not_await_the_empty_replacement_of_a_lost_directory() {
 }
 
 #[test]
-fn a_leader_is_not_sick_for_the_silence_of_a_follower_that_died() {
+fn a_leader_is_not_unhealthy_because_its_only_follower_died() {
     let mut cluster = Cluster::new();
     for isr in [[1, 4], [2, 3], [2, 4]] {
         cluster.sessions.note_unreachable(isr[0], &isr, 0);
     }
-    assert_eq!(cluster.sessions.sick(), [1, 2]);
+    assert_eq!(cluster.sessions.unhealthy(), [1, 2]);
     cluster.kill(&[4]);
-    assert_eq!(cluster.sessions.sick(), [2]);
+    assert_eq!(cluster.sessions.unhealthy(), [2]);
 }
 
 #[test]
-fn a_failover_passes_over_an_unreachable_broker() {
+fn a_failover_skips_an_unreachable_broker() {
     let mut cluster = Cluster::new();
     cluster.sessions.note_unreachable(2, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding(&cluster.sessions);
@@ -269,7 +269,7 @@ fn a_failover_passes_over_an_unreachable_broker() {
 #[test]
 fn at_most_half_of_the_brokers_are_fenced_for_hanging_disks() {
     let mut cluster = Cluster::new();
-    (1..=4).for_each(|id| cluster.beat(id, |beat| beat.want_fence = true).unwrap());
+    (1..=4).for_each(|id| cluster.heartbeat(id, |request| request.want_fence = true).unwrap());
     assert_eq!([1, 2, 3, 4].map(|id| cluster.plan.image().is_alive(id)), [false, false, true, true]);
 }
 
@@ -282,7 +282,7 @@ fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
     for (latency_ms, is_alive) in [(6_000, true), (16_000, false)] {
         cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
             DiskReport { is_unwritable: true, is_hanging: true, latency_ms, is_cut_off: false };
-        cluster.beat(1, |beat| beat.want_fence = true).unwrap();
+        cluster.heartbeat(1, |request| request.want_fence = true).unwrap();
         assert_eq!(cluster.plan.image().is_alive(1), is_alive);
     }
 }
@@ -305,7 +305,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
 }
 
 #[test]
-fn sick_brokers_get_new_replicas_only_where_they_are_needed_and_never_lead() {
+fn unhealthy_brokers_get_new_replicas_only_if_needed_and_never_lead() {
     let mut cluster = Cluster::new();
     cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
     cluster.sessions.note_unreachable(3, &[1, 2, 3], 0);
@@ -345,7 +345,7 @@ fn a_proposal_for_an_earlier_process_is_refused_and_so_is_its_copy() {
 }
 
 #[test]
-fn old_replicas_go_when_the_new_are_in_sync() {
+fn old_replicas_are_removed_once_the_new_ones_are_in_sync() {
     let mut cluster = Cluster::new();
     cluster.plan.reassign(&cluster.partition(), &[4, 3, 2]).unwrap();
     cluster.expect(1, &[1, 2, 3], &[]);
@@ -413,7 +413,7 @@ fn a_preferred_leader_comes_back_once_it_is_in_sync() {
 #[test]
 fn replicas_span_the_racks_and_keep_off_cordoned_brokers() {
     let mut cluster = Cluster::new();
-    cluster.beat(4, |beat| beat.cordoned_log_dirs = Some(vec![disk(4)])).unwrap();
+    cluster.heartbeat(4, |request| request.cordoned_log_dirs = Some(vec![disk(4)])).unwrap();
     let partitions = cluster.create("u", Layout::Count { partitions: Some(6), replication_factor: Some(2) });
     assert!(partitions.iter().all(|it| it.replicas.contains(&3) && !it.replicas.contains(&4)), "{partitions:?}");
     assert_eq!([1, 2, 3].map(|id| partitions.iter().filter(|it| it.leader == id).count()), [2; 3]);
@@ -424,7 +424,7 @@ fn a_second_process_a_shared_directory_and_an_old_epoch_are_refused() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.start(1, disk(10)), Err(ErrorCode::DuplicateBrokerRegistration));
     assert_eq!(cluster.start(5, disk(1)), Err(ErrorCode::InvalidRegistration));
-    assert_eq!(cluster.beat(1, |beat| beat.broker_epoch -= 1), Err(ErrorCode::StaleBrokerEpoch));
+    assert_eq!(cluster.heartbeat(1, |request| request.broker_epoch -= 1), Err(ErrorCode::StaleBrokerEpoch));
 }
 
 #[test]
@@ -452,14 +452,14 @@ fn the_number_of_fetchers_is_dynamic() {
 }
 
 #[test]
-fn a_broker_that_leaves_serves_until_the_others_know() {
+fn a_broker_in_controlled_shutdown_serves_until_all_know_the_new_leaders() {
     let mut cluster = Cluster::new();
-    cluster.beat(1, |beat| beat.want_shut_down = true).unwrap();
+    cluster.heartbeat(1, |request| request.want_shut_down = true).unwrap();
     cluster.expect(2, &[2, 3], &[]);
     for id in [2, 3, 4] {
         assert!(cluster.plan.image().is_alive(1));
-        cluster.beat(id, |beat| beat.current_metadata_offset = i64::MAX).unwrap();
-        cluster.beat(1, |beat| beat.want_shut_down = true).unwrap();
+        cluster.heartbeat(id, |request| request.current_metadata_offset = i64::MAX).unwrap();
+        cluster.heartbeat(1, |request| request.want_shut_down = true).unwrap();
     }
     assert!(!cluster.plan.image().is_alive(1));
 }

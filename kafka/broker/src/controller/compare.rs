@@ -32,7 +32,7 @@ pub(super) struct Round {
     pub(super) leader_epoch: i32,
     /// By broker id.
     pub(super) logs: HashMap<i32, Reported>,
-    /// The log has said why the partition stays offline.
+    /// A warning that the partition stays offline has been logged.
     pub(super) has_warned: bool,
     /// The leader that began this round, because no follower reached it.
     pub(super) resigned: Option<i32>,
@@ -47,7 +47,7 @@ pub(super) struct Reported {
 }
 
 impl LogReports {
-    /// Takes a report for the partition's current leader epoch.
+    /// Records a report for the partition's current leader epoch.
     pub(crate) fn add(&mut self, key: PartitionKey, leader_epoch: i32, broker: (i32, i64), log: LogState, now_ms: u64) {
         let round = self.0.entry(key).or_default();
         if round.leader_epoch != leader_epoch {
@@ -67,7 +67,7 @@ pub(super) struct Replica {
     pub(super) is_eligible: bool,
     /// Its broker is unfenced and not shutting down.
     pub(super) is_active: bool,
-    /// Its broker is cut off from its peers, or it has resigned because no follower reached it.
+    /// Its broker is isolated from its peers, or it has resigned because no follower reached it.
     pub(super) is_unreachable: bool,
     /// The metadata may not know that it has the newest records.
     pub(super) is_awaited: bool,
@@ -85,7 +85,7 @@ pub(super) enum Policy {
     Clean,
     /// `unclean.leader.election.enable` is set.
     Unclean,
-    /// An operator asks for an unclean election now.
+    /// An operator has requested an unclean election.
     Forced,
 }
 
@@ -231,6 +231,8 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
             || marks::planted!("controller: elect without comparing logs")
     };
     let whole = || eligible().filter(|it| it.can_lead() && !it.log.lacks_start);
+
+    // An eligible replica that has not restarted has every committed record, so no comparison is needed.
     if let Some(verified) = whole().find(is_trusted) {
         if !verified.replica.is_unreachable {
             return choice(verified, true);
@@ -244,6 +246,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         };
     }
 
+    // Otherwise compare the logs. Wait for an eligible replica with a longer log whose broker is about to be unfenced.
     let Some(longest) = most_complete(pool()) else { return Err(Wait::Replicas) };
     let has_all = replicas.iter().all(|it| it.is_active && it.log.is_some());
     let has_all_running = has_all_running(replicas);
@@ -252,6 +255,8 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         return Err(Wait::Replicas);
     }
 
+    // The best eligible log leads, unless an ineligible one extends it. A suspect log needs confirmation from a second
+    // one.
     if let Some(best) = most_complete(pool().filter(|it| it.replica.is_eligible)) {
         let leader = if longest.length() > best.length() && longest.covers(best) { longest } else { best };
         let has_waited = best.age_ms >= COMPARE_WAIT_MS || (policy == Policy::Forced && has_all_running);
@@ -268,6 +273,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         };
     }
 
+    // No eligible replica can lead, so any election from here on is unclean.
     let is_source_down = replicas.iter().any(|it| it.is_eligible && !it.is_active);
     if policy == Policy::Unclean && longest.log.is_partial_copy && is_source_down {
         return Err(Wait::Source(longest.replica.id));
@@ -294,7 +300,7 @@ fn choose_survivor<'a>(
     reported: &'a [Candidate],
     policy: Policy,
 ) -> Result<(&'a Candidate, bool), Wait> {
-    // A broker reports before it is unfenced. Only an operator passes over it then.
+    // A broker reports before it is unfenced. Only an operator's election skips it during that time.
     let counts = |it: &Candidate| it.is_intact() && (it.replica.is_active || policy != Policy::Forced);
     // A later epoch may be a tail that was never committed.
     let committed = reported.iter().filter(|it| counts(it)).map(|it| it.log.high_watermark.min(it.log.end)).max();

@@ -1,5 +1,5 @@
-//! What a Ringlog broker tells a Ringlog controller about its disks and links, in tagged field 7000 of BrokerHeartbeat. Other
-//! controllers ignore the field.
+//! The state of a broker's disks and links, which it sends in tagged field 7000 of BrokerHeartbeat. Kafka's controller
+//! ignores the field.
 //!
 //! ```text
 //! is unwritable i8 | is hanging i8 | flush latency in milliseconds i64 | is cut off i8     big-endian; further bytes are ignored
@@ -10,12 +10,12 @@ use protocol::{DecodeError, EncodeError, Reader, Writer};
 
 const TAG: u32 = 7000;
 const SIZE_BYTES: u8 = 11;
-/// In every version, the fields before the count of tagged fields have so many bytes.
+/// The size of the request's fields before the count of tagged fields, in every version.
 pub(crate) const FIXED_BYTES: usize = 22;
 
 const _: () = assert!(BrokerHeartbeatRequest::VERSIONS.max == 2, "check FIXED_BYTES against the new version");
 
-/// The default stands for a broker that sends none.
+/// The default value represents a broker that sends no report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     /// No log directory that takes new partitions is healthy.

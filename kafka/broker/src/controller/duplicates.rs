@@ -1,8 +1,9 @@
 //! Keeps a process that has the `node.id` of a running broker from taking its place when that broker restarts.
 //!
-//! A broker that restarts quickly is refused too, until the session of its previous process has expired. To tell the two apart, the
-//! controller writes a record at the first refusal. If the registered process then reports that it has read this record, both are
-//! alive. No timeout or address is involved, so a slow network or a broker with a new address cannot be mistaken for a duplicate.
+//! A broker that restarts quickly is rejected too, until the session of its previous process has expired. To
+//! distinguish the two cases, the controller writes a record at the first rejection. If the registered process then
+//! reports that it has read this record, both are alive. No timeout or address is involved, so a slow network or a
+//! broker with a new address cannot be mistaken for a duplicate.
 //!
 //! The [metadata](protocol::duplicate) keeps the duplicate's incarnation id. Its log directories have that id too, which
 //! identifies its later processes, even if the directories are a copy of the broker's. A duplicate that is only a controller is found
@@ -19,26 +20,27 @@ use protocol::messages::{NoOpRecord, RegisterBrokerRecord};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-/// A duplicate is reported until it has not tried for so many milliseconds: longer than a service manager takes to restart it.
+/// A duplicate is reported until it has not tried to register for this long, which exceeds a service manager's restart
+/// delay.
 const REPORTED_MS: u64 = 30_000;
-/// The metadata keeps the newest so many.
+/// The metadata keeps only this many duplicates, the newest.
 const DUPLICATES_MAX: usize = 32;
-/// Processes that are watched at a time. Every broker of a large cluster may be restarting.
+/// The most processes that are tracked at a time. Every broker of a large cluster may be restarting.
 const ATTEMPTS_MAX: usize = 4_096;
-/// Characters of an address that are kept: all of a valid one.
+/// The most characters of an address that are kept. Any valid address fits.
 const ADDRESS_CHARS_MAX: usize = 263;
 
-/// The registrations that the active controller has refused lately, by incarnation id.
+/// The registrations that the active controller has recently rejected, by incarnation id.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts(BTreeMap<Uuid, Attempt>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Attempt {
-    /// Of the record that was written after the first refusal.
+    /// The offset of the record that was written after the first rejection.
     offset: i64,
     last_ms: u64,
-    /// The log has said that this process is the broker that partitions wait for.
-    is_explained: bool,
+    /// A warning has been logged that this process is the broker that partitions wait for.
+    has_warned: bool,
 }
 
 impl Attempts {
@@ -56,7 +58,7 @@ impl Attempts {
         processes.extend(history.iter().flat_map(|it| &it.incarnations));
         let mut duplicates = image.duplicates();
 
-        // Directories in which the broker has registered since a refusal are its own.
+        // Directories with which the broker has registered since a rejection are its own.
         let holder = image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
         let is_known = |duplicate: &Duplicate| {
             let mut since_registration = processes.iter().take_while(|it| Some(**it) != holder);
@@ -74,24 +76,26 @@ impl Attempts {
             return Ok(());
         }
 
+        // The registration is rejected. It is a proven duplicate if the registered process has read the record of the
+        // first rejection.
         let earlier = self.0.get(&new.incarnation_id).copied();
         let is_holder_alive =
             image.is_active(id) && earlier.zip(session).is_some_and(|(it, session)| session.offset >= it.offset);
-        let mut is_explained = false;
+        let mut has_warned = false;
         if is_this_node || is_holder_alive || duplicates.iter().any(is_known) {
             let duplicate =
                 Duplicate { broker_id: id, incarnation_id: new.incarnation_id, address: Some(address(new)) };
             if duplicates.contains(&duplicate) {
                 // It is reported already.
             } else if is_awaited() {
-                if earlier.is_none_or(|it| !it.is_explained) {
+                if earlier.is_none_or(|it| !it.has_warned) {
                     plan.warn(format!(
                         "the process at {} has the log directory that partitions of broker {id} wait for, but another one has taken \
                          that node.id. Stop the other one",
                         address(new)
                     ));
                 }
-                is_explained = true;
+                has_warned = true;
             } else {
                 marks::reached!("controller: a duplicate node id was refused");
                 duplicate.problem().into_iter().for_each(|text| plan.warn(text));
@@ -103,7 +107,7 @@ impl Attempts {
 
         if earlier.is_some() || self.0.len() < ATTEMPTS_MAX {
             let offset = earlier.map_or(plan.next_offset(), |it| it.offset);
-            self.0.insert(new.incarnation_id, Attempt { offset, last_ms: now_ms, is_explained });
+            self.0.insert(new.incarnation_id, Attempt { offset, last_ms: now_ms, has_warned });
             if earlier.is_none() {
                 plan.push(NoOpRecord {}.into());
             }
@@ -133,7 +137,7 @@ impl Attempts {
     pub(crate) fn expire(&mut self, plan: &mut Plan, now_ms: u64) {
         let mut duplicates = plan.image().duplicates();
         for duplicate in duplicates.iter_mut().filter(|it| it.address.is_some()) {
-            // A new controller begins the wait anew.
+            // A new controller restarts the timeout.
             let attempt =
                 self.0.entry(duplicate.incarnation_id).or_insert(Attempt { last_ms: now_ms, ..Attempt::default() });
             duplicate.address.take_if(|_| now_ms >= attempt.last_ms + REPORTED_MS);

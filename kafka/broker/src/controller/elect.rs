@@ -1,11 +1,12 @@
-//! Who leads a partition and which replicas stay eligible: one pure function, which every change of a partition goes through.
+//! Leader election and replica eligibility: one pure function that every partition change goes through, like Kafka's
+//! `PartitionChangeBuilder`.
 //!
 //! | the leader is | among |
 //! |---|---|
-//! | the preferred one if that is asked for, else the present one, else the first replica | the ISR |
+//! | the preferred one if requested, else the current one, else the first replica | the ISR |
 //! | the first replica; it becomes the ISR | the eligible leader replicas (KIP-966), if the ISR is empty |
 //! | the last leader, if it still has its directory | all, if both are empty |
-//! | the first replica that runs | all, in an unclean election |
+//! | the first running replica | all, in an unclean election |
 //!
 //! The last three rows are Kafka's rules, for partitions with a replica that does not report its log. Other partitions stay without a
 //! leader here, and get one from `compare`.
@@ -15,20 +16,20 @@ use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, UNASSIGNED_DIRECTORY, d
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use protocol::messages::PartitionChangeRecord;
 
-/// What is asked for beyond having a leader.
+/// The type of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// Nothing.
+    /// Elect a leader only if the current one cannot lead.
     AsNeeded,
-    /// The first replica leads if it can.
+    /// Elect the first replica if it is in sync.
     Preferred,
-    /// Any replica leads rather than none.
+    /// Elect any replica rather than leave the partition offline.
     Unclean,
     /// This broker may have lost records, and is no longer eligible.
     Without(i32),
 }
 
-/// What becomes of `old` when `new` is wanted of its replicas and its ISR, with brokers as `image` has them.
+/// The state that follows `old`, given the replicas and ISR proposed in `new`, and the brokers' state in `image`.
 pub fn elect(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -39,7 +40,7 @@ pub fn elect(
     decide(image, topic, old, new, election, None)
 }
 
-/// The same, under the leader that `choice` names, if any. Its broker is active.
+/// Like [`elect`], but with the leader that `choice` names, if any. That leader's broker is active.
 pub(super) fn decide(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -48,17 +49,21 @@ pub(super) fn decide(
     election: Election,
     choice: Option<&Choice>,
 ) -> PartitionImage {
+    // Replicas that are fenced, shutting down or on a failed log directory leave the ISR.
     new.isr = new.isr.iter().copied().filter(|id| image.is_usable(&new, *id)).collect();
     if !awaits_intact_replica(image, &new) {
         finish_reassignment(topic, &mut new);
     }
-    // All of these have every committed record: the high watermark stands still while the ISR is too small.
+    // All of these have every committed record, because the high watermark does not advance while the ISR is under min
+    // ISR.
     let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
     eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
     if image.has_elr() && !marks::planted!("controller: keep a replica eligible that lost its disk") {
         eligible.retain(|id| election != Election::Without(*id));
     }
     eligible.retain(|id| choice.is_none_or(|choice| !choice.behind.contains(id)));
+
+    // Look for a clean leader: in the ISR first, then among the eligible leader replicas.
     let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
     let usable = || new.replicas.iter().copied().filter(|id| image.is_usable(&new, *id));
     let preferred = new.replicas.first().copied().filter(|_| election == Election::Preferred);
@@ -69,22 +74,27 @@ pub(super) fn decide(
     let clean = in_sync
         .or(chosen.filter(|_| choice.is_some_and(|choice| choice.is_clean)))
         .or_else(|| usable().find(|id| !is_compared && eligible.contains(id)));
-    let last = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
-    let may_lose = election == Election::Unclean
+
+    // Otherwise look for an unclean one: the last known leader, then any replica if data loss is permitted.
+    let last_leader = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
+    let allows_data_loss = election == Election::Unclean
         || topic.settings.unclean_leader_election_enable
         || marks::planted!("controller: elect any replica rather than none");
     let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
-    let by_kafkas_rules = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
+    let by_kafkas_rules = last_leader.or_else(|| usable().chain(running).next().filter(|_| allows_data_loss));
     let unclean = chosen
         .or(by_kafkas_rules
             .filter(|_| !is_compared || marks::planted!("controller: elect any replica rather than none")));
 
-    // A replica that was reported lost, or whose directory is missing, may be copied anew once there is a leader to copy from.
+    // A replica that was reported lost, or whose directory is missing, may be recopied once there is a leader to copy
+    // from.
     let is_missing = |id: &i32| {
         image.is_directory_missing(&new, *id)
             && !marks::planted!("controller: keep a replica eligible that lost its disk")
     };
     eligible.retain(|id| (is_kept(id) && !is_missing(id)) || clean.is_none());
+
+    // A leader from outside the ISR becomes its only member. After an unclean election no other replica is eligible.
     new.leader = clean.or(unclean).unwrap_or(-1);
     if new.leader >= 0 && in_sync.is_none() {
         marks::reached!("controller: a replica outside the ISR was elected");
@@ -102,6 +112,9 @@ pub(super) fn decide(
         // Without the feature, the last members stay in the ISR.
         new.isr.clone_from(&eligible);
     }
+
+    // Once the ISR is back at min ISR, the high watermark advances without the other replicas, so they cease to be
+    // eligible.
     let keeps_eligible = image.has_elr()
         && (new.isr.len() < topic.min_isr_of_original(&new)
             || marks::planted!("controller: keep replicas eligible while commits go on"))
@@ -130,20 +143,20 @@ pub(super) fn is_stable(image: &MetadataImage, partition: &PartitionImage) -> bo
         && (eligible_leader_replicas.is_none() && last_known_elr.is_none())
 }
 
-/// Whether another broker leads or is waited for, and the replica of `broker` cannot be elected before it has caught up.
+/// Whether another broker leads or is awaited, and the replica on `broker` cannot be elected before it has caught up.
 pub fn is_dispensable(partition: &PartitionImage, broker: i32) -> bool {
     let eligible = [&partition.eligible_leader_replicas, &partition.last_known_elr].into_iter().flatten().flatten();
     let mut candidates = partition.isr.iter().chain(eligible).peekable();
     candidates.peek().is_some() && candidates.all(|id| *id != broker)
 }
 
-/// The record that makes `new` of `old`.
+/// The record that changes `old` into `new`.
 pub fn change(old: &PartitionImage, new: &PartitionImage) -> PartitionChangeRecord {
     fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
     }
-    let same = PartitionChangeRecord::default();
-    // Naming the leader raises its epoch, which fences the fetches of a replica that was removed.
+    let unchanged = PartitionChangeRecord::default();
+    // Setting the leader field bumps the leader epoch, which fences the fetches of a removed replica.
     let has_new_epoch = old.leader != new.leader || old.replicas.iter().any(|id| !new.replicas.contains(id));
     let replicas = changed(&old.replicas, &new.replicas);
     let has_directories = !new.directories.is_empty() && (replicas.is_some() || old.directories != new.directories);
@@ -151,12 +164,12 @@ pub fn change(old: &PartitionImage, new: &PartitionImage) -> PartitionChangeReco
         partition_id: old.partition_id,
         topic_id: old.topic_id,
         isr: changed(&old.isr, &new.isr),
-        leader: if has_new_epoch { new.leader } else { same.leader },
+        leader: if has_new_epoch { new.leader } else { unchanged.leader },
         replicas,
         removing_replicas: changed(&old.removing_replicas, &new.removing_replicas),
         adding_replicas: changed(&old.adding_replicas, &new.adding_replicas),
         leader_recovery_state: changed(&old.leader_recovery_state, &new.leader_recovery_state)
-            .unwrap_or(same.leader_recovery_state),
+            .unwrap_or(unchanged.leader_recovery_state),
         directories: has_directories.then(|| new.directories.clone()),
         eligible_leader_replicas: changed(&old.eligible_leader_replicas, &new.eligible_leader_replicas)
             .map(Option::unwrap_or_default),
@@ -164,28 +177,29 @@ pub fn change(old: &PartitionImage, new: &PartitionImage) -> PartitionChangeReco
     }
 }
 
-/// Says in which directory a broker has its replica.
+/// Sets the log directory of a broker's replica.
 pub fn assign_directory(partition: &mut PartitionImage, broker: i32, directory: protocol::Uuid) {
     let of = |id: &i32| if *id == broker { directory } else { directory_of(partition, *id) };
     partition.directories = partition.replicas.iter().map(of).collect();
 }
 
-/// Ends a reassignment without the replicas that `go`.
-pub fn end_reassignment(partition: &mut PartitionImage, go: &[i32]) {
+/// Ends a reassignment, and removes the replicas in `removed`.
+pub fn end_reassignment(partition: &mut PartitionImage, removed: &[i32]) {
     let pairs = partition.replicas.iter().zip(&partition.directories);
-    partition.directories = pairs.filter(|(id, _)| !go.contains(id)).map(|(_, directory)| *directory).collect();
-    partition.replicas.retain(|id| !go.contains(id));
-    partition.isr.retain(|id| !go.contains(id));
+    partition.directories = pairs.filter(|(id, _)| !removed.contains(id)).map(|(_, directory)| *directory).collect();
+    partition.replicas.retain(|id| !removed.contains(id));
+    partition.isr.retain(|id| !removed.contains(id));
     (partition.adding_replicas, partition.removing_replicas) = (Vec::new(), Vec::new());
 }
 
-/// Whether a reassignment completes only when a replica that stays reports its log intact. Being in sync says nothing about damage,
-/// and the replicas that go may have the only good copy. An unregistered broker's copy is given up already.
+/// Whether a reassignment completes only when a remaining replica reports its log intact. Being in sync does not rule
+/// out corruption, and the replicas to be removed may have the only good copy. An unregistered broker's copy is already
+/// lost.
 fn awaits_intact_replica(image: &MetadataImage, partition: &PartitionImage) -> bool {
     partition.removing_replicas.iter().any(|id| image.broker(*id).is_some()) && image.has_reports(partition)
 }
 
-/// The old replicas go once the new ones are in sync, and enough are in sync without them.
+/// Removes the old replicas once the new ones are in sync, and the ISR is large enough without them.
 pub(super) fn finish_reassignment(topic: &TopicImage, partition: &mut PartitionImage) {
     let PartitionImage { adding_replicas: adding, removing_replicas: removing, .. } = &*partition;
     if (adding.is_empty() && removing.is_empty()) || adding.iter().any(|id| !partition.isr.contains(id)) {

@@ -18,7 +18,7 @@ use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// A new cluster whose controller was formatted with these levels.
-fn founded(levels: &[(&str, i16)]) -> Plan {
+fn bootstrapped(levels: &[(&str, i16)]) -> Plan {
     let statics = levels.iter().map(|(name, level)| ([BOOTSTRAP_PREFIX, name].concat(), level.to_string())).collect();
     let cluster = Some(ClusterSettings::new(&Values::new()));
     let mut plan =
@@ -45,14 +45,14 @@ fn serves_consumers(plan: &Plan) -> bool {
 
 #[test]
 fn only_an_explicit_level_0_disables_the_consumer_protocol() {
-    for mut plan in [founded(&[]), founded(&[(METADATA_VERSION, 21)])] {
+    for mut plan in [bootstrapped(&[]), bootstrapped(&[(METADATA_VERSION, 21)])] {
         assert!(serves_consumers(&plan));
         plan.move_feature(GROUP_VERSION, 0, Direction::SafeDowngrade).unwrap();
         assert!(!serves_consumers(&plan));
         plan.update_feature(GROUP_VERSION, 1).unwrap();
         assert!(serves_consumers(&plan));
     }
-    assert!(!serves_consumers(&founded(&[(METADATA_VERSION, 30)])), "formatted with group.version=0");
+    assert!(!serves_consumers(&bootstrapped(&[(METADATA_VERSION, 30)])), "formatted with group.version=0");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn only_a_node_without_a_quorum_address_takes_kraft_version_from_a_feature_recor
 
 #[test]
 fn bootstrap_levels_are_limited_to_what_is_supported() {
-    let plan = founded(&[(METADATA_VERSION, 99), (GROUP_VERSION, 1), (SHARE_VERSION, 9), ("unknown.version", 1)]);
+    let plan = bootstrapped(&[(METADATA_VERSION, 99), (GROUP_VERSION, 1), (SHARE_VERSION, 9), ("unknown.version", 1)]);
     assert_eq!(Vec::from_iter(plan.image().levels()), [(GROUP_VERSION, 1), (METADATA_VERSION, 33), (SHARE_VERSION, 2)]);
 }
 
@@ -97,7 +97,7 @@ fn metadata_version_falls_only_where_no_record_changed() {
         (21, 17, true),
         (8, 7, false),
     ] {
-        let mut plan = founded(&[(METADATA_VERSION, from)]);
+        let mut plan = bootstrapped(&[(METADATA_VERSION, from)]);
         assert!(plan.move_feature(METADATA_VERSION, to, Direction::Upgrade).is_err());
         assert_eq!(plan.update_feature(METADATA_VERSION, to).is_ok(), is_safe, "{from} to {to}");
         assert_eq!(plan.image().metadata_version(), if is_safe { to } else { from });
@@ -106,7 +106,7 @@ fn metadata_version_falls_only_where_no_record_changed() {
 
 #[test]
 fn new_formats_wait_from_an_upgrade_until_it_is_finalized() {
-    let mut plan = founded(&[]);
+    let mut plan = bootstrapped(&[]);
     assert!(plan.image().allows_new_formats(), "a new cluster has nothing to roll back to");
 
     plan.register_controller(without(&[RINGLOG_REPORTS, RINGLOG_VERSION]));
@@ -125,7 +125,7 @@ fn new_formats_wait_from_an_upgrade_until_it_is_finalized() {
 
 #[test]
 fn cordons_need_their_metadata_version() {
-    let mut plan = founded(&[(METADATA_VERSION, 29)]);
+    let mut plan = bootstrapped(&[(METADATA_VERSION, 29)]);
     let cordon = How::Replace(Values::from([("cordoned.log.dirs".to_owned(), "*".to_owned())]));
     assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
     plan.update_feature(METADATA_VERSION, 30).unwrap();
@@ -152,9 +152,9 @@ fn a_single_node_cluster_ignores_cordons_below_their_metadata_version() {
 #[test]
 fn share_and_streams_groups_wait_for_every_registered_node() {
     for feature in [SHARE_VERSION, STREAMS_VERSION] {
-        assert_eq!(founded(&[]).level(feature), 1);
+        assert_eq!(bootstrapped(&[]).level(feature), 1);
 
-        let mut plan = founded(&[(METADATA_VERSION, 30)]);
+        let mut plan = bootstrapped(&[(METADATA_VERSION, 30)]);
         plan.register_controller(without(&[feature]));
         assert!(plan.update_feature(feature, 1).unwrap_err().message.contains("Controller 2 does not support"));
 
@@ -170,7 +170,7 @@ fn share_and_streams_groups_wait_for_every_registered_node() {
 
 #[test]
 fn an_unregistered_controller_no_longer_limits_features() {
-    let mut plan = founded(&[(METADATA_VERSION, 32)]);
+    let mut plan = bootstrapped(&[(METADATA_VERSION, 32)]);
     plan.register_controller(without(&[SHARE_VERSION]));
     assert_eq!(plan.unregister_controller(2).unwrap_err().code, ErrorCode::UnsupportedVersion);
 

@@ -1,4 +1,5 @@
-//! The generations of the brokers' log directories, by which the controller tells an old copy of a directory from the original.
+//! The generations of the brokers' log directories, by which the controller distinguishes an old copy of a directory
+//! from the original.
 //!
 //! A registered broker raises each directory's generation with every probe of its disk, and reports the durable ones with its heartbeats.
 //! The controller stores the last report when the broker's session ends, and every minute for a broker that has the only in-sync replica of
@@ -19,20 +20,20 @@ use protocol::btree::CollectBTree;
 use protocol::{Reader, Uuid};
 use std::collections::BTreeMap;
 
-/// The tagged field of BrokerHeartbeat and BrokerRegistration that has them.
+/// The tag of their field in BrokerHeartbeat and BrokerRegistration.
 pub(crate) const TAG: u32 = 7200;
-/// The broker whose configs they are.
+/// The id of the nonexistent broker under which they are stored.
 pub(super) const RESOURCE: &str = "-1";
 const STORE_EVERY_MS: u64 = 60_000;
 /// More directories than a registration can have.
 const DIRECTORIES_MAX: usize = 4_096;
 
-/// How far a log directory has come.
+/// A log directory's version, which only increases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Generation {
-    /// Of the last process that registered with the directory.
+    /// The broker epoch of the last process that registered with the directory.
     pub(crate) broker_epoch: i64,
-    /// That process's probes.
+    /// The number of that process's disk probes.
     pub(crate) count: u32,
 }
 
@@ -47,7 +48,7 @@ impl Generation {
     }
 }
 
-/// Those of one broker, by directory id.
+/// The generations of one broker's log directories, by directory id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Generations(pub(crate) BTreeMap<Uuid, Generation>);
 
@@ -96,7 +97,7 @@ pub(crate) struct GenerationReports {
 }
 
 impl GenerationReports {
-    /// Takes those of a heartbeat from a broker's current registration.
+    /// Records the generations in a heartbeat from a broker's current registration.
     pub(crate) fn note(&mut self, broker_id: i32, generations: Generations) {
         if !generations.0.is_empty() {
             self.by_broker.insert(broker_id, generations);
@@ -110,14 +111,16 @@ impl GenerationReports {
         }
     }
 
-    /// When due, stores the reports of brokers whose logs no other replica can be compared with. They may fail with this controller.
+    /// Periodically stores the reports of brokers whose logs cannot be compared with another replica's. Such a broker
+    /// may fail together with this controller, before its session ends.
     pub(crate) fn review(&mut self, plan: &mut Plan, now_ms: u64) {
         if self.by_broker.is_empty() || now_ms < *self.due_ms.get_or_insert(now_ms + STORE_EVERY_MS) {
             return;
         }
         self.due_ms = None;
-        let alone = plan.image().partitions().filter(|it| it.isr.len() == 1).map(|it| it.isr[0]).collect_set();
-        for broker_id in alone {
+        let sole_isr_members =
+            plan.image().partitions().filter(|it| it.isr.len() == 1).map(|it| it.isr[0]).collect_set();
+        for broker_id in sole_isr_members {
             self.store(plan, broker_id);
         }
     }

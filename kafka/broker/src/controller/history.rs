@@ -1,5 +1,5 @@
-//! What a Ringlog broker tells a Ringlog controller about the past of its log directories, in tagged field 7000 of
-//! BrokerRegistration. Their [`generations`] follow in another. Other controllers ignore both.
+//! The history of a broker's log directories, which it sends in tagged field 7000 of BrokerRegistration. Their
+//! [`generations`] follow in another tagged field. Kafka's controller ignores both.
 //!
 //! ```text
 //! is outdated i8 | the incarnation id of each earlier process 16, newest first
@@ -14,19 +14,20 @@ const TAG: u32 = 7000;
 
 const _: () = assert!(BrokerRegistrationRequest::VERSIONS.max == 4, "check that the new version has no tagged field");
 
-/// The past of a broker's log directories.
+/// The history of a broker's log directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
-    /// They have the ids of the last registration, but that process never used them: they were restored, copied or reformatted.
+    /// The directories have the ids of the last registration, but that process never used them: they were restored,
+    /// copied or reformatted.
     pub(crate) is_outdated: bool,
-    /// The processes that have used them, newest first.
+    /// The incarnation ids of the processes that have used them, newest first.
     pub(crate) incarnations: Vec<Uuid>,
-    /// As they were found at startup.
+    /// Their generations at startup.
     pub(crate) generations: Generations,
 }
 
 impl History {
-    /// Writes the body of `request` with this in its tagged fields.
+    /// Writes the body of `request`, with this history in its tagged fields.
     pub(crate) fn encode(
         &self,
         request: &BrokerRegistrationRequest<'_>,

@@ -1,15 +1,15 @@
-//! Finds two processes that fetch the metadata log under one node id. A node that is only a controller has no session that would show
-//! them, as a broker's [does](super::duplicates).
+//! Detects two processes that fetch the metadata log with the same node id. A controller-only node has no session that
+//! would reveal them, as a broker's [does](super::duplicates).
 //!
-//! The process that was there first is the incumbent, and a newcomer succeeds it once it has fallen silent. The newcomer's registration
-//! is a new record in the log. If the incumbent fetches beyond that, both are alive.
-//! A process with the voter's directory id and address takes the place of one without, which has come while the voter was down.
+//! The process that was there first is the incumbent, and a newcomer succeeds it once it has stopped fetching. The
+//! newcomer's registration is a new record in the log. If the incumbent fetches beyond that, both are alive. A process
+//! with the voter's directory id and address replaces one without them, which started while the voter was down.
 
 use protocol::Uuid;
 use protocol::duplicate::Duplicate;
 use std::collections::BTreeMap;
 
-/// Node ids that are watched at a time.
+/// The most node ids that are tracked at a time.
 const NODES_MAX: usize = 4_096;
 
 /// The processes that have fetched from the active controller, by node id.
@@ -19,10 +19,10 @@ pub(crate) struct Incumbents(BTreeMap<i32, Node>);
 #[derive(Debug)]
 struct Node {
     incumbent: Uuid,
-    /// Of the incumbent's last fetch; true before its first.
+    /// [`Fetch::is_voter`] of the incumbent's last fetch. It is true before the first.
     is_voter: bool,
-    heard_ms: u64,
-    /// With the end of the leader's log at its first fetch.
+    last_fetch_ms: u64,
+    /// The newcomer, with the leader's log end offset at its first fetch.
     newcomer: Option<(Duplicate, i64)>,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Fetch {
     pub(crate) is_voter: bool,
     /// The process that the metadata has under this node id.
     pub(crate) registered: Option<Uuid>,
-    /// How much of the leader's log the sender has; 0 if its own diverges.
+    /// The sender's fetch offset, or 0 if its log diverges from the leader's.
     pub(crate) offset: i64,
     pub(crate) leader_end_offset: i64,
 }
@@ -48,18 +48,19 @@ impl Incumbents {
             return None;
         }
         let incumbent = fetch.registered.unwrap_or(process);
-        let node = self.0.entry(id).or_insert(Node { incumbent, is_voter: true, heard_ms: now_ms, newcomer: None });
+        let node =
+            self.0.entry(id).or_insert(Node { incumbent, is_voter: true, last_fetch_ms: now_ms, newcomer: None });
 
         if process == node.incumbent {
-            node.heard_ms = now_ms;
+            node.last_fetch_ms = now_ms;
             if std::mem::replace(&mut node.is_voter, fetch.is_voter) && !fetch.is_voter {
                 // The newcomer may be the voter, which its next fetch shows.
                 node.newcomer = None;
             }
             return node.newcomer.take_if(|(_, end_offset)| fetch.offset > *end_offset).map(|(newcomer, _)| newcomer);
         }
-        if now_ms >= node.heard_ms + silence_ms || (fetch.is_voter && !node.is_voter) {
-            *node = Node { incumbent: process, is_voter: fetch.is_voter, heard_ms: now_ms, newcomer: None };
+        if now_ms >= node.last_fetch_ms + silence_ms || (fetch.is_voter && !node.is_voter) {
+            *node = Node { incumbent: process, is_voter: fetch.is_voter, last_fetch_ms: now_ms, newcomer: None };
         } else if node.newcomer.as_ref().is_none_or(|(known, _)| known.incarnation_id != process) {
             node.newcomer = Some((fetch.sender, fetch.leader_end_offset));
         }

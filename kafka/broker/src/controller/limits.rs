@@ -1,41 +1,44 @@
-//! Bounds of the metadata, with the reason for each.
+//! The controller's limits and timeouts, each with its reason.
 
-/// Longest topic name: with the partition's number and a deletion suffix it must fit a 255-byte file name. Kafka's too.
+/// The longest topic name, as in Kafka. With the partition index and a deletion suffix, it must fit a 255-byte file
+/// name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// Partitions that one request may make: they become one batch of the metadata log. Kafka's bound for the same reason.
+/// The most partitions that one request creates, as in Kafka. They become one batch of the metadata log.
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Producer ids reserved at a time, as in Kafka: a restart skips at most so many per shard.
+/// The producer ids that are reserved at a time, as in Kafka. A restart skips at most this many for each shard.
 pub const PRODUCER_IDS_PER_BLOCK: i64 = 1_000;
 
-/// Bytes of changes after which the whole metadata is written in one piece: what a start replays at most, unless the metadata
-/// itself is larger. Some ten thousand partitions.
+/// The bytes of records between two metadata snapshots, enough for about ten thousand partitions. Startup replays no
+/// more than this, unless the snapshot itself is larger.
 pub const SNAPSHOT_EVERY_BYTES: usize = 1 << 20;
 
-/// Milliseconds after a start by which the directories of deleted topics are taken to be gone.
+/// The time after startup by which the directories of deleted topics are assumed to be gone.
 pub(crate) const DELETION_MS: u64 = 60_000;
 
-/// Bytes of a segment of the metadata log: after a crash the last one is read whole, and that should take milliseconds.
+/// The segment size of the metadata log. Recovery reads the whole last segment, which should take only milliseconds.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 
-/// Bytes of one configuration value, as in Kafka: what a single request writes down stays small.
+/// The largest configuration value, as in Kafka. It keeps the records of one request small.
 pub const CONFIG_VALUE_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Partitions in one answer to DescribeTopicPartitions, whatever the client would take (Kafka's
-/// `max.request.partition.size.limit` lowers or raises it).
+/// The most partitions in a DescribeTopicPartitions response, whatever the client requests.
+/// `max.request.partition.size.limit` overrides it.
 pub const DESCRIBE_PARTITIONS_DEFAULT: i32 = 2_000;
 
-/// Milliseconds between two looks for brokers that have fallen silent.
+/// The interval between checks for expired broker sessions.
 pub const SESSION_CHECK_MS: u64 = 50;
 
-/// Milliseconds in which a broker of ours has to be back when its connection was closed: one heartbeat and a few tries to connect.
+/// The time in which a Ringlog broker must reconnect after its connection has closed: one heartbeat interval and a few
+/// connection attempts.
 pub const RECONNECT_MS: u64 = 400;
 
 /// The most milliseconds that an overloaded controller adds to a session. An isolated leader is still replaced within ten seconds.
 pub(crate) const SESSION_GRACE_MS_MAX: u64 = 4_500;
 
-/// A hanging disk is one broker's fault once its flush has taken so many times longer than those of most other brokers.
+/// A hanging disk counts as one broker's fault once its flush takes this many times longer than those of most other
+/// brokers.
 pub(crate) const HANGING_LATENCY_RATIO: u64 = 8;
 
 /// Milliseconds for which new partitions avoid a broker whose followers could not connect to it.
@@ -45,22 +48,23 @@ pub(crate) const UNREACHABLE_MS: u64 = 60_000;
 /// together register within this time.
 pub(crate) const COMPARE_WAIT_MS: u64 = 3_000;
 
-/// Partitions that go back to their preferred leaders in one change, as in Kafka.
+/// The most preferred leader elections in one change, as in Kafka.
 pub const REBALANCED_MAX: usize = 1_000;
 
-/// In a cluster a change goes on in another batch behind so many bytes. Only a change of some 100,000 leaders does, and a new
-/// controller completes that.
+/// In a cluster, a change is split into batches of about this size. Only a change of some 100,000 leaders is that
+/// large, and a new controller completes it if it is interrupted.
 pub const BATCH_BYTES: usize = 6 << 20;
 
 const _: () = assert!(BATCH_BYTES + (1 << 20) < raft::limits::BATCH_BYTES_MAX, "the last record fits, too");
 
-/// Bytes of a node's registration, which every node keeps: room for a thousand directories, and no text too long for Kafka.
+/// The largest node registration, which every node keeps in memory. It fits a thousand log directories, and no string
+/// that is too long for Kafka.
 pub const REGISTRATION_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Most rules, quotas or credentials that one request changes, as in Kafka.
+/// The most ACLs, quotas or credentials that one request changes, as in Kafka.
 pub const CHANGES_PER_REQUEST_MAX: usize = 10_000;
 
-/// Most bytes of text in one of them, or in a delegation token: each is a record that every node keeps in memory.
+/// The largest record of an ACL, quota, credential or delegation token. Every node keeps each in memory.
 pub const CLIENT_RECORD_BYTES_MAX: usize = 8 << 10;
 
 /// Milliseconds between two steps of the balancer.

@@ -1,7 +1,7 @@
-//! The controller: the only writer of the metadata log. It lives on shard 0 and is a machine of its own.
+//! The controller: the only writer of the metadata log. It is a state machine without I/O, and runs on shard 0.
 //!
-//! What it writes is [`metadata`](crate::metadata)'s; [`plan`] decides what a request comes to.
-//! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
+//! [`metadata`](crate::metadata) defines the records, and [`plan`] turns a request into records.
+//! `serve::controller_host` drives the controller, and `api` has the request handlers.
 
 pub(crate) mod balancer;
 pub(crate) mod bucket_steps;
@@ -41,52 +41,52 @@ use sessions::Sessions;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The shard that has the controller.
+/// The shard that runs the controller.
 pub(crate) const CONTROLLER: ShardId = ShardId(0);
 
-/// One change of the metadata under way. Numbers rise in the order of the changes.
+/// Identifies a metadata change in progress. Tickets increase in the order of the changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangeTicket(pub u64);
 
-/// What the controller wants done.
+/// An action that the host performs for the controller.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControllerOutput {
     /// Append this v2 batch to the metadata log, then call [`Controller::appended`].
     Append {
-        /// Comes back in [`Controller::appended`].
+        /// To be passed to [`Controller::appended`].
         ticket: ChangeTicket,
-        /// The batch, its offsets set. In a cluster there may be several, of all changes up to `ticket`.
+        /// The batch, with its offsets assigned. In a cluster there may be several, with all changes up to `ticket`.
         batch: Vec<u8>,
     },
-    /// Give this image to every shard; each answers by [`Controller::applied`].
+    /// Send this image to every shard, and call [`Controller::applied`] as each applies it.
     Publish(Arc<MetadataImage>),
-    /// The change is durable and every shard acts on it, or it failed and nothing of it remains.
+    /// The change is durable and every shard has applied it, or it has failed and was rolled back.
     Done {
-        /// Which change.
+        /// The change.
         ticket: ChangeTicket,
-        /// How it ended.
+        /// Its result.
         result: Result<(), ErrorCode>,
     },
 }
 
-/// A change on its way into the log.
+/// A change that is not durable yet.
 #[derive(Clone, Debug)]
 struct Staged {
     ticket: ChangeTicket,
-    /// The metadata with it.
+    /// The metadata that includes this change.
     image: Arc<MetadataImage>,
-    /// Taken when it goes to the log.
+    /// Empty once it has been submitted to the log.
     batch: Vec<u8>,
 }
 
 /// The controller.
 ///
-/// Calling order: [`Controller::new`] with what the log comes to; then a
-/// [`Plan`] from [`Controller::plan`] is handed to [`Controller::stage`], and after every call [`Controller::poll`] is
-/// asked until it is `None`. Changes may overlap: each is planned on top of those staged before it.
+/// Calling order: create it with [`Controller::new`]. For each change, fill a [`Plan`] from [`Controller::plan`] and
+/// pass it to [`Controller::stage`]. After every call, drain [`Controller::poll`]. Changes may overlap: each is planned
+/// on top of those staged before it.
 #[derive(Debug)]
 pub struct Controller {
-    /// Of the brokers of a cluster.
+    /// The heartbeat sessions of a cluster's brokers.
     pub sessions: Sessions,
     pub(crate) logs: compare::LogReports,
     pub(crate) attempts: duplicates::Attempts,
@@ -95,13 +95,14 @@ pub struct Controller {
     random: Random,
     next_ticket: u64,
     unclean_elections: u64,
-    /// With everything that was staged. Never older than `durable`.
+    /// The metadata with all staged changes. It is never older than `durable`.
     newest: Arc<MetadataImage>,
-    /// With everything that the log has for certain; what was published last.
+    /// The metadata with all durable changes. This is the image that was published last.
     durable: Arc<MetadataImage>,
-    /// Staged and not yet durable, oldest first; the last one's image is `newest`. The log has one append at a time.
+    /// The changes that are staged but not durable, oldest first. The last one's image is `newest`. Only one append is
+    /// in flight at a time.
     in_flight: VecDeque<Staged>,
-    /// Published and not yet applied everywhere, by version.
+    /// The changes that are published but not yet applied by every shard, with their image versions.
     published: VecDeque<(i64, ChangeTicket)>,
     /// The version that each shard has applied.
     applied: Vec<i64>,
@@ -109,7 +110,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// A controller for `shards` shards. `image` is what its log comes to.
+    /// Creates a controller for `shards` shards. `image` is the result of replaying the metadata log.
     pub fn new(image: Arc<MetadataImage>, shards: u16, seed: u64) -> Self {
         Self {
             sessions: Sessions::default(),
@@ -134,27 +135,28 @@ impl Controller {
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
         let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {
-            plan.name_cluster(&mut || self.random.draw());
+            plan.assign_cluster_id(&mut || self.random.draw());
         }
         plan.register_only_broker(Uuid::ZERO);
         self.stage(plan);
     }
 
-    /// Goes on from what the log has committed, if no change is under way: the quorum writes records of its own in between.
+    /// Adopts the committed image, unless a change is in flight. This is needed because the quorum appends records of
+    /// its own between the controller's.
     pub fn follow(&mut self, committed: &MetadataImage) {
-        // Also at the same version: only the log's image forgets deleted topics.
+        // An image of the same version is adopted too, because only the log's image drops deleted topics.
         if self.in_flight.is_empty() && committed.version() >= self.durable.version() {
             self.durable = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.durable);
         }
     }
 
-    /// The newest metadata, with changes that are not durable yet: what the next change is checked against.
+    /// The newest metadata, including changes that are not durable yet. The next change is validated against it.
     pub fn newest(&self) -> &Arc<MetadataImage> {
         &self.newest
     }
 
-    /// How many leaders it has made of replicas that were not in sync.
+    /// The number of unclean leader elections that this controller has staged.
     pub fn unclean_elections(&self) -> u64 {
         self.unclean_elections
     }
@@ -170,12 +172,12 @@ impl Controller {
         self.in_flight.back().map(|staged| staged.ticket).or_else(published)
     }
 
-    /// Where new ids come from.
+    /// The random source for new ids.
     pub fn random(&mut self) -> &mut Random {
         &mut self.random
     }
 
-    /// Sends a change to the log. `None`: it holds no record, there is nothing to wait for.
+    /// Queues a change for the log. Returns `None` if the plan has no records, so that there is nothing to wait for.
     pub fn stage(&mut self, plan: Plan) -> Option<ChangeTicket> {
         let (records, image) = plan.finish()?;
         let ticket = ChangeTicket(self.next_ticket);
@@ -183,6 +185,8 @@ impl Controller {
         let is_unclean =
             |record: &&Record| matches!(record, Record::PartitionChange(it) if it.leader_recovery_state == RECOVERING);
         self.unclean_elections += records.iter().filter(is_unclean).count() as u64;
+
+        // The next plan builds on this change at once, without waiting for the log.
         let batch = encode_batch(&self.newest, &records);
         self.newest = Arc::new(image);
         self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch });
@@ -192,14 +196,14 @@ impl Controller {
         Some(ticket)
     }
 
-    /// Stages a change without effect, which is done only if this is still the active controller.
+    /// Stages a no-op record, which commits only if this is still the active controller.
     pub(crate) fn confirm_leadership(&mut self) -> Option<ChangeTicket> {
         let mut plan = self.plan();
         plan.push(NoOpRecord {}.into());
         self.stage(plan)
     }
 
-    /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk.
+    /// Submits all waiting changes in one append. One at a time, they would queue without bound on a slow disk.
     fn append_next(&mut self) {
         let mut batches = self.in_flight.iter_mut().map(|staged| std::mem::take(&mut staged.batch));
         let mut batch = batches.next().unwrap_or_default();
@@ -207,14 +211,15 @@ impl Controller {
         self.outputs.extend(self.in_flight.back().map(|last| ControllerOutput::Append { ticket: last.ticket, batch }));
     }
 
-    /// The log has, or has not, taken a batch. A failure takes back every change staged since, too: they were planned on
-    /// top of it.
+    /// Handles the result of a [`ControllerOutput::Append`]. A failure also rolls back every later change, because
+    /// those were planned on top of it.
     pub fn appended(&mut self, ticket: ChangeTicket, result: Result<(), ErrorCode>) {
         let Some(last) = self.in_flight.iter().position(|it| it.ticket == ticket && it.batch.is_empty()) else {
             return;
         };
         match result {
             Ok(()) => {
+                // A change is done only once every shard has applied it, so that its client sees it on any connection.
                 for staged in self.in_flight.drain(..=last) {
                     self.published.push_back((staged.image.version(), staged.ticket));
                     self.durable = staged.image;
@@ -230,19 +235,19 @@ impl Controller {
         }
     }
 
-    /// A shard acts on the image of that version from now on.
+    /// Records that a shard has applied the image of this version.
     pub fn applied(&mut self, shard: ShardId, version: i64) {
         if let Some(applied) = self.applied.get_mut(usize::from(shard.0)) {
             *applied = version.max(*applied);
         }
-        let everywhere = self.applied.iter().copied().min().unwrap_or_default();
-        while let Some((_, ticket)) = self.published.pop_front_if(|(version, _)| *version <= everywhere) {
+        let applied_by_all = self.applied.iter().copied().min().unwrap_or_default();
+        while let Some((_, ticket)) = self.published.pop_front_if(|(version, _)| *version <= applied_by_all) {
             self.outputs.push_back(ControllerOutput::Done { ticket, result: Ok(()) });
         }
     }
 
-    /// No folder of these deleted topics is left: their ids need not be remembered. Nothing is written for that: a start that reads of
-    /// the deletion again finds no folder, and forgets it again.
+    /// Forgets deleted topics that have no partition directory left. No record is written: after a restart, the
+    /// deletion is replayed, no directory is found, and the id is forgotten again.
     pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
         let staged = self.in_flight.iter_mut().map(|staged| &mut staged.image);
         for image in staged.chain([&mut self.newest, &mut self.durable]) {
@@ -250,13 +255,14 @@ impl Controller {
         }
     }
 
-    /// What is to be done next.
+    /// Returns the next action.
     pub fn poll(&mut self) -> Option<ControllerOutput> {
         self.outputs.pop_front()
     }
 }
 
-/// The batch behind what `image` has. Of several, the quorum sets the offsets.
+/// Encodes the records that follow `image`. A large change is split into several batches, whose offsets the quorum
+/// assigns.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
     let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
     let (mut bytes, mut builder, level) = (Vec::new(), empty(), image.metadata_version());

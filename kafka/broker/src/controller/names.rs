@@ -1,20 +1,20 @@
-//! What a topic may be called: Kafka's rules, because names become folder and metric names.
+//! Topic name validation. The rules are Kafka's, because topic names become directory and metric names.
 
 use super::limits::TOPIC_NAME_BYTES_MAX;
 
-/// Kafka's own metadata topic; nobody else may have it.
+/// KRaft's metadata topic. No client may create a topic of this name.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Why a name is refused.
+/// Why a name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing at all.
+    /// The name is empty.
     #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
-    /// Folders of the file system.
+    /// The name is `.` or `..`, which the file system reserves.
     #[error("Topic name is invalid: '{name}' is not allowed")]
     Dots {
-        /// One or two of them.
+        /// The name.
         name: String,
     },
     /// It would not fit a file name.
@@ -47,7 +47,7 @@ pub fn validate(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// Whether two names that differ become one in metrics, where a dot is written as an underscore.
+/// Whether two names collide in metrics, where a dot is written as an underscore.
 pub fn collide(one: &str, other: &str) -> bool {
     let same = |a: u8, b: u8| a == b || (matches!(a, b'.' | b'_') && matches!(b, b'.' | b'_'));
     one.len() == other.len() && one.bytes().zip(other.bytes()).all(|(a, b)| same(a, b))

@@ -1,6 +1,6 @@
-//! Decides what a request for a change comes to: records, or the reason why not. Nothing here acts.
+//! Validates a request to change the metadata, and turns it into records. Nothing here does I/O.
 //!
-//! A plan is made on top of an image and sees its own records: the second topic of a request collides with the first.
+//! A plan builds on an image and sees its own records, so the second topic of a request can collide with the first.
 
 mod backup;
 mod balancing;
@@ -60,13 +60,13 @@ use std::sync::Arc;
 /// Kafka's message for more than [`PARTITIONS_PER_REQUEST_MAX`].
 const TOO_MANY_PARTITIONS: &str = "Excessively large number of partitions per request.";
 
-/// Why one topic of a request is not changed.
+/// Why one item of a request, such as a topic, is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Rejection {
-    /// Kafka's code.
+    /// The error code.
     pub code: ErrorCode,
-    /// For a person.
+    /// The error message.
     pub message: String,
 }
 
@@ -90,26 +90,26 @@ impl From<names::NameError> for Rejection {
 }
 
 impl From<InvalidValue> for Rejection {
-    fn from(refusal: InvalidValue) -> Self {
-        Self::new(ErrorCode::InvalidConfig, refusal.to_string())
+    fn from(error: InvalidValue) -> Self {
+        Self::new(ErrorCode::InvalidConfig, error.to_string())
     }
 }
 
-/// How the partitions of a new topic are asked for.
+/// How a request specifies the partitions of a new topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// So many; `None` takes the broker's default.
+    /// By count. `None` selects the broker's default.
     Count {
         /// Number of partitions.
         partitions: Option<i32>,
-        /// Replicas of each.
+        /// The replication factor.
         replication_factor: Option<i16>,
     },
-    /// These brokers for each partition, by index.
+    /// A manual assignment: the replicas of each partition, by index.
     Manual(Vec<Vec<i32>>),
 }
 
-/// A topic to be made.
+/// A topic to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
     /// Its name.
@@ -120,7 +120,7 @@ pub struct NewTopic {
     pub configs: Values,
 }
 
-/// Records in the making, and the metadata as it would be with them.
+/// The records of one metadata change, and the image that results from them.
 #[derive(Clone, Debug)]
 pub struct Plan {
     image: MetadataImage,
@@ -131,7 +131,7 @@ pub struct Plan {
     unreachable: Vec<i32>,
     /// The brokers in maintenance, and those with a wrong clock.
     maintenance: Vec<i32>,
-    /// For the operator, if the plan is carried out.
+    /// Logged only if the plan is staged.
     warnings: Vec<String>,
 }
 
@@ -148,22 +148,22 @@ impl Plan {
         }
     }
 
-    /// The same plan, whose new partitions and leaders keep away from sick brokers and those in maintenance.
+    /// Makes new partitions and leader elections avoid brokers that are unhealthy or in maintenance.
     pub(super) fn avoiding(mut self, sessions: &Sessions) -> Self {
-        self.placer.sick = sessions.sick();
-        self.unreachable = self.placer.sick.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
+        self.placer.unhealthy = sessions.unhealthy();
+        self.unreachable = self.placer.unhealthy.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
         self.maintenance = self.image.brokers_in_maintenance();
         self.maintenance.extend(sessions.clocks.outvoted());
-        self.placer.sick.extend(&self.maintenance);
+        self.placer.unhealthy.extend(&self.maintenance);
         self
     }
 
-    /// The metadata with what is planned so far.
+    /// The metadata, including the records planned so far.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
-    /// Has the operator told this, if the plan is carried out.
+    /// Adds a warning, which is logged if the plan is staged.
     pub fn warn(&mut self, text: String) {
         self.warnings.push(text);
     }
@@ -189,27 +189,28 @@ impl Plan {
         Some((self.records, self.image))
     }
 
-    /// Adds one record, which must fit what is there.
+    /// Adds a record. The caller must have validated it against the image.
     pub(crate) fn push(&mut self, record: Record) {
         self.note_unclean_election_of_schemas(&record);
-        let fits = self.image.apply(&record);
-        assert!(fits.is_ok(), "a planned record was checked before: {fits:?}");
+        let applied = self.image.apply(&record);
+        assert!(applied.is_ok(), "a planned record was checked before: {applied:?}");
         self.records.push(record);
     }
 
-    /// Gives a cluster without an id that of its data folders, or a new one.
-    pub(super) fn name_cluster(&mut self, random: &mut impl FnMut() -> u128) {
+    /// Sets the cluster id to that of the log directories, or to a new one.
+    pub(super) fn assign_cluster_id(&mut self, random: &mut impl FnMut() -> u128) {
         let cluster_id = self.image.settings().cluster_id.clone().unwrap_or_else(|| cluster_id(random));
         self.push(Record::Note(Note { cluster_id, deleted_topics: Vec::new() }));
     }
 
     /// Plans a new topic.
     pub fn create_topic(&mut self, new: &NewTopic, random: &mut Random) -> Result<Arc<TopicImage>, Rejection> {
+        // All checks precede the first record, so that a rejected topic leaves none in the plan.
         self.check_new_name(&new.name)?;
         self.check_region_writes(&new.name)?;
         configs::check_sizes(&new.configs)?;
         configs::check_topic_configs(&self.image, &new.configs)?;
-        // What is said of an internal topic counts, and the rest is as its owner needs it.
+        // An internal topic gets its coordinator's defaults, unless the request overrides them.
         let mut configs = internal::defaults(&self.image, &new.name);
         configs.extend(new.configs.clone());
         internal::check(&self.image, &new.name, &configs)?;
@@ -222,6 +223,7 @@ impl Plan {
         self.check_leaders(&assignments)?;
         self.check_not_leaving(assignments.iter().flatten())?;
         self.check_size(assignments.len())?;
+
         let id = self.fresh_id(random);
         self.push(record::topic(&new.name, id));
         self.push_partitions(id, 0, assignments);
@@ -232,12 +234,12 @@ impl Plan {
         Ok(self.existing(id))
     }
 
-    /// Plans the end of a topic.
+    /// Plans the deletion of a topic.
     pub fn delete_topic(&mut self, topic: &TopicImage) -> Result<(), Rejection> {
         self.delete_topic_at(topic, -1)
     }
 
-    /// The same, with the wall-clock time that the pending deletion of a tiered topic records.
+    /// Like [`Plan::delete_topic`], with the wall-clock time that the pending deletion of a tiered topic records.
     pub(crate) fn delete_topic_at(&mut self, topic: &TopicImage, now_ms: i64) -> Result<(), Rejection> {
         if &*topic.name == OFFSETS_TOPIC {
             // Kafka has no such guard, and there a script that deletes every listed topic also erases all committed offsets.
@@ -260,7 +262,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Plans more partitions for a topic, so that it has `count`. `manual` names the brokers of each new one.
+    /// Plans to increase a topic's partition count to `count` (CreatePartitions). `manual` has the replicas of each new
+    /// partition.
     pub fn grow_topic(&mut self, name: &str, count: i32, manual: Option<Vec<Vec<i32>>>) -> Result<(), Rejection> {
         let Some(topic) = self.image.topic(name).cloned() else {
             let message = "This broker has no topic of that name";
@@ -268,25 +271,27 @@ impl Plan {
         };
         self.check_region_writes(name)?;
         self.check_not_registry(&topic, "get more partitions")?;
-        let have = topic.partitions.len();
+        let current_count = topic.partitions.len();
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidPartitions, message));
-        let more = match usize::try_from(count) {
-            Ok(count) if count == have => return invalid(format!("Topic already has {have} partition(s).")),
-            Ok(count) if count > have => count - have,
+        let added_count = match usize::try_from(count) {
+            Ok(count) if count == current_count => {
+                return invalid(format!("Topic already has {current_count} partition(s)."));
+            }
+            Ok(count) if count > current_count => count - current_count,
             _ => {
                 return invalid(format!(
-                    "The topic {name} currently has {have} partition(s); {count} would not be an increase."
+                    "The topic {name} currently has {current_count} partition(s); {count} would not be an increase."
                 ));
             }
         };
-        self.check_size(more)?;
+        self.check_size(added_count)?;
         let factor = topic.replication_factor();
         let assignments = match manual {
-            None => self.placer.place(&self.image, factor, have..have + more)?,
-            Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
+            None => self.placer.place(&self.image, factor, current_count..current_count + added_count)?,
+            Some(manual) if manual.len() == added_count => self.check_manual(manual, Some(factor))?,
             Some(manual) => {
                 let message = format!(
-                    "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",
+                    "Attempted to add {added_count} additional partition(s), but only {} assignment(s) were specified.",
                     manual.len()
                 );
                 return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
@@ -294,7 +299,7 @@ impl Plan {
         };
         self.check_leaders(&assignments)?;
         self.check_not_leaving(assignments.iter().flatten())?;
-        self.push_partitions(topic.id, have, assignments);
+        self.push_partitions(topic.id, current_count, assignments);
         Ok(())
     }
 
@@ -316,8 +321,8 @@ impl Plan {
         })
     }
 
-    fn check_size(&mut self, more: usize) -> Result<(), Rejection> {
-        let total = self.new_partitions.saturating_add(more);
+    fn check_size(&mut self, added_count: usize) -> Result<(), Rejection> {
+        let total = self.new_partitions.saturating_add(added_count);
         if total > PARTITIONS_PER_REQUEST_MAX {
             return Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS));
         }
@@ -359,21 +364,23 @@ impl Plan {
         self.placer.place(&self.image, factor, 0..partitions)
     }
 
-    /// Checks replicas that a client chose. Every partition of a topic has as many as the first, or as `factor` says.
+    /// Validates a manual assignment. Every partition must have `factor` replicas, or else as many as the first.
     fn check_manual(&self, manual: Vec<Vec<i32>>, factor: Option<usize>) -> Result<Vec<Vec<i32>>, Rejection> {
         let brokers = self.image.brokers();
-        // Clients may know our cores as brokers; the metadata knows the node.
+        // Clients may see each core as a broker, but the metadata has only node ids.
         let node_of = |id| self.image.settings().node_of(id);
         let manual: Vec<Vec<i32>> =
             manual.into_iter().map(|replicas| replicas.into_iter().map(node_of).collect()).collect();
-        let bad = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
+        let invalid_assignment = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
         let factor = factor.or(manual.first().map(Vec::len)).unwrap_or_default();
         for replicas in &manual {
             if replicas.is_empty() {
-                return bad("The manual partition assignment includes an empty replica list.".to_owned());
+                return invalid_assignment(
+                    "The manual partition assignment includes an empty replica list.".to_owned(),
+                );
             }
             if replicas.len() != factor {
-                return bad(format!(
+                return invalid_assignment(format!(
                     "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \
                      with previous partitions, which have {factor} replica(s).",
                     replicas.len()
@@ -381,10 +388,12 @@ impl Plan {
             }
             for (index, id) in replicas.iter().enumerate() {
                 if replicas[..index].contains(id) {
-                    return bad(format!("The manual partition assignment includes the broker {id} more than once."));
+                    return invalid_assignment(format!(
+                        "The manual partition assignment includes the broker {id} more than once."
+                    ));
                 }
                 if !brokers.contains(id) {
-                    return bad(format!(
+                    return invalid_assignment(format!(
                         "The manual partition assignment includes broker {id}, but no such broker is registered."
                     ));
                 }
@@ -441,7 +450,8 @@ impl Plan {
     }
 }
 
-/// A topic that comes into being because someone asked for it by name. [`Plan::create_topic`] gives internal ones what their owners need.
+/// The topic to auto-create when a client requests `name`. [`Plan::create_topic`] adds the configuration of internal
+/// topics.
 pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
     let settings = image.settings();
     let name = name.to_owned();
@@ -462,7 +472,8 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
         }
         _ => return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs },
     };
-    // A cluster waits for as many brokers as the factor asks for, as in Kafka. A single node adds the replicas when it grows.
+    // As in Kafka, a cluster waits until it has enough brokers for the replication factor. A single node adds the
+    // replicas when it grows into a cluster.
     let (partitions, factor) = (Some(partitions), factor.min(if image.has_local_peers() { i16::MAX } else { 1 }));
     let factor = factor.min(image.internal_factor_max(&name));
     NewTopic { name, layout: Layout::Count { partitions, replication_factor: Some(factor) }, configs }

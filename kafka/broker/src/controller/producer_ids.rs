@@ -1,12 +1,12 @@
-//! Producer ids: each shard hands them out of a block that the metadata log has reserved for it, so that none is ever
-//! given twice, kill -9 included. A block that a crash interrupts is lost; there are 2^63.
+//! Producer id allocation. Each shard assigns ids from a block that is reserved in the metadata log, so no id is
+//! assigned twice, even after a crash. The rest of a block is lost on a restart, which is harmless with 2^63 ids.
 
 use super::limits::PRODUCER_IDS_PER_BLOCK;
 use super::plan::Plan;
 use crate::metadata::record;
 use protocol::messages::ProducerIdsRecord;
 
-/// Ids that one shard may hand out.
+/// The producer ids that one shard may assign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Block {
     next: i64,
@@ -35,19 +35,19 @@ pub fn reserve(plan: &mut Plan) -> i64 {
     first
 }
 
-/// As [`reserve`], for a broker of a cluster.
+/// Like [`reserve`], for a broker of a cluster (AllocateProducerIds).
 pub fn reserve_for(plan: &mut Plan, broker_id: i32, broker_epoch: i64) -> i64 {
     let first = plan.image().next_producer_id();
-    let given = if marks::planted!("broker: reuse a block of producer ids") { 0 } else { PRODUCER_IDS_PER_BLOCK };
-    plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + given }.into());
+    let block_size = if marks::planted!("broker: reuse a block of producer ids") { 0 } else { PRODUCER_IDS_PER_BLOCK };
+    plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + block_size }.into());
     first
 }
 
-/// Never hands out an id up to `used`, nor any of the block of 1,000 that it belongs to: another broker gave that block to
-/// somebody, who may have gone on in it.
+/// Skips all ids up to the end of the block that contains `used`. Another broker reserved that block, and may have
+/// assigned more of it.
 pub fn pass(plan: &mut Plan, used: i64) {
     let block = used.div_euclid(PRODUCER_IDS_PER_BLOCK);
-    // An id close to 2^63 is a client's own invention; behind it would be none to give.
+    // An id close to 2^63 was made up by a client. Skipping past it would leave no ids to assign.
     let next = block.checked_add(1).and_then(|block| block.checked_mul(PRODUCER_IDS_PER_BLOCK));
     let next = next.filter(|next| *next < i64::MAX / 2);
     if let Some(next) = next.filter(|next| *next > plan.image().next_producer_id()) {
@@ -61,7 +61,7 @@ mod tests {
     use crate::metadata::MetadataImage;
 
     #[test]
-    fn blocks_of_another_broker_are_passed() {
+    fn blocks_of_another_broker_are_skipped() {
         for (used, next) in [(-1, 0), (0, 1000), (999, 1000), (1000, 2000), (41_500, 42_000), (i64::MAX, 0)] {
             let mut plan = Plan::new(MetadataImage::default());
             pass(&mut plan, used);

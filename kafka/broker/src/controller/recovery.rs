@@ -1,7 +1,7 @@
 //! The records that `ringlog cluster recover` appends to the survivor's metadata log, or to a newer one that replaces it.
 //!
-//! Even the newest log may be older than the brokers' partition logs, by any amount. So nothing that the lost voters may have given out since
-//! is given out again, and no ISR is believed where surviving logs can be compared instead.
+//! Even the newest log may be older than the brokers' partition logs, by any amount. So no epoch or id that the lost
+//! voters may have issued since is issued again, and no ISR is trusted if the surviving logs can be compared instead.
 
 use crate::config::Values;
 use crate::io::Now;
@@ -21,7 +21,7 @@ use raft::{DiskOp, OffsetAndEpoch, Quorum, QuorumState};
 use std::error::Error;
 use std::sync::Arc;
 
-/// Producer ids that it may have missed: a hundred a second for a year, in whole blocks.
+/// The producer ids that the surviving log may have missed: a hundred per second for a year, in whole blocks.
 const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
 /// Puts a replaced log's end beyond every other node's, so that each takes its snapshot, whatever it has committed.
 const OFFSET_GAP: i64 = 1_000_000;
@@ -46,7 +46,7 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
     encode(replay, lost, None, end)
 }
 
-/// As [`batches`], for a recovery that looks for newer metadata and that the operator has to finish.
+/// Like [`batches`], for a recovery that looks for newer metadata and that the operator has to finish.
 pub(crate) fn unfinished_batches(replay: &Replay, recovery: &Recovery, end: OffsetAndEpoch) -> Vec<u8> {
     let recovery = Recovery { last_epoch: end.epoch, ..recovery.clone() };
     encode(replay, &Vec::from_iter(recovery.lost.iter().copied()), Some(recovery.record()), end)
@@ -89,7 +89,8 @@ pub(crate) fn adopt(
     Ok(quorum.replace_log(now, id, bytes)?.then_some((image, recovery)))
 }
 
-/// The batches that raise leader epochs and producer ids to the survivor's `own`. It may have given those out after an earlier recovery.
+/// The batches that raise leader epochs and producer ids to the survivor's `own`, which it may have issued after an
+/// earlier recovery.
 fn catch_up(image: &MetadataImage, own: &MetadataImage, end: OffsetAndEpoch) -> Vec<u8> {
     let raised = image.partitions().filter_map(|new| {
         let leader_epoch = own.topic_by_id(new.topic_id)?.partition(new.partition_id)?.leader_epoch;
@@ -119,6 +120,7 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
             .push(BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());
     }
 
+    // Leader epochs skip those that the lost voters may have issued, but stay within their region generation.
     for old in image.partitions() {
         let last_epoch = first_epoch(generation_of(old.leader_epoch) + 1).wrapping_sub(1);
         let leader_epoch =
@@ -131,7 +133,8 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
             (new.leader, new.isr) = (-1, Vec::new());
             (new.eligible_leader_replicas, new.last_known_elr) = (Some(eligible), Some(survivors));
         } else if image.has_elr() {
-            // The operator has given the lost replicas up, so no election waits for them or for their log directories.
+            // The operator has declared these replicas lost, so no election waits for them or for their log
+            // directories.
             new.last_known_elr.take_if(|awaited| awaited.len() > 1);
             new.isr.retain(|id| !lost.contains(id));
             new.eligible_leader_replicas.iter_mut().for_each(|ids| ids.retain(|id| !lost.contains(id)));
@@ -142,6 +145,8 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
         records.push(Record::Partition(new));
     }
     records.extend(unfinished);
+
+    // This record must come last: `is_last` recognizes a complete recovery by it.
     records.push(record::producer_ids(image.next_producer_id().saturating_add(PRODUCER_ID_GAP)));
 
     let mut out = Batches::new(end.offset, end.epoch, NO_TIMESTAMP);

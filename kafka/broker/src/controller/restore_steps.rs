@@ -82,7 +82,7 @@ impl RestorePurpose {
 }
 
 impl RestoredSetting {
-    /// Those of a backup, without the settings of single brokers and the state of the old cluster itself.
+    /// The settings in a backup, except those of single brokers and the old cluster's own state.
     pub fn all(snapshot: &Snapshot) -> Vec<RestoredSetting> {
         let settings = snapshot.records.iter().filter_map(|bytes| {
             let MetadataRecord::Config(it) = MetadataRecord::decode(bytes).ok()? else { return None };
@@ -130,7 +130,7 @@ impl RestoreStep {
         self.encode_for(RestorePurpose::Takeover)
     }
 
-    /// As [`RestoreStep::encode`], for any purpose.
+    /// Like [`RestoreStep::encode`], for any purpose.
     pub fn encode_for(&self, purpose: RestorePurpose) -> AlterConfigsResource<'static> {
         let (name, values) = match self {
             RestoreStep::Begin { source, generation, fingerprint } => {

@@ -1,4 +1,5 @@
-//! Which brokers the active controller has heard from. None of it is written down: a new controller begins all sessions anew.
+//! The brokers' heartbeat sessions, like Kafka's `BrokerHeartbeatManager`. They are not persisted: a new active
+//! controller starts new ones.
 
 use super::clocks::Clocks;
 use super::limits::{HANGING_LATENCY_RATIO, RECONNECT_MS, SESSION_CHECK_MS, SESSION_GRACE_MS_MAX, UNREACHABLE_MS};
@@ -7,25 +8,26 @@ use crate::io::ConnId;
 use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
 
-/// One broker that is taken for alive.
+/// The session of a broker that is considered alive.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Session {
     expires_ms: u64,
-    /// When its last heartbeat came; `None` before the first, and after its connection has closed.
-    heard_ms: Option<u64>,
-    /// The connection of its heartbeats, if it is a broker that makes another at once when that breaks.
+    /// When its last heartbeat arrived. `None` before the first, and after its connection has closed.
+    last_heartbeat_ms: Option<u64>,
+    /// The connection of its heartbeats. It is tracked only for a Ringlog broker, which reconnects at once if it
+    /// breaks.
     conn: Option<ConnId>,
     /// The last offset of the metadata log that it has applied.
     pub offset: i64,
-    /// In a controlled shutdown: the offset by which its partitions have other leaders.
+    /// During a controlled shutdown: the metadata offset by which its partitions have new leaders.
     pub handed_over_at: Option<i64>,
-    /// From its last heartbeat.
+    /// The disk state in its last heartbeat.
     pub(crate) disks: DiskReport,
     /// Until when new partitions avoid it.
     unreachable_until_ms: u64,
-    /// The follower whose silence is the only evidence for that.
+    /// The follower whose missing fetches are the only evidence that this broker is unreachable.
     silent_follower: Option<i32>,
-    /// Its port was found closed, and it has not been heard since.
+    /// Its port was found closed, and it has sent no heartbeat since.
     has_exited: bool,
 }
 
@@ -40,17 +42,18 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Those of a new controller. The broker beside its `predecessor` has been silent for an election already.
+    /// The sessions of a new active controller. The broker on the node of the `predecessor` gets a shorter one, because
+    /// it has already been silent for an election timeout.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { checked_ms: now_ms, ..Sessions::default() };
         let timeouts = image.settings().cluster().quorum_timeouts;
         for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
-            session.heard_ms = None;
+            session.last_heartbeat_ms = None;
             if predecessor == Some(id) && image.is_ringlog(id) {
                 session.expires_ms = session.expires_ms.saturating_sub(timeouts.fetch_ms).max(now_ms + RECONNECT_MS);
             } else if !image.members().controllers.contains_key(&id) {
-                // Only voters are told of an election. The others may be waiting for the old leader still.
+                // Only voters are notified of an election. The other brokers may still be waiting for the old leader.
                 session.expires_ms += timeouts.fetch_ms + timeouts.request_ms;
             }
         }
@@ -62,31 +65,31 @@ impl Sessions {
         self.by_broker.get(&broker)
     }
 
-    /// A broker was heard from.
+    /// Starts or renews a broker's session.
     pub fn touch(&mut self, image: &MetadataImage, broker: i32, conn: Option<ConnId>, now_ms: u64) -> &mut Session {
-        let (session, is_ours) = (self.by_broker.entry(broker).or_default(), image.is_ringlog(broker));
+        let (session, is_ringlog) = (self.by_broker.entry(broker).or_default(), image.is_ringlog(broker));
         let cluster = image.settings().cluster();
         session.expires_ms =
-            now_ms + if is_ours { cluster.session_timeout_ms } else { cluster.kafka_session_timeout_ms };
-        (session.conn, session.heard_ms) = (conn.filter(|_| is_ours), Some(now_ms));
+            now_ms + if is_ringlog { cluster.session_timeout_ms } else { cluster.kafka_session_timeout_ms };
+        (session.conn, session.last_heartbeat_ms) = (conn.filter(|_| is_ringlog), Some(now_ms));
         session.has_exited = false;
         session
     }
 
-    /// A broker has shut down.
+    /// Ends a broker's session.
     pub fn end(&mut self, broker: i32) {
         self.by_broker.remove(&broker);
 
-        // Its silence was not its leader's fault after all.
+        // This broker's failure explains its missing fetches, so its leaders are no longer suspected.
         for session in self.by_broker.values_mut().filter(|it| it.silent_follower == Some(broker)) {
             (session.unreachable_until_ms, session.silent_follower) = (0, None);
         }
     }
 
-    /// A connection was closed, as those of a killed process are.
+    /// Shortens the session of a broker whose heartbeat connection has closed, as happens when its process is killed.
     pub fn disconnected(&mut self, conn: ConnId, now_ms: u64) {
         for session in self.by_broker.values_mut().filter(|session| session.conn == Some(conn)) {
-            (session.expires_ms, session.heard_ms) = (session.expires_ms.min(now_ms + RECONNECT_MS), None);
+            (session.expires_ms, session.last_heartbeat_ms) = (session.expires_ms.min(now_ms + RECONNECT_MS), None);
         }
     }
 
@@ -100,27 +103,28 @@ impl Sessions {
     /// A leader has reported that none of its followers fetches.
     pub(crate) fn note_unreachable(&mut self, broker: i32, isr: &[i32], now_ms: u64) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
-            let only = isr.iter().copied().find(|id| *id != broker && isr.len() == 2);
+            let only_follower = isr.iter().copied().find(|id| *id != broker && isr.len() == 2);
             let is_first = session.unreachable_until_ms <= now_ms;
-            session.silent_follower = only.filter(|_| is_first || session.silent_follower == only);
+            session.silent_follower = only_follower.filter(|_| is_first || session.silent_follower == only_follower);
             session.unreachable_until_ms = now_ms + UNREACHABLE_MS;
         }
     }
 
     /// The running brokers that new partitions avoid.
-    pub(crate) fn sick(&self) -> Vec<i32> {
-        let is_sick = |id: i32, it: &Session| {
+    pub(crate) fn unhealthy(&self) -> Vec<i32> {
+        let is_unhealthy = |id: i32, it: &Session| {
             it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.is_outvoted(id)
         };
-        self.by_broker.iter().filter(|(id, session)| is_sick(**id, session)).map(|(id, _)| *id).collect()
+        self.by_broker.iter().filter(|(id, session)| is_unhealthy(**id, session)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether a broker says that it is cut off from its peers.
+    /// Whether a broker reports that it is isolated from its peers.
     pub(crate) fn is_cut_off(&self, broker: i32) -> bool {
         self.of(broker).is_some_and(|it| it.disks.is_cut_off)
     }
 
-    /// Whether it is, or its followers could not reach it lately. It leads only where no other replica can.
+    /// Whether a broker is isolated, or its followers recently could not reach it. It then leads only if no other
+    /// replica can.
     pub(crate) fn is_unreachable(&self, broker: i32) -> bool {
         self.of(broker).is_some_and(|it| it.disks.is_cut_off || self.checked_ms < it.unreachable_until_ms)
     }
@@ -132,7 +136,8 @@ impl Sessions {
         2 * as_slow.count() > others.count()
     }
 
-    /// Gives brokers that do not vote time to find a new controller, where the quorum's timeouts have this slack.
+    /// Gives brokers that are not voters more time to find a new controller, if the quorum's timeouts are extended by
+    /// `slack_ms`.
     pub(crate) fn allow_for_search(&mut self, image: &MetadataImage, slack_ms: u64) {
         let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));
         // They wait for one fetch timeout and one request timeout.
@@ -152,20 +157,22 @@ impl Sessions {
         self.checked_ms + SESSION_CHECK_MS
     }
 
-    /// Ends the sessions whose time is over, and says whose they were. Time in which the controller itself stood still does not count.
+    /// Ends the expired sessions, and returns their brokers. Time during which the controller itself was stalled does
+    /// not count.
     pub fn expire(&mut self, now_ms: u64) -> Vec<i32> {
         let expired = self.advance(now_ms);
         expired.iter().for_each(|id| self.end(*id));
         expired
     }
 
-    /// As [`Sessions::expire`], but while a whole ISR is silent, its members wait for each other.
+    /// Like [`Sessions::expire`], but if a whole ISR has stopped sending heartbeats, its members expire together.
     ///
-    /// Fenced one by one, the first would lose their eligibility to lead, although nothing was committed without them.
+    /// If they were fenced one by one, the first would lose their eligibility to lead, although nothing was committed
+    /// without them.
     pub(crate) fn expire_together(&mut self, image: &MetadataImage, now_ms: u64) -> Vec<i32> {
         let mut expired = self.advance(now_ms);
         let is_silent = |id: &i32| {
-            let is_overdue = |session: &Session| session.heard_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
+            let is_overdue = |session: &Session| session.last_heartbeat_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
         };
         while !expired.is_empty() && !marks::planted!("controller: elect a last leader that came back empty") {
@@ -178,25 +185,25 @@ impl Sessions {
         expired
     }
 
-    /// The brokers whose time is over.
+    /// Advances the time, and returns the brokers whose sessions have expired.
     fn advance(&mut self, now_ms: u64) -> Vec<i32> {
         let stalled_ms = self.stalled_ms(now_ms);
         self.checked_ms = now_ms;
         self.by_broker.values_mut().for_each(|session| session.expires_ms += stalled_ms);
 
-        let is_over = |session: &Session| {
+        let is_expired = |session: &Session| {
             let grace_ms = match session {
                 Session { has_exited: true, .. } => 0,
                 // A closed connection is better evidence than silence.
-                Session { conn: Some(_), heard_ms: None, .. } => self.grace_ms / 4,
+                Session { conn: Some(_), last_heartbeat_ms: None, .. } => self.grace_ms / 4,
                 _ => self.grace_ms,
             };
             session.expires_ms + grace_ms <= now_ms
         };
-        self.by_broker.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| *id).collect()
+        self.by_broker.iter().filter(|(_, session)| is_expired(session)).map(|(id, _)| *id).collect()
     }
 
-    /// For how long the controller itself stood still before this check.
+    /// How long the controller itself was stalled before this check.
     fn stalled_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.deadline_ms() + SESSION_CHECK_MS)
     }

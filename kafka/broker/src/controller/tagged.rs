@@ -1,4 +1,4 @@
-//! A tagged field of Ringlog's in a Kafka message whose type does not have it. Kafka and earlier releases skip it.
+//! Adds Ringlog's own tagged field to a Kafka message whose schema lacks it. Kafka and earlier releases skip the field.
 
 use protocol::{DecodeError, Reader};
 
@@ -10,7 +10,7 @@ pub(crate) fn append(body: &mut Vec<u8>, count_at: usize, field: &[u8]) {
     append_as(TAG, body, count_at, field);
 }
 
-/// As [`append`], with a tag above all that the body has.
+/// Like [`append`], with a tag that is higher than all in the body.
 pub(crate) fn append_as(tag: u32, body: &mut Vec<u8>, count_at: usize, field: &[u8]) {
     assert!(body[count_at] < 0x7f, "the count has one byte");
     body[count_at] += 1;
@@ -29,7 +29,7 @@ pub(crate) fn find<'a>(body: &mut Reader<'a>, count_at: usize) -> Result<Option<
     find_as(TAG, body, count_at)
 }
 
-/// As [`find`], for another tag.
+/// Like [`find`], for another tag.
 pub(crate) fn find_as<'a>(
     wanted: u32,
     body: &mut Reader<'a>,

@@ -1,4 +1,4 @@
-//! The controller against a log that exists in the test alone.
+//! Tests the controller against an in-memory log.
 
 use super::plan::{Layout, NewTopic, auto_topic};
 use super::*;
@@ -25,11 +25,12 @@ fn started(shards: u16) -> Controller {
     controller
 }
 
-/// How a request ended.
-type Ended = (ChangeTicket, Result<(), ErrorCode>);
+/// A change and its result.
+type Completed = (ChangeTicket, Result<(), ErrorCode>);
 
-/// Makes every append durable and every shard follow; returns what was done, and the log.
-pub(super) fn settle(controller: &mut Controller, shards: u16) -> (Vec<Ended>, Vec<Vec<u8>>) {
+/// Completes every append, and applies every image on all shards. Returns the completed changes, and the appended
+/// batches.
+pub(super) fn settle(controller: &mut Controller, shards: u16) -> (Vec<Completed>, Vec<Vec<u8>>) {
     let mut done = Vec::new();
     let mut log = Vec::new();
     while let Some(output) = controller.poll() {
@@ -66,7 +67,7 @@ fn code_of(new: &NewTopic) -> Option<ErrorCode> {
 }
 
 #[test]
-fn the_first_start_names_the_cluster_and_later_ones_keep_it() {
+fn the_first_start_sets_the_cluster_id_and_later_ones_keep_it() {
     let begin = |known, random| plan::first_image(known, &plan::TakeOver::default(), &mut || random);
     let first = begin(MetadataImage::default(), 7 << 64);
     assert_eq!(first.cluster_id().map(str::len), Some(22));
@@ -132,7 +133,7 @@ fn overlapping_changes_see_each_other_and_fail_together() {
 }
 
 #[test]
-fn replay_makes_the_same_image_with_and_without_a_snapshot() {
+fn replay_builds_the_same_image_with_and_without_a_snapshot() {
     let mut controller = Controller::new(Arc::default(), 1, 7);
     controller.start_without_quorum();
     let mut log = settle(&mut controller, 1).1;
@@ -162,7 +163,7 @@ fn replay_makes_the_same_image_with_and_without_a_snapshot() {
 }
 
 #[test]
-fn what_a_new_topic_may_not_be() {
+fn invalid_topics_are_rejected() {
     let manual = |assignments: &[&[i32]]| NewTopic {
         layout: Layout::Manual(assignments.iter().map(|brokers| brokers.to_vec()).collect()),
         ..counted("t", None, None)

@@ -1,4 +1,5 @@
-//! Runs the job that the metadata names, and begins its own if `balancer.enable` is set. The `balancer` crate does the planning.
+//! Runs the balancer job that is stored in the metadata, and starts one itself if `balancer.enable` is set. The
+//! `balancer` crate does the planning.
 //!
 //! ```text
 //! Waiting ─► Measuring ─► Planning ─┬─► Moving ─► Waiting
@@ -41,10 +42,10 @@ pub(crate) struct Measurement {
 /// in [`Controller::handle_measurement`].
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
-    /// The metadata version at which there was nothing to watch.
+    /// The metadata version at which the balancer had no work. It does not run until the version changes.
     dormant_at: Option<i64>,
     tick_ms: u64,
-    /// The metadata version with its last change. The next change waits until that is committed.
+    /// The metadata version that includes the balancer's last change. The next change waits until that is committed.
     staged_version: i64,
     down_since_ms: HashMap<i32, u64>,
     inputs: Inputs,
@@ -54,7 +55,7 @@ pub(crate) struct Balancer {
     stall: stall::Stall,
 }
 
-/// A plan is void once these change.
+/// A plan is invalid once any of these changes.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Inputs {
     job: Option<Job>,
@@ -112,7 +113,7 @@ impl Controller {
         true
     }
 
-    /// Takes a broker's response, or the lack of one.
+    /// Handles a broker's DescribeLogDirs response. `None` means that the request failed.
     pub(crate) fn handle_measurement(
         &mut self,
         measurement: Measurement,
@@ -147,8 +148,8 @@ impl Controller {
 
     fn balancer_inputs(&self, image: &MetadataImage, now_ms: u64) -> Inputs {
         let settings = BalancerSettings::new(image.layers());
-        let (leaving, maintenance, sick) =
-            (image.leaving_brokers(), image.brokers_in_maintenance(), self.sessions.sick());
+        let (leaving, maintenance, unhealthy) =
+            (image.leaving_brokers(), image.brokers_in_maintenance(), self.sessions.unhealthy());
 
         let mut brokers = BTreeMap::new();
         for id in image.brokers() {
@@ -158,7 +159,7 @@ impl Controller {
                 () if maintenance.contains(&id) => State::Paused,
                 () if !image.is_alive(id) && is_overdue => State::Dead,
                 () if !image.is_active(id) => State::Paused,
-                () if sick.contains(&id) || image.is_fully_cordoned(id) => State::Closed,
+                () if unhealthy.contains(&id) || image.is_fully_cordoned(id) => State::Closed,
                 () => State::Active,
             };
             brokers.insert(id, state);
@@ -314,7 +315,8 @@ impl Balancer {
             return Stage::Finishing;
         }
 
-        // This node goes last, which saves elections. One that is refused may be free to go after another.
+        // This node leaves the quorum last, which saves elections. A node that cannot leave yet may be able to after
+        // another has.
         let me = plan.image().settings().node_id;
         let (own, others): (Vec<i32>, Vec<i32>) = job.task.leaving().iter().partition(|id| **id == me);
         let mut obstacle = None;

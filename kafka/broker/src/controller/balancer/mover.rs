@@ -1,4 +1,4 @@
-//! Starts a plan's reassignments, a few per broker at a time, and follows them to their end.
+//! Starts a plan's reassignments, a few per broker at a time, and tracks them until they complete.
 //!
 //! If all ran at once, none would finish early, and the new records of all of them would count against the throttle.
 
@@ -16,7 +16,7 @@ pub(super) struct Mover {
     /// `None` until the job is planned.
     queue: Option<Queue>,
     running: Vec<Running>,
-    /// The replicas that were removed lately, oldest first.
+    /// The recently removed replicas, oldest first.
     released: VecDeque<Released>,
     /// Why a move makes no progress.
     pub(super) stall: Option<String>,

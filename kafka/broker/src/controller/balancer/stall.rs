@@ -1,4 +1,4 @@
-//! Notices a job that makes no progress: it has met a lasting obstacle, or its new replicas have stopped growing.
+//! Detects a job that makes no progress: it has a persistent obstacle, or its new replicas have stopped growing.
 
 use super::{Balancer, Controller, Measurement, Stage};
 use crate::metadata::{MetadataImage, PartitionImage};
@@ -14,7 +14,7 @@ const IDLE_MS: u64 = 30_000;
 /// The evidence for the running job.
 #[derive(Debug, Default)]
 pub(super) struct Stall {
-    /// What holds the job up, and since when.
+    /// What blocks the job, and since when.
     obstacle: Option<(String, u64)>,
     /// The last tick was in the middle of planning, which forgets obstacles.
     was_planning: bool,
@@ -28,7 +28,7 @@ struct Copies {
     /// See [`version`].
     version: i64,
     bytes: i64,
-    /// The first and the last survey that has found the same.
+    /// The times of the first and the last survey that found these values.
     since_ms: u64,
     until_ms: u64,
 }
@@ -54,7 +54,7 @@ impl Balancer {
 }
 
 impl Stall {
-    /// Takes a broker's response to a survey.
+    /// Records a broker's response to a survey.
     pub(super) fn note_sizes(
         &mut self,
         image: &MetadataImage,

@@ -15,7 +15,7 @@ pub(super) struct Survey {
     began_ms: u64,
     unsent: Vec<i32>,
     awaited: Vec<i32>,
-    /// Of the brokers that responded.
+    /// The disk use of the brokers that responded.
     disks: FxHashMap<i32, Option<Disk>>,
     /// The open log directories of the brokers that have several, each with its id if that is known.
     dirs: Vec<(LogDir, Option<Uuid>)>,
@@ -109,7 +109,8 @@ impl Survey {
         let brokers = inputs.brokers.iter().map(|(&id, &state)| Broker {
             id,
             rack: image.rack(id).map(str::to_owned),
-            // A silent broker may be full. If all are silent, this controller has no access to them, and plans by counts.
+            // A broker that did not respond may be full. If none responded, this controller has no access to them, and
+            // plans by replica counts.
             state: if self.disks.contains_key(&id) || self.disks.is_empty() { state } else { state.max(State::Paused) },
             disk: self.disks.get(&id).copied().flatten(),
             releasing_bytes: mover.released_bytes(id),

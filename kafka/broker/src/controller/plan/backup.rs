@@ -21,7 +21,7 @@ impl Plan {
         }
     }
 
-    /// Says what is wrong where every node can report it, and in the log.
+    /// Stores the backup's current problem in the metadata, so that every node can report it, and logs it.
     pub(crate) fn set_backup_problem(&mut self, problem: Option<&str>) {
         let problem: Option<String> = problem.map(|text| text.chars().take(PROBLEM_CHARS_MAX).collect());
         if let Some(text) = problem.as_deref().filter(|text| self.image.backup_value(PROBLEM) != Some(*text)) {
@@ -55,7 +55,7 @@ impl Plan {
         Ok(())
     }
 
-    /// A restore point has been written that was begun after the request with this number.
+    /// Records that a restore point has been written that was begun after the request with this number.
     pub(crate) fn serve_point_requests(&mut self, number: u64) {
         if number > self.image.backup_number(SERVED).unwrap_or(0) {
             self.set_backup(SERVED, Some(&number.to_string()));
@@ -63,7 +63,7 @@ impl Plan {
         }
     }
 
-    /// Says what a requested restore point is waiting for, if there is one.
+    /// Records what a requested restore point is waiting for, if a request is pending.
     pub(crate) fn delay_point_requests(&mut self, delay: &str) {
         if self.image.pending_point_request().is_some() {
             self.set_backup(REQUEST_DELAY, Some(&String::from_iter(delay.chars().take(PROBLEM_CHARS_MAX))));

@@ -46,7 +46,8 @@ impl Plan {
         self.follow_submission(before.as_ref());
     }
 
-    /// A job takes over the moves of the one that it replaces, and no others. A cancellation has no moves of its own to tell apart.
+    /// A job takes over the reassignments of the job that it replaces, and no others. A cancellation starts none of its
+    /// own, so it needs no list.
     pub(super) fn follow_submission(&mut self, replaced: Option<&Job>) {
         if replaced.is_none() && self.image.job().is_some_and(|job| job.task != Task::Cancel) {
             self.reset_manual_moves();
@@ -60,14 +61,15 @@ impl Plan {
         leaving.dedup();
         self.set_balancer_state(DECOMMISSIONED, &format_ids(&leaving));
         self.set_balancer_state(JOB, "");
-        // A cancellation may be on its way, or be retried.
+        // A cancellation may still be in flight, or be retried.
         self.reset_manual_moves();
         if job.task != Task::Automatic {
             self.set_balancer_state(LAST_JOB, &job.to_string());
         }
     }
 
-    /// A job has only the name of its topic, so it would go on with a new topic of that name.
+    /// Drops a job for a deleted topic. A job has only its topic's name, so it would continue with a new topic of that
+    /// name.
     pub(super) fn drop_job_of(&mut self, deleted: &str) {
         if matches!(self.image.job(), Some(Job { task: Task::ReplicationFactor(topic, _), .. }) if topic == deleted) {
             self.set_balancer_state(JOB, "");
@@ -99,7 +101,7 @@ impl Plan {
             return None;
         }
         let can_lead = |id: &i32| {
-            partition.isr.contains(id) && self.image.is_usable(partition, *id) && !self.placer.sick.contains(id)
+            partition.isr.contains(id) && self.image.is_usable(partition, *id) && !self.placer.unhealthy.contains(id)
         };
         [previous].iter().chain(&partition.replicas).copied().find(can_lead)
     }

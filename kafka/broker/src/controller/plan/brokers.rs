@@ -1,4 +1,5 @@
-//! Brokers come, are fenced and go (KIP-631). When one has fallen silent is in [`sessions`](crate::controller::sessions).
+//! Broker registration, heartbeats, fencing and unregistration (KIP-631). [`sessions`](crate::controller::sessions)
+//! decides when a broker has timed out.
 
 use super::{Plan, Rejection};
 use crate::controller::elect::Election;
@@ -15,11 +16,12 @@ use protocol::messages::{
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
-/// Directory ids below this have meanings of their own.
+/// Directory ids below this are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
 
 impl Plan {
-    /// Registers a broker, fenced, and gives its epoch. `previous_epoch` is the one since which it has lost nothing.
+    /// Registers a broker as fenced, and returns its broker epoch. `previous_epoch` is the epoch since which it has
+    /// lost no data, as after a clean shutdown.
     pub fn register_broker(
         &mut self,
         sessions: &Sessions,
@@ -29,7 +31,7 @@ impl Plan {
         self.register_with_history(sessions, new, previous_epoch, None)
     }
 
-    /// The same for a broker that may have sent the history of its log directories.
+    /// Like [`Plan::register_broker`], for a broker that may have sent the history of its log directories.
     pub(crate) fn register_with_history(
         &mut self,
         sessions: &Sessions,
@@ -56,6 +58,8 @@ impl Plan {
         } else {
             new.log_dirs.clear();
         }
+
+        // The broker must support every finalized feature level.
         let ranges = new.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version));
         let mut names = self.image.levels().map(|(name, _)| name).chain(ranges.clone().map(|(name, ..)| name));
         if let Some(name) = names.find(|name| !features::has(ranges.clone(), name, self.level(name))) {
@@ -68,18 +72,21 @@ impl Plan {
         }
 
         let old = self.image.broker(id);
-        let same = old.filter(|old| old.incarnation_id == new.incarnation_id);
-        let has_all = same.is_some() || old.is_some_and(|old| old.broker_epoch == previous_epoch);
+
+        // A retry from the same incarnation keeps its epoch and state. A new incarnation starts fenced, and its epoch
+        // is the offset of its registration record.
+        let same_incarnation = old.filter(|old| old.incarnation_id == new.incarnation_id);
+        let has_all_records = same_incarnation.is_some() || old.is_some_and(|old| old.broker_epoch == previous_epoch);
         new.cordoned_log_dirs = old.and_then(|old| old.cordoned_log_dirs.clone());
-        (new.broker_epoch, new.fenced, new.in_controlled_shutdown) = same
-            .map_or((self.next_offset(), true, false), |same| {
-                (same.broker_epoch, same.fenced, same.in_controlled_shutdown)
+        (new.broker_epoch, new.fenced, new.in_controlled_shutdown) =
+            same_incarnation.map_or((self.next_offset(), true, false), |same_incarnation| {
+                (same_incarnation.broker_epoch, same_incarnation.fenced, same_incarnation.in_controlled_shutdown)
             });
         let epoch = new.broker_epoch;
-        if same != Some(&new) {
-            let (old, history) = (old.cloned(), history.filter(|_| same.is_none()));
+        if same_incarnation != Some(&new) {
+            let (old, history) = (old.cloned(), history.filter(|_| same_incarnation.is_none()));
             self.push(new.clone().into());
-            self.elect_after_registration(old.as_ref(), &new, history, has_all);
+            self.elect_after_registration(old.as_ref(), &new, history, has_all_records);
         }
         Ok(epoch)
     }
@@ -88,14 +95,14 @@ impl Plan {
         let distinct: BTreeSet<Uuid> =
             directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).copied().collect_set();
         let mut others = self.image.members().brokers.values().filter(|other| other.broker_id != id);
-        let why = if directories.is_empty() || distinct.len() < directories.len() {
+        let reason = if directories.is_empty() || distinct.len() < directories.len() {
             "its directory ids are missing, reserved or duplicated".to_owned()
         } else if let Some(other) = others.find(|other| other.log_dirs.iter().any(|it| distinct.contains(it))) {
             format!("one of its directory ids is that of broker {}", other.broker_id)
         } else {
             return Ok(());
         };
-        Err(Rejection::new(ErrorCode::InvalidRegistration, why))
+        Err(Rejection::new(ErrorCode::InvalidRegistration, reason))
     }
 
     /// Registers a controller.
@@ -117,46 +124,49 @@ impl Plan {
             ));
         }
         if self.image.metadata_version() < features::UNREGISTER_CONTROLLER_SINCE {
-            let why = "Unregistering a controller needs metadata.version 4.4-IV2: upgrade it with kafka-features.";
-            return Err(Rejection::new(ErrorCode::UnsupportedVersion, why));
+            let reason = "Unregistering a controller needs metadata.version 4.4-IV2: upgrade it with kafka-features.";
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, reason));
         }
         if !self.image.members().controllers.contains_key(&controller_id) {
-            let why = format!("Controller ID {controller_id} is not currently registered.");
-            return Err(Rejection::new(ErrorCode::ControllerIdNotRegistered, why));
+            let reason = format!("Controller ID {controller_id} is not currently registered.");
+            return Err(Rejection::new(ErrorCode::ControllerIdNotRegistered, reason));
         }
 
         self.push(UnregisterControllerRecord { controller_id }.into());
         Ok(())
     }
 
-    /// Takes a broker that is gone out of the metadata. Its replicas stay assigned to it.
+    /// Removes a broker's registration. Its replicas stay assigned to it.
     pub fn unregister_broker(&mut self, broker_id: i32) {
         self.push(UnregisterBrokerRecord { broker_id, broker_epoch: self.image.broker_epoch(broker_id) }.into());
         self.elect_all(Election::Without(broker_id), |partition| partition.replicas.contains(&broker_id));
         self.end_maintenance(broker_id);
     }
 
-    /// Whether a request comes from the broker's present registration.
+    /// Checks that a request comes from the broker's current registration.
     pub fn check_broker_epoch(&self, id: i32, epoch: i64) -> Result<(), ErrorCode> {
         self.image.broker(id).filter(|broker| broker.broker_epoch == epoch).map(drop).ok_or(ErrorCode::StaleBrokerEpoch)
     }
 
-    /// Takes a heartbeat that came over `conn`.
+    /// Handles a heartbeat that arrived on `conn`.
     pub fn heartbeat(
         &mut self,
         sessions: &mut Sessions,
-        beat: &BrokerHeartbeatRequest,
+        request: &BrokerHeartbeatRequest,
         conn: ConnId,
         now_ms: u64,
     ) -> Result<BrokerHeartbeatResponse, ErrorCode> {
-        let id = beat.broker_id;
-        self.check_broker_epoch(id, beat.broker_epoch)?;
-        self.note_directories(beat);
+        let id = request.broker_id;
+        self.check_broker_epoch(id, request.broker_epoch)?;
+        self.update_directories(request);
         let session = sessions.touch(&self.image, id, Some(conn), now_ms);
-        session.offset = beat.current_metadata_offset;
-        let is_caught_up = beat.current_metadata_offset >= beat.broker_epoch;
+        session.offset = request.current_metadata_offset;
+
+        // The broker epoch is the offset of the registration record, which the broker must have replayed before it is
+        // unfenced.
+        let is_caught_up = request.current_metadata_offset >= request.broker_epoch;
         let is_leaving =
-            beat.want_shut_down || self.image.broker(id).is_some_and(|broker| broker.in_controlled_shutdown);
+            request.want_shut_down || self.image.broker(id).is_some_and(|broker| broker.in_controlled_shutdown);
         if is_leaving && self.image.is_alive(id) {
             if self.image.is_active(id) {
                 self.change_broker(
@@ -164,15 +174,17 @@ impl Plan {
                     BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..Default::default() },
                 );
             }
-            // It serves until no broker sends clients to it any more.
+            // The broker keeps serving until all active brokers know the new leaders, and so no longer send clients to
+            // it.
             let offset = *session.handed_over_at.get_or_insert(self.next_offset() - 1);
-            let knows =
+            let has_replayed =
                 |other: i32| !self.image.is_active(other) || sessions.of(other).is_some_and(|it| it.offset >= offset);
-            if self.image.brokers().into_iter().all(knows) {
+            if self.image.brokers().into_iter().all(has_replayed) {
                 self.fence(id);
             }
-        } else if beat.want_fence {
-            // A Ringlog broker asks for this when its disk hangs. If most do, the cause is shared and fencing them helps nobody.
+        } else if request.want_fence {
+            // A Ringlog broker requests fencing when its disk hangs. If most do, the cause is shared and fencing them
+            // does not help.
             let disks = session.disks;
             let is_shared = disks.is_hanging && sessions.are_others_as_slow(id, disks.latency_ms);
             let running = || self.image.brokers().into_iter().filter(|other| sessions.of(*other).is_some());
@@ -200,7 +212,7 @@ impl Plan {
         })
     }
 
-    /// Takes a broker out of all ISRs; its partitions get other leaders.
+    /// Fences a broker: it leaves all ISRs, and its partitions get new leaders.
     pub fn fence(&mut self, id: i32) {
         self.fence_together(&[id]);
     }
@@ -219,22 +231,23 @@ impl Plan {
         }
     }
 
-    fn note_directories(&mut self, beat: &BrokerHeartbeatRequest) {
-        let Some(broker) = self.image.broker(beat.broker_id) else { return };
+    fn update_directories(&mut self, request: &BrokerHeartbeatRequest) {
+        let Some(broker) = self.image.broker(request.broker_id) else { return };
         let mut change = BrokerRegistrationChangeRecord::default();
         let own = || broker.log_dirs.iter().copied();
-        let failed = own().find(|it| beat.offline_log_dirs.contains(it));
+        let failed = own().find(|it| request.offline_log_dirs.contains(it));
         if failed.is_some() {
-            change.log_dirs = own().filter(|it| !beat.offline_log_dirs.contains(it)).collect();
+            change.log_dirs = own().filter(|it| !request.offline_log_dirs.contains(it)).collect();
         }
-        let cordoned = beat.cordoned_log_dirs.as_ref().map(|told| own().filter(|it| told.contains(it)).collect());
+        let cordoned =
+            request.cordoned_log_dirs.as_ref().map(|reported| own().filter(|it| reported.contains(it)).collect());
         if self.image.metadata_version() >= CORDONS_SINCE && cordoned != broker.cordoned_log_dirs {
             change.cordoned_log_dirs = cordoned;
         }
         if change != BrokerRegistrationChangeRecord::default() {
             let failed = failed.filter(|_| !change.log_dirs.is_empty());
-            self.change_broker(beat.broker_id, change);
-            failed.into_iter().for_each(|directory| self.await_failed_directory(beat.broker_id, directory));
+            self.change_broker(request.broker_id, change);
+            failed.into_iter().for_each(|directory| self.await_failed_directory(request.broker_id, directory));
         }
     }
 

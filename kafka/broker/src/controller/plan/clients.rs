@@ -1,4 +1,4 @@
-//! Changes of access rules, quotas, credentials and delegation tokens.
+//! Changes of ACLs, client quotas, SCRAM credentials and delegation tokens.
 
 use super::{Plan, Rejection};
 use crate::controller::limits::{CHANGES_PER_REQUEST_MAX, CLIENT_RECORD_BYTES_MAX};
@@ -15,7 +15,7 @@ use security::acl::Acl;
 use security::sasl::scram::Salted;
 
 impl Plan {
-    /// Adds a rule, unless it is there.
+    /// Creates an ACL, unless it exists.
     pub fn create_acl(&mut self, acl: &Acl, random: &mut Random) -> Result<(), Rejection> {
         if self.image.clients().acls.contains(acl) {
             return Ok(());
@@ -25,24 +25,24 @@ impl Plan {
         self.push_all(vec![acl_record(id, acl)])
     }
 
-    /// Removes these rules, or none.
+    /// Deletes these ACLs atomically.
     pub fn delete_acls(&mut self, ids: impl Iterator<Item = Uuid>) -> Result<(), Rejection> {
         self.push_all(ids.map(|id| RemoveAccessControlEntryRecord { id }.into()).collect())
     }
 
-    /// Sets and removes quotas of one entity, or none.
+    /// Sets and removes the quotas of one entity atomically.
     pub fn alter_quotas(&mut self, entity: &Entity, values: &[(&str, Option<f64>)]) -> Result<(), Rejection> {
         let old = |key: &str| self.image.clients().quotas.get(entity)?.get(key).copied();
         let changed = values.iter().filter(|(key, value)| old(key) != *value);
         self.push_all(changed.map(|(key, value)| quota_record(entity, key, *value)).collect())
     }
 
-    /// Gives a user this password for its mechanism.
+    /// Sets a user's SCRAM credential for one mechanism.
     pub fn set_credential(&mut self, name: &str, salted: &Salted) -> Result<(), Rejection> {
         self.push_all(vec![credential_record(name, salted.hash as i8, &salted.credential())])
     }
 
-    /// Takes it away.
+    /// Deletes a user's SCRAM credential for one mechanism.
     pub fn delete_credential(&mut self, name: &str, mechanism: i8) -> Result<(), Rejection> {
         if !self.image.clients().credentials.contains_key(&(name.to_owned(), mechanism)) {
             return Err(Rejection::new(
@@ -53,7 +53,7 @@ impl Plan {
         self.push_all(vec![RemoveUserScramCredentialRecord { name: name.to_owned().into(), mechanism }.into()])
     }
 
-    /// Writes down the users that the data folder was formatted with, if there is none.
+    /// Records the users that the log directory was formatted with, unless the metadata has any credential.
     pub(in crate::controller) fn add_first_users(&mut self) {
         if self.image.clients().credentials.is_empty() {
             let users = self.image.settings().security.first_users.clone();
@@ -63,7 +63,8 @@ impl Plan {
         }
     }
 
-    /// The same for a folder that Kafka has formatted. Only into a log that begins: the file stays, and a deleted user must not come back.
+    /// Records the users of a log directory that Kafka has formatted. Call it only for a new metadata log: the
+    /// bootstrap file remains, and a deleted user must not come back.
     pub(in crate::controller) fn add_kafkas_first_users(&mut self) {
         for ((name, mechanism), credential) in self.image.settings().security.kafkas_first_users.clone() {
             self.push(credential_record(&name, mechanism, &credential));
@@ -75,7 +76,7 @@ impl Plan {
         self.push_all(vec![token.into()])
     }
 
-    /// Removes the tokens that are `unwanted`, as many as one request may.
+    /// Deletes the tokens that `unwanted` selects, up to the limit for one request.
     pub fn delete_tokens(&mut self, unwanted: impl Fn(&Token) -> bool) {
         let tokens = self.image.clients().tokens.clone();
         for token in tokens.values().filter(|token| unwanted(token)).take(CHANGES_PER_REQUEST_MAX) {

@@ -1,5 +1,5 @@
-//! What a request to alter configurations comes to. A resource is altered whole or not at all: its records are made once
-//! everything about it has been checked, and all records of a request are one batch of the metadata log.
+//! AlterConfigs and IncrementalAlterConfigs. Each resource is altered atomically: its records are planned only after
+//! all its checks, and all records of a request form one batch of the metadata log.
 
 use super::super::limits::CONFIG_VALUE_BYTES_MAX;
 use super::super::names;
@@ -18,18 +18,18 @@ use crate::metadata::{MetadataImage, region};
 use balancer::job::MANUAL_MOVES;
 use protocol::ErrorCode;
 
-/// Whose configuration is to be altered.
+/// The resource whose configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// A topic, by name.
     Topic(String),
     /// One broker, by id.
     Broker(i32),
-    /// All brokers that say nothing themselves.
+    /// The cluster-wide default for all brokers.
     AllBrokers,
     /// A group, by name; it need not exist.
     Group(String),
-    /// A subscription to metrics of clients, by name.
+    /// A client metrics subscription, by name.
     ClientMetrics(String),
 }
 
@@ -46,12 +46,12 @@ impl Target {
     }
 }
 
-/// How.
+/// How a configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum How {
-    /// Some keys; the others stay as they are.
+    /// IncrementalAlterConfigs: operations on some keys. The others keep their values.
     Steps(Vec<Step>),
-    /// These values replace all that were set.
+    /// AlterConfigs: these values replace all that were set.
     Replace(Values),
 }
 
@@ -73,6 +73,8 @@ impl Plan {
             How::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
                 .map_err(|error| not_a_list(target, &error))?,
         };
+
+        // The keys that hold a topic's internal state survive any alteration.
         if let Some(mark) = before.get(remote::EVER_TIERED) {
             after.entry(remote::EVER_TIERED.to_owned()).or_insert_with(|| mark.clone());
         }
@@ -103,8 +105,11 @@ impl Plan {
             self.mark_as_tiered(&name, id);
         }
         self.follow_submission(job.as_ref());
-        let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
-        if config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
+
+        // A change of min ISR or of unclean elections may give an offline partition a leader, or change its eligible
+        // replicas.
+        let affects_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
+        if config_changes(&before, &after).any(|(key, _)| affects_elections(key)) {
             self.elect_all(Election::AsNeeded, |partition| {
                 partition.isr.len() < partition.replicas.len() || partition.leader < 0
             });
@@ -116,9 +121,13 @@ impl Plan {
         // A value that Kafka or an earlier release stored must not block changes of other keys.
         let mut changed = values.clone();
         changed.retain(|key, value| before.get(key) != Some(value));
-        let of_brokers = |whose| {
-            dynamic::validate(&changed, whose).map_err(of_request)?;
-            if values.len() > before.len() { dynamic::validate_count(values).map_err(of_request) } else { Ok(()) }
+        let validate_broker = |whose| {
+            dynamic::validate(&changed, whose).map_err(as_invalid_request)?;
+            if values.len() > before.len() {
+                dynamic::validate_count(values).map_err(as_invalid_request)
+            } else {
+                Ok(())
+            }
         };
 
         check_sizes(&changed)?;
@@ -129,7 +138,7 @@ impl Plan {
                                metadata.version >= 4.3-IV0";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
-            // Controller and leader must agree on when the high watermark stands still.
+            // The controller and the leader must agree on when the high watermark stops advancing.
             Target::Broker(_) if pins_min_isr && changed.contains_key(MIN_ISR) => {
                 let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
@@ -157,9 +166,9 @@ impl Plan {
             Target::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
                 Err(invalid_request("remote.log.backup.* applies to the whole cluster; set it for the default broker."))
             }
-            Target::Broker(_) => of_brokers(Whose::One),
+            Target::Broker(_) => validate_broker(Whose::One),
             Target::AllBrokers => {
-                of_brokers(Whose::All)?;
+                validate_broker(Whose::All)?;
                 self.check_balancer_state(&changed)?;
                 self.check_backup(&changed)?;
                 self.check_region(values)
@@ -173,13 +182,13 @@ impl Plan {
                 })
             }
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
-                Fault::Config(refusal) => refusal.into(),
-                Fault::Request(refusal) => of_request(refusal),
+                Fault::Config(error) => error.into(),
+                Fault::Request(error) => as_invalid_request(error),
             }),
         }
     }
 
-    /// Records for what differs.
+    /// Plans a record for each key that differs.
     pub(super) fn push_configs(&mut self, kind: ResourceType, name: &str, before: &Values, after: &Values) {
         for (key, value) in config_changes(before, after) {
             if marks::planted!("broker: record half of an alteration") && key > "d" {
@@ -224,12 +233,13 @@ fn check_name(target: &Target) -> Result<(), Rejection> {
     }
 }
 
-/// Kafka finds a broker's values at fault before it asks the controller, and answers with another code.
-fn of_request(refusal: InvalidValue) -> Rejection {
-    invalid_request(refusal.message)
+/// Kafka validates a broker's configuration before it forwards the request to the controller, and so returns another
+/// error code.
+fn as_invalid_request(error: InvalidValue) -> Rejection {
+    invalid_request(error.message)
 }
 
-/// Whether a topic may have these values of its own.
+/// Validates a topic's configuration overrides.
 pub(super) fn check_topic_configs(image: &MetadataImage, values: &Values) -> Result<(), Rejection> {
     for (key, value) in values {
         topic::validate(key, value)?;
@@ -249,7 +259,7 @@ fn check_compaction_lags(image: &MetadataImage, values: &Values) -> Result<(), R
     Ok(())
 }
 
-/// Whether no value is too large to be recorded.
+/// Checks that no value is too large for a record.
 pub(super) fn check_sizes(values: &Values) -> Result<(), Rejection> {
     match values.values().find(|value| value.len() > CONFIG_VALUE_BYTES_MAX) {
         None => Ok(()),
@@ -292,7 +302,7 @@ impl Keys for KeysOf<'_> {
             Target::Topic(_) => topic::find(key).map(|key| key.kind),
             Target::Broker(_) | Target::AllBrokers => broker::find(key).map(|key| key.kind),
             Target::Group(_) => group::find(key).map(|key| key.kind),
-            // Kafka takes no single words here either, although two keys are lists.
+            // Kafka allows no APPEND or SUBTRACT here either, although two keys are lists.
             Target::ClientMetrics(_) => None,
         }
     }

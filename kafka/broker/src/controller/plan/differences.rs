@@ -1,5 +1,5 @@
-//! Where topics that were taken over from a Kafka by a release which did not read its settings have others than there. They keep
-//! what they have; the operator is told Kafka's values once, with the command that takes them.
+//! Finds topics whose configuration differs from Kafka's, because an earlier release took them over without reading it.
+//! They keep their configuration. Kafka's values are logged once, with the command that applies them.
 
 use super::inherited::{self, Dropped};
 use crate::config::remote::EVER_TIERED;
@@ -9,18 +9,18 @@ use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
-/// What would have to be done to a topic so that it has Kafka's settings.
+/// The changes that would give a topic Kafka's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
-    /// Settings to be made.
+    /// The overrides to set.
     set: Values,
-    /// Settings to be taken back.
+    /// The overrides to delete.
     unset: Vec<String>,
-    /// What counts of all these now.
+    /// The current effective values of all these keys.
     here: Values,
 }
 
-/// The names of the topics, by what differs.
+/// The names of the topics, grouped by their difference.
 pub(super) fn all(image: &MetadataImage, kafka: &MetadataImage) -> BTreeMap<Difference, Vec<String>> {
     let mut found: BTreeMap<Difference, Vec<String>> = BTreeMap::new();
     for name in kafka.topics().filter(|topic| image.topic_by_id(topic.id).is_some()).map(|topic| &*topic.name) {
@@ -41,7 +41,8 @@ fn between(here: &Values, there: &Values) -> Difference {
         .collect_map();
     let policy = there.get("cleanup.policy").map_or("delete", String::as_str);
     let deletes = words_of(policy).any(|word| word == "delete");
-    // Without deletion a limit is without effect, and without it here it would take effect before the policy does.
+    // If Kafka's policy does not delete, retention has no effect there. Removing the retention overrides here could
+    // delete records before the new policy takes effect.
     let matters =
         |key: &str| !["durability", EVER_TIERED].contains(&key) && (deletes || !key.starts_with("retention."));
     let unset: Vec<String> = here.keys().filter(|key| !there.contains_key(*key) && matters(key)).cloned().collect();
@@ -53,8 +54,8 @@ fn between(here: &Values, there: &Values) -> Difference {
     Difference { set, unset, here }
 }
 
-/// The commands that give brokers the settings which they had at run time in Kafka and do not have here. Names that nobody knows are
-/// left out: their values may be secrets.
+/// The commands that apply the dynamic broker configuration that Kafka had and this cluster lacks. Unknown keys are
+/// omitted, because their values may be secrets.
 pub(super) fn of_brokers(image: &MetadataImage, kafka: &MetadataImage) -> Vec<String> {
     let layers = image.layers();
     let node = image.settings().node_id.to_string();
@@ -67,7 +68,7 @@ pub(super) fn of_brokers(image: &MetadataImage, kafka: &MetadataImage) -> Vec<St
     [("", layers.cluster), (node.as_str(), layers.broker)].into_iter().filter_map(missing).collect()
 }
 
-/// Says all of them.
+/// Logs all differences.
 pub(super) fn report(differences: &BTreeMap<Difference, Vec<String>>) {
     for (difference, topics) in differences {
         let here = pairs(&difference.here);
@@ -81,7 +82,8 @@ pub(super) fn report(differences: &BTreeMap<Difference, Vec<String>>) {
 }
 
 impl Difference {
-    /// What an operator types. Settings are made before others are taken back: a topic has to be compacted before a limit counts.
+    /// The shell command for the operator. It sets overrides before it deletes others, because a topic must be
+    /// compacted before a retention limit takes effect.
     fn command(&self, topics: &[String]) -> String {
         let (before, name, after) = match topics {
             [only] => (String::new(), only.as_str(), ""),
@@ -105,7 +107,7 @@ mod tests {
     use crate::testing::values;
 
     #[test]
-    fn the_command_never_lets_a_limit_count_before_the_policy() {
+    fn the_command_never_enables_retention_before_the_policy_is_set() {
         let kept = [("retention.bytes", "-1"), ("retention.ms", "-1")];
         for (there, topics, expect) in [
             (&[("cleanup.policy", "compact")][..], &["a"][..], "ringlog configs set topic a cleanup.policy=compact"),

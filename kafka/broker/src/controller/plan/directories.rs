@@ -1,14 +1,15 @@
 //! Partitions that wait for a log directory.
 //!
-//! A broker may return without the directory that had a replica: its volume is not mounted, its disk was replaced, or the directory
-//! is an older copy. Where another replica leads, the broker copies the partition again. Otherwise the replica stays eligible, and
-//! stays assigned to a directory that its broker lacks, which no election takes for a leader. The partition is then offline until
-//! another eligible replica leads, that directory returns, or an unclean election gives it up.
+//! A broker may return without the directory that had a replica: its volume is not mounted, its disk was replaced, or
+//! the directory is an older copy. If another replica leads, the broker copies the partition again. Otherwise the
+//! replica stays eligible, but assigned to a directory that its broker lacks, so no election chooses it. The partition
+//! is then offline until another eligible replica leads, that directory returns, or an unclean election abandons it.
 //!
-//! A directory id does not tell a copy from its original. So if the broker has lost its [`History`] too, the replica is assigned to
-//! the directory *as its last process left it*: the directory id XOR that process's incarnation id. Only a broker that has both
-//! gets the replica back. If the directory's [generation](crate::controller::generations) shows the copy, the id is XORed with the range
-//! of generations that the original can have. No record has a new format.
+//! A directory id does not distinguish a copy from its original. So if the broker has lost its [`History`] too, the
+//! replica is assigned to the directory *as its last process left it*: the directory id XOR that process's incarnation
+//! id. Only a broker that has both gets the replica back. If the directory's
+//! [generation](crate::controller::generations) reveals the copy, the id is XORed with the range of generations that
+//! the original can have. This needs no new record format.
 
 use super::Plan;
 use crate::controller::elect::{self, Election};
@@ -22,26 +23,26 @@ use protocol::btree::CollectBTree;
 use protocol::messages::RegisterBrokerRecord;
 use std::collections::BTreeSet;
 
-/// Partitions that a warning names.
+/// The most partitions that a warning lists.
 const NAMED_MAX: usize = 10;
 /// A broker epoch is an offset in the metadata log, so it fits into these bits.
 const EPOCH_MASK: u128 = (1 << 40) - 1;
 
 /// The log directories with which a process registers.
-struct Found<'a> {
+struct RegisteredDirectories<'a> {
     directories: &'a [Uuid],
     /// `None` for a broker that sends no history.
     incarnations: Option<BTreeSet<Uuid>>,
     is_outdated: bool,
     generations: Option<&'a Generations>,
-    /// Those that are behind the generation that they had reached, with that generation.
+    /// The directories that are behind the generation that they had reached, with that generation.
     rolled_back: Generations,
     broker_epoch: i64,
 }
 
-impl<'a> Found<'a> {
+impl<'a> RegisteredDirectories<'a> {
     fn new(registration: &'a RegisterBrokerRecord<'_>, history: Option<&'a History>) -> Self {
-        Found {
+        RegisteredDirectories {
             directories: &registration.log_dirs,
             incarnations: history.map(|it| it.incarnations.iter().copied().collect_set()),
             is_outdated: history.is_some_and(|it| it.is_outdated),
@@ -56,7 +57,7 @@ impl<'a> Found<'a> {
         self.is_outdated || !self.directories.contains(directory) || self.rolled_back.0.contains_key(directory)
     }
 
-    /// The directory that `awaited` stands for, if the process that left it so has used it.
+    /// The directory that the id `awaited` encodes, if this broker has it in the awaited state.
     fn resolve(&self, awaited: Uuid) -> Option<Uuid> {
         let incarnations = self.incarnations.as_ref()?;
         self.directories.iter().copied().find(|directory| {
@@ -65,7 +66,7 @@ impl<'a> Found<'a> {
         })
     }
 
-    /// What stands for the original of a directory that is rolled back.
+    /// The id that encodes the original of a rolled-back directory.
     fn original_of(&self, directory: Uuid) -> Option<Uuid> {
         Some(xor(directory, range(*self.rolled_back.0.get(&directory)?, self.broker_epoch)))
     }
@@ -88,13 +89,14 @@ impl<'a> Found<'a> {
 }
 
 impl Plan {
-    /// Holds the elections for a broker that was `old`, and has just registered as `new`. With `has_all` it knows of no loss itself.
+    /// Runs the elections for a broker whose registration has just changed from `old` to `new`. `has_all_records` means that
+    /// the broker itself knows of no data loss.
     pub(super) fn elect_after_registration(
         &mut self,
         old: Option<&RegisterBrokerRecord<'_>>,
         new: &RegisterBrokerRecord<'_>,
         history: Option<&History>,
-        has_all: bool,
+        has_all_records: bool,
     ) {
         let id = new.broker_id;
         if old.is_some_and(|it| !keeps_generations(it)) {
@@ -103,9 +105,9 @@ impl Plan {
         }
 
         let rolled_back = history.map(|it| it.generations.rolled_back(&self.image, id)).unwrap_or_default();
-        let found = Found { rolled_back, ..Found::new(new, history) };
-        let is_rolled_back = !found.rolled_back.0.is_empty();
-        if has_all && !is_rolled_back && !self.is_awaited(new, history) {
+        let registered = RegisteredDirectories { rolled_back, ..RegisteredDirectories::new(new, history) };
+        let is_rolled_back = !registered.rolled_back.0.is_empty();
+        if has_all_records && !is_rolled_back && !self.is_awaited(new, history) {
             return self.elect_all(Election::AsNeeded, |partition| partition.replicas.contains(&id));
         } else if is_rolled_back {
             // The copy has a history of its own from here on.
@@ -118,13 +120,15 @@ impl Plan {
 
         let mut waiting = Vec::new();
         for partition in before.partitions().filter(|it| it.replicas.contains(&id)) {
-            if has_all && !found.lacks(&directory_of(partition, id)) {
+            if has_all_records && !registered.lacks(&directory_of(partition, id)) {
                 self.change_partition(partition, partition.clone(), Election::AsNeeded);
                 continue;
             }
 
+            // A replica that may have lost records stays eligible only if no other replica leads. Any other is
+            // recopied.
             let is_needed = was_in_sync(partition, id) && (partition.leader < 0 || partition.isr == [id]);
-            let kept = old.filter(|_| is_needed).and_then(|old| found.reassign(old, directory_of(partition, id)));
+            let kept = old.filter(|_| is_needed).and_then(|old| registered.reassign(old, directory_of(partition, id)));
             let Some(directory) = kept else {
                 self.change_partition(partition, partition.clone(), Election::Without(id));
                 continue;
@@ -142,7 +146,7 @@ impl Plan {
 
         if !waiting.is_empty() {
             marks::reached!("controller: a partition waited for a log directory");
-            let cause = if found.is_outdated || is_rolled_back { "with an outdated copy of" } else { "without" };
+            let cause = if registered.is_outdated || is_rolled_back { "with an outdated copy of" } else { "without" };
             self.warn(format!(
                 "broker {id} has started {cause} the log directory that had its in-sync replicas of {}{}. They stay offline \
                  unless another in-sync replica returns. Restart the broker with that directory, or give up its records with an \
@@ -155,10 +159,10 @@ impl Plan {
 
     /// Whether a partition waits for a log directory that this process has.
     pub(crate) fn is_awaited(&self, new: &RegisterBrokerRecord<'_>, history: Option<&History>) -> bool {
-        let (id, found) = (new.broker_id, Found::new(new, history));
+        let (id, registered) = (new.broker_id, RegisteredDirectories::new(new, history));
         let waiting = self.image.partitions().filter(|it| self.image.awaits_directory(it, id));
         let mut directories = waiting.map(|it| directory_of(it, id));
-        directories.any(|it| found.directories.contains(&it) || found.resolve(it).is_some())
+        directories.any(|it| registered.directories.contains(&it) || registered.resolve(it).is_some())
     }
 
     /// Makes the replicas that a broker reported lost, before it found `failed` to be the cause, wait for that directory.

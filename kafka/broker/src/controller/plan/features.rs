@@ -1,4 +1,4 @@
-//! Feature levels: those that a cluster begins with, and changes of them.
+//! Feature levels: those of a new cluster, and UpdateFeatures.
 
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
@@ -22,19 +22,19 @@ pub(crate) enum Direction {
 }
 
 impl Plan {
-    /// Takes back a transaction that an earlier controller left open.
+    /// Aborts a metadata transaction that an earlier controller left open.
     pub fn abort_transaction(&mut self) {
         self.push(AbortTransactionRecord { reason: Some("another controller took over".into()) }.into());
     }
 
-    /// What a controller does first: it gives an empty log its levels, and completes the elections of its predecessor.
+    /// A new active controller's first change: it bootstraps an empty log, and completes its predecessor's elections.
     pub fn activate(&mut self) {
         self.bootstrap();
         self.detect_upgrade();
         self.elect_all(Election::AsNeeded, |_| true);
     }
 
-    /// Gives an empty log its feature levels and first users.
+    /// Writes the initial feature levels and users to an empty log.
     pub(crate) fn bootstrap(&mut self) {
         if self.image.metadata_version() == 0 {
             // Eligible leader replicas would pin `min.insync.replicas`, and are of no use to a single node.
@@ -72,9 +72,9 @@ impl Plan {
             return Ok(());
         }
 
-        let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
+        let reject = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         if let Err(reason) = self.check_support(name, level).and_then(|()| self.check_move(name, level, direction)) {
-            return refuse(format!("Invalid update version {level} for feature {name}. {reason}"));
+            return reject(format!("Invalid update version {level} for feature {name}. {reason}"));
         }
         if name == METADATA_VERSION && RECORD_CHANGES.iter().any(|change| (level + 1..=current).contains(change)) {
             let reason = if direction == Direction::UnsafeDowngrade {
@@ -82,7 +82,7 @@ impl Plan {
             } else {
                 "Refusing to perform the requested downgrade because it might delete metadata information."
             };
-            return refuse(format!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"));
+            return reject(format!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"));
         }
 
         self.push_level(name, level);
@@ -149,7 +149,7 @@ impl Plan {
         Err(reason.to_owned())
     }
 
-    /// The level that is in force.
+    /// A feature's finalized level, or 0 if it has none.
     pub fn level(&self, feature: &str) -> i16 {
         self.image.levels().find(|(name, _)| *name == feature).map_or(0, |(_, level)| level)
     }
@@ -168,7 +168,8 @@ impl Plan {
         }
     }
 
-    /// With eligible leader replicas all brokers have one `min.insync.replicas`, whatever their files say.
+    /// With eligible leader replicas, all brokers must have the same `min.insync.replicas`, whatever their static
+    /// configuration.
     pub(super) fn pin_min_isr(&mut self) {
         let before = self.image.clone();
         let has_own = |broker: &str| {

@@ -15,7 +15,7 @@ impl Plan {
     /// Plans one step. The caller has authorized it, and drawn `random`.
     pub(crate) fn bucket_step(&mut self, step: &BucketStep, random: u64, now_ms: i64) -> Result<(), Rejection> {
         if !self.image.has_histories() {
-            return Err(refusal(format!(
+            return Err(policy_violation(format!(
                 "{RINGLOG_VERSION} is too low; run `ringlog kafka-features --bootstrap-server HOST:PORT upgrade --feature \
                  {RINGLOG_VERSION}={HISTORY_SINCE}`, which prevents a rollback to release 0.4"
             )));
@@ -53,7 +53,8 @@ impl Plan {
         })
     }
 
-    /// Follows a change of `ringlog.version`. The tokens stay, so that the history continues if the level rises again.
+    /// Handles a change of `ringlog.version`. The tokens stay, so that the history continues if the level is raised
+    /// again.
     pub(super) fn follow_history_level(&mut self) {
         if self.image.lacks_history() {
             self.set_backup(UPGRADED, Some("true"));
@@ -62,7 +63,8 @@ impl Plan {
         }
     }
 
-    /// Keeps rebuilt metadata in its own directory of the bucket. Its offsets begin anew, so it gets no tokens.
+    /// Keeps rebuilt metadata in its own directory of the bucket. Its offsets start from zero again, so it gets no
+    /// tokens.
     pub(super) fn inherit_history(&mut self, known: &MetadataImage) {
         if known.has_histories() && known.next_token().is_some() {
             for key in [backup::HAS_OBJECTS, DIRECTORY, FOREIGN, SUCCESSOR] {
@@ -80,10 +82,10 @@ impl Plan {
         let own_id = self.image.cluster_id();
         let is_new = Some(directory) != own_id && Some(directory) != self.image.bucket_directory();
         if !is_new || Some(keys::cluster_id_of(directory)) != own_id {
-            return Err(refusal("that is no new directory of this cluster"));
+            return Err(policy_violation("that is no new directory of this cluster"));
         }
         if self.image.is_restoring() {
-            return Err(refusal("the restore from a backup has not ended"));
+            return Err(policy_violation("the restore from a backup has not ended"));
         }
         self.set_backup(SUCCESSOR, Some(directory));
         Ok(())
@@ -96,7 +98,7 @@ impl Plan {
             return Ok(());
         }
         if before.backup_value(SUCCESSOR) != Some(directory) {
-            return Err(refusal("another command has begun a new history meanwhile"));
+            return Err(policy_violation("another command has begun a new history meanwhile"));
         }
 
         for resource in [remote_deletion::RESOURCE, backup::RESOURCE] {
@@ -114,12 +116,12 @@ impl Plan {
 
     fn begin_purge(&mut self, now_ms: i64) -> Result<(), Rejection> {
         if let Some(problem) = self.image.history_problem() {
-            return Err(refusal(problem));
+            return Err(policy_violation(problem));
         }
         if self.image.running_backup().is_none() {
-            return Err(refusal("the cluster's backup is not running"));
+            return Err(policy_violation("the cluster's backup is not running"));
         }
-        // Brokers begin again for each new value.
+        // Each new value makes the brokers start a purge, so it must differ from the last.
         let earlier = self.image.backup_number::<i64>(PURGING_SINCE_MS);
         self.set_backup(PURGING_SINCE_MS, Some(&earlier.map_or(now_ms, |it| now_ms.max(it + 1)).to_string()));
         self.warn(
@@ -129,6 +131,6 @@ impl Plan {
     }
 }
 
-fn refusal(message: impl Into<String>) -> Rejection {
+fn policy_violation(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::PolicyViolation, message)
 }

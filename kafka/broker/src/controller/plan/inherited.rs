@@ -1,5 +1,5 @@
-//! Which of the settings that a Kafka had count here too: those that this broker takes from its own clients. The others are
-//! named, not dropped in silence.
+//! Selects the dynamic configuration that is taken over from Kafka: whatever this broker would accept from a client.
+//! The rest is logged.
 
 use crate::config::broker::dynamic::{self, Whose};
 use crate::config::broker::{Standing, judge};
@@ -28,7 +28,7 @@ impl Dropped {
         values
     }
 
-    /// For people; `None` where everything counts.
+    /// The text for the log, or `None` if nothing was dropped.
     pub(super) fn text(&self) -> Option<String> {
         let one = |(setting, count): (&String, &usize)| match count {
             1 => setting.clone(),
@@ -39,7 +39,7 @@ impl Dropped {
     }
 }
 
-/// What a topic of Kafka's gets here of its own settings.
+/// The overrides that a topic keeps.
 pub(super) fn of_topic(kafka: &MetadataImage, name: &str, dropped: &mut Dropped) -> Values {
     // Tiered storage carries over only if it is Ringlog's own, as in a rebuild of the metadata.
     let values = kafka.configs(ResourceType::Topic, name);
@@ -51,7 +51,8 @@ pub(super) fn of_topic(kafka: &MetadataImage, name: &str, dropped: &mut Dropped)
     })
 }
 
-/// What was set for one broker, or for all where `broker` is empty. Values are not shown: some are secrets.
+/// The configuration of one broker, or the cluster-wide default if `broker` is empty. Dropped values are not logged,
+/// because some are secrets.
 pub(super) fn of_broker(kafka: &MetadataImage, broker: &str, dropped: &mut Dropped) -> Values {
     let whose = if broker.is_empty() { Whose::All } else { Whose::One };
     let mut values = kafka.configs(ResourceType::Broker, broker).cloned().unwrap_or_default();
@@ -66,14 +67,14 @@ pub(super) fn of_broker(kafka: &MetadataImage, broker: &str, dropped: &mut Dropp
     values
 }
 
-/// What was set for a group.
+/// The configuration that a group keeps.
 pub(super) fn of_group(kafka: &MetadataImage, name: &str, layers: Layers<'_>, dropped: &mut Dropped) -> Values {
     dropped.keep_valid(kafka.configs(ResourceType::Group, name), |key, value| {
         group::validate(layers, &Values::from([(key.to_owned(), value.to_owned())])).is_ok()
     })
 }
 
-/// What a subscription to metrics of clients was.
+/// The configuration that a client metrics subscription keeps.
 pub(super) fn of_client_metrics(kafka: &MetadataImage, name: &str, dropped: &mut Dropped) -> Values {
     let values = kafka.configs(ResourceType::ClientMetrics, name).cloned().unwrap_or_default();
     if client_metrics::validate(&values).is_ok() {
@@ -83,8 +84,8 @@ pub(super) fn of_client_metrics(kafka: &MetadataImage, name: &str, dropped: &mut
     Values::new()
 }
 
-/// What a Kafka had set and this broker never took: settings of other brokers, and those that it refuses. They go back with the data
-/// folder. Of a topic that was deleted here nothing is left.
+/// Kafka's configuration that this broker did not take over: that of other brokers, and invalid values. It is restored
+/// when the log directory is handed back to Kafka, except for topics that were deleted here.
 pub(crate) fn passed_over(kafka: &MetadataImage, image: &MetadataImage) -> Vec<Record> {
     let node = image.settings().node_id.to_string();
     let dropped = &mut Dropped::default();
@@ -108,7 +109,7 @@ pub(crate) fn passed_over(kafka: &MetadataImage, image: &MetadataImage) -> Vec<R
     found
 }
 
-/// What is in Kafka's metadata and not in force here, and what that means.
+/// A warning if Kafka's metadata has ACLs that this broker does not enforce.
 pub(super) fn not_in_force(kafka: &MetadataImage, settings: &BrokerSettings) -> Option<String> {
     let count = kafka.clients().acls.iter().len();
     (count > 0 && settings.security.authorizer.is_none()).then(|| {

@@ -1,8 +1,9 @@
-//! What the brokers' own topics must be like, whoever made them: offsets of groups and states of transactions are the newest
-//! record of each key, so they are compacted; the state of share groups is not, because each record builds on those before.
+//! The required configuration of internal topics, however they were created. Committed offsets and transaction states
+//! are the newest record of each key, so their topics are compacted. Share group state is not, because each record
+//! builds on earlier ones.
 //!
 //! The settings are those that Kafka 4.3.1 gives them (`groupMetadataTopicConfigs`, `transactionTopicConfigs`,
-//! `shareGroupStateTopicConfigs`). Deviation from Kafka: there an administrator may take the policy away.
+//! `shareGroupStateTopicConfigs`). Deviation from Kafka: there, an administrator may change the cleanup policy.
 
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
@@ -12,7 +13,7 @@ use crate::metadata::{INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, SHARE_STATE
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 
-/// Whether an internal topic is compacted; `None` for all others, which may be as they like.
+/// Whether an internal topic must be compacted. `None` for any other topic.
 fn must_compact(name: &str) -> Option<bool> {
     match name {
         OFFSETS_TOPIC | TRANSACTIONS_TOPIC => Some(true),
@@ -21,7 +22,7 @@ fn must_compact(name: &str) -> Option<bool> {
     }
 }
 
-/// What an internal topic gets when it is made; nothing for all others.
+/// The configuration with which an internal topic is created. It is empty for any other topic.
 pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
     let fixed = |value: &str| Some(value.to_owned());
     let broker = |key: &'static str| image.layers().broker_value(key).map(|(value, _)| value.into_owned());
@@ -52,7 +53,7 @@ pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
     configs.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect_map()
 }
 
-/// Refuses values of its own that would cost an internal topic what is in it.
+/// Rejects overrides that would make an internal topic lose records that are still needed.
 pub(super) fn check(image: &MetadataImage, name: &str, values: &Values) -> Result<(), Rejection> {
     let Some(compact) = must_compact(name) else { return Ok(()) };
     if TopicSettings::resolve(image.layers(), values, true).cleanup_policy.compact == compact {
@@ -69,10 +70,10 @@ pub(super) fn check(image: &MetadataImage, name: &str, values: &Values) -> Resul
 }
 
 impl Plan {
-    /// Gives internal topics the policy that they must have, and says which got it: a Kafka folder that was taken over without
-    /// its settings had them deleted by age.
-    pub(super) fn mend_internal_topics(&mut self) -> Vec<&'static str> {
-        let mut mended = Vec::new();
+    /// Restores the required cleanup policy of internal topics, and returns those that lacked it. A Kafka log directory
+    /// that was taken over without its configuration would otherwise have their records deleted by age.
+    pub(super) fn repair_internal_topics(&mut self) -> Vec<&'static str> {
+        let mut repaired = Vec::new();
         for name in INTERNAL_TOPICS {
             let (Some(compact), Some(topic)) = (must_compact(name), self.image.topic(name)) else { continue };
             if topic.settings.cleanup_policy.compact == compact {
@@ -85,8 +86,8 @@ impl Plan {
                     self.push(record::config(ResourceType::Topic, name, &key, Some(&value)));
                 }
             }
-            mended.push(*name);
+            repaired.push(*name);
         }
-        mended
+        repaired
     }
 }

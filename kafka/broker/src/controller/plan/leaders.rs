@@ -1,4 +1,5 @@
-//! Changes of leaders, ISRs and directories. Each says what is wanted of a partition, and [`elect`] says what comes of it.
+//! Changes of leaders, ISRs and directory assignments. Each proposes a partition state, and [`elect`] decides the
+//! result.
 
 use super::Plan;
 use crate::controller::elect::{self, Election};
@@ -10,21 +11,23 @@ use protocol::messages::alter_partition::PartitionData;
 use protocol::{ErrorCode, Uuid};
 
 impl Plan {
-    /// A partition with what is planned so far.
+    /// A partition's state, including the records planned so far.
     pub fn partition(&self, topic: Uuid, index: i32) -> Result<PartitionImage, ErrorCode> {
         let topic = self.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
         topic.partition(index).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
-    /// The same by its topic's name.
+    /// Like [`Plan::partition`], by topic name.
     pub fn partition_by_name(&self, topic: &str, index: i32) -> Result<PartitionImage, ErrorCode> {
         self.partition(self.image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id, index)
     }
 
-    /// Plans what comes of `wanted`, if that is a change, and says who leads then.
+    /// Runs an election on the proposed state `wanted`, and plans the change, if any. Returns the resulting leader.
     pub(super) fn change_partition(&mut self, old: &PartitionImage, wanted: PartitionImage, election: Election) -> i32 {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return -1 };
         let mut new = elect::elect(&self.image, topic, old, wanted, election);
+
+        // Prefer an in-sync replica that its peers can reach, and that is not in maintenance.
         if new.leader != old.leader && election != Election::Preferred && self.unreachable.contains(&new.leader) {
             new.leader = self.reachable_in_sync(&new).unwrap_or(new.leader);
         }
@@ -40,8 +43,8 @@ impl Plan {
         partition.replicas.iter().copied().filter(can_lead).find(|id| !self.unreachable.contains(id))
     }
 
-    /// Takes a broker that is cut off from its peers out of the ISRs that it leads, as far as min ISR allows. Followers may still fetch
-    /// from it, but it can neither verify transactions nor write their markers.
+    /// Removes an isolated broker from the ISRs that it leads, as far as min ISR allows. Followers may still fetch from
+    /// it, but it can neither verify transactions nor write their markers.
     pub(super) fn move_leaders_from(&mut self, broker: i32, sessions: &Sessions) {
         let before = self.image.clone();
         for topic in before.topics() {
@@ -73,13 +76,15 @@ impl Plan {
         }
     }
 
-    /// Holds the partitions that are `concerned` against the brokers as they are now.
+    /// Runs an election for each partition that `concerned` selects, against the brokers' current state.
     pub fn elect_all(&mut self, election: Election, mut concerned: impl FnMut(&PartitionImage) -> bool) {
         let before = self.image.clone();
         for partition in before.partitions().filter(|partition| concerned(partition)) {
             let is_stable = election == Election::AsNeeded
                 && !self.maintenance.contains(&partition.leader)
                 && elect::is_stable(&before, partition);
+
+            // A debug build runs the skipped elections too, to verify the shortcut.
             if !is_stable || cfg!(debug_assertions) {
                 let planned = self.records.len();
                 self.change_partition(partition, partition.clone(), election);
@@ -88,75 +93,83 @@ impl Plan {
         }
     }
 
-    /// Gives partitions back to their preferred leaders; true if there may be more.
+    /// Runs preferred leader elections, up to a limit. Returns whether more may be due.
     pub fn rebalance_leaders(&mut self) -> bool {
-        let (mut count, sick) = (0, self.placer.sick.clone());
+        let (mut count, unhealthy) = (0, self.placer.unhealthy.clone());
         self.elect_all(Election::Preferred, |partition| {
             let first = partition.replicas.first().filter(|id| partition.leader >= 0 && **id != partition.leader);
             let is_due =
-                count < REBALANCED_MAX && first.is_some_and(|id| partition.isr.contains(id) && !sick.contains(id));
+                count < REBALANCED_MAX && first.is_some_and(|id| partition.isr.contains(id) && !unhealthy.contains(id));
             count += usize::from(is_due);
             is_due
         });
         count == REBALANCED_MAX
     }
 
-    /// An election that an operator asks for.
+    /// Handles one partition of an ElectLeaders request.
     pub fn elect_leader(&mut self, topic: &str, index: i32, election: Election) -> Result<(), ErrorCode> {
         let old = self.partition_by_name(topic, index)?;
-        let is_met = |leader: i32| {
+        let is_satisfied = |leader: i32| {
             if election == Election::Preferred { old.replicas.first() == Some(&leader) } else { leader >= 0 }
         };
-        if is_met(old.leader) {
+        if is_satisfied(old.leader) {
             return Err(ErrorCode::ElectionNotNeeded);
         }
         match election {
-            _ if is_met(self.change_partition(&old, old.clone(), election)) => Ok(()),
+            _ if is_satisfied(self.change_partition(&old, old.clone(), election)) => Ok(()),
             Election::Preferred => Err(ErrorCode::PreferredLeaderNotAvailable),
             _ => Err(ErrorCode::EligibleLeadersNotAvailable),
         }
     }
 
-    /// A leader's proposal for its ISR; the answer is the partition as it will be.
+    /// Handles a leader's proposal for its ISR (AlterPartition). Returns the partition's resulting state.
     pub fn alter_partition(
         &mut self,
         leader: i32,
         topic: Uuid,
-        asked: &PartitionData,
+        request: &PartitionData,
     ) -> Result<PartitionImage, ErrorCode> {
-        let old = self.partition(topic, asked.partition_index)?;
-        let with_epochs = &asked.new_isr_with_epochs;
-        let isr: Vec<i32> = asked.new_isr.iter().copied().chain(with_epochs.iter().map(|it| it.broker_id)).collect();
+        let old = self.partition(topic, request.partition_index)?;
+        let with_epochs = &request.new_isr_with_epochs;
+        let isr: Vec<i32> = request.new_isr.iter().copied().chain(with_epochs.iter().map(|it| it.broker_id)).collect();
         let is_subset = old.replicas.iter().filter(|id| isr.contains(id)).count() == isr.len();
-        let state = asked.leader_recovery_state;
-        let may_have_state =
+        let state = request.leader_recovery_state;
+        let is_valid_state =
             state == 0 || (state == RECOVERING && state == old.leader_recovery_state && isr.len() == 1);
-        if asked.leader_epoch > old.leader_epoch || asked.partition_epoch > old.partition_epoch {
+
+        // A leader with a later epoch has newer metadata than this controller, which therefore is no longer the active
+        // one.
+        if request.leader_epoch > old.leader_epoch || request.partition_epoch > old.partition_epoch {
             return Err(ErrorCode::NotController);
-        } else if asked.leader_epoch < old.leader_epoch {
+        } else if request.leader_epoch < old.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         } else if leader != old.leader {
             return Err(ErrorCode::InvalidRequest);
-        } else if asked.partition_epoch < old.partition_epoch {
+        } else if request.partition_epoch < old.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
-        } else if !is_subset || !isr.contains(&leader) || !may_have_state {
+        } else if !is_subset || !isr.contains(&leader) || !is_valid_state {
             return Err(ErrorCode::InvalidRequest);
         }
+
+        // A replica that has restarted since the leader saw it catch up may have lost records (KIP-903).
         let has_restarted =
             with_epochs.iter().any(|it| ![-1, self.image.broker_epoch(it.broker_id)].contains(&it.broker_epoch));
         if has_restarted || isr.iter().any(|id| !self.image.is_usable(&old, *id)) {
-            // The leader gives the proposal up. A new partition epoch keeps a delayed copy of it from being accepted later.
+            // The leader abandons the proposal. Bumping the partition epoch prevents a delayed copy of it from being
+            // accepted later.
             self.push(elect::change(&old, &old).into());
             return Err(ErrorCode::IneligibleReplica);
         }
+
+        // The new ISR may complete a reassignment that removes the leader.
         let wanted = PartitionImage { isr, leader_recovery_state: state, ..old.clone() };
         if self.change_partition(&old, wanted, Election::AsNeeded) != leader {
             return Err(ErrorCode::NewLeaderElected);
         }
-        self.partition(topic, asked.partition_index)
+        self.partition(topic, request.partition_index)
     }
 
-    /// A broker says where its replica lies.
+    /// Records the log directory of a broker's replica (AssignReplicasToDirs).
     pub fn assign_directory(&mut self, broker: i32, topic: Uuid, index: i32, directory: Uuid) -> Result<(), ErrorCode> {
         let old = self.partition(topic, index)?;
         if !old.replicas.contains(&broker) {

@@ -1,4 +1,5 @@
-//! Which reassignments in progress are not the running job's, so that cancelling the job spares them, also after a controller failover.
+//! Tracks the reassignments in progress that the running job did not start, so that cancelling the job spares them,
+//! even after a controller failover.
 //!
 //! The metadata lists these exceptions, not the job's own moves: every change of a cluster-wide config reconfigures all brokers.
 
@@ -68,7 +69,8 @@ impl Plan {
         }
     }
 
-    /// Those that do not fit either count as manual, so a cancellation lets them finish.
+    /// Lists the job's own moves instead. Any that do not fit either count as manual, so a cancellation lets them
+    /// finish.
     fn set_own_moves(&mut self, own: &[String]) {
         let mut list = ALL_BUT.to_owned();
         for name in own {

@@ -1,4 +1,5 @@
-//! Where the replicas of new partitions go: leaders on all brokers in turn, followers in as many racks as there are.
+//! Replica placement for new partitions: leaders go round-robin over the brokers, and followers are spread over the
+//! racks.
 
 use super::Rejection;
 use crate::metadata::MetadataImage;
@@ -12,28 +13,28 @@ use std::ops::Range;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Placer {
     /// Running brokers that are treated as if they were fenced.
-    pub(super) sick: Vec<i32>,
-    /// Taken at the first placement, since one request may create thousands of topics.
-    census: Option<Census>,
+    pub(super) unhealthy: Vec<i32>,
+    /// Computed once, at the first placement, because one request may create thousands of topics.
+    counts: Option<ReplicaCounts>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Census {
+struct ReplicaCounts {
     partition_count: usize,
     /// How many partitions each broker has without being their preferred leader.
-    followed: BTreeMap<i32, usize>,
+    follower_counts: BTreeMap<i32, usize>,
 }
 
-impl Census {
+impl ReplicaCounts {
     fn add(&mut self, replicas: &[i32]) {
         self.partition_count += 1;
-        replicas.iter().skip(1).for_each(|id| *self.followed.entry(*id).or_default() += 1);
+        replicas.iter().skip(1).for_each(|id| *self.follower_counts.entry(*id).or_default() += 1);
     }
 }
 
 impl Placer {
-    /// The brokers of each of `partitions`. A fenced or sick broker never leads, and follows only where the replication factor or the
-    /// spread over racks needs it. A cordoned or decommissioned one is not used at all.
+    /// The replicas of each of `partitions`. A fenced or unhealthy broker never leads, and follows only if the
+    /// replication factor or the spread over racks requires it. A cordoned or decommissioned broker is not used at all.
     pub(super) fn place(
         &mut self,
         image: &MetadataImage,
@@ -42,15 +43,15 @@ impl Placer {
     ) -> Result<Vec<Vec<i32>>, Rejection> {
         let (healthy, others) = self.brokers(image, factor)?;
 
-        let census = self.census.get_or_insert_with(|| {
-            let mut census = Census::default();
-            image.partitions().for_each(|partition| census.add(&partition.replicas));
-            census
+        let counts = self.counts.get_or_insert_with(|| {
+            let mut counts = ReplicaCounts::default();
+            image.partitions().for_each(|partition| counts.add(&partition.replicas));
+            counts
         });
 
-        // Each topic goes on where the last one ended, so that topics with few partitions spread too.
+        // Each topic continues where the last one ended, so that topics with few partitions are spread too.
         let ring = Ring::new(image, &healthy);
-        let positions = census.partition_count..census.partition_count + partitions.len();
+        let positions = counts.partition_count..counts.partition_count + partitions.len();
         let mut placed: BTreeMap<i32, usize> = BTreeMap::new();
         positions.clone().for_each(|position| *placed.entry(ring.leader(position)).or_default() += 1);
 
@@ -61,16 +62,16 @@ impl Placer {
             while chosen.len() < factor {
                 let cost = |id: i32| {
                     let in_rack = chosen.iter().filter(|other| image.rack(**other) == image.rack(id)).count();
-                    // Where the ring's order is not even by itself, the least loaded broker follows.
-                    let load = (!ring.is_symmetric).then(|| (placed.get(&id), census.followed.get(&id)));
+                    // If the ring's order does not balance the load by itself, the least loaded broker follows.
+                    let load = (!ring.is_symmetric).then(|| (placed.get(&id), counts.follower_counts.get(&id)));
                     (in_rack, others.contains(&id), load)
                 };
-                let best = (0..candidates.len()).min_by_key(|at| cost(candidates[*at]));
+                let best = (0..candidates.len()).min_by_key(|index| cost(candidates[*index]));
                 let id = candidates.remove(best.unwrap_or(0));
                 *placed.entry(id).or_default() += 1;
                 chosen.push(id);
             }
-            census.add(&chosen);
+            counts.add(&chosen);
             chosen
         };
         Ok(positions.map(replicas).collect())
@@ -79,22 +80,22 @@ impl Placer {
     /// The brokers that may lead, and those that may only follow.
     fn brokers(&self, image: &MetadataImage, factor: usize) -> Result<(Vec<i32>, Vec<i32>), Rejection> {
         let leaving = image.leaving_brokers();
-        let open: Vec<i32> =
+        let available: Vec<i32> =
             image.brokers().into_iter().filter(|id| !image.is_fully_cordoned(*id) && !leaving.contains(id)).collect();
-        let active = open.iter().filter(|id| image.is_active(**id)).count();
-        if active == 0 || open.len() < factor {
+        let active = available.iter().filter(|id| image.is_active(**id)).count();
+        if active == 0 || available.len() < factor {
             let message = format!(
                 "Unable to replicate the partition {factor} time(s): {} broker(s) have a log directory that is not cordoned, and \
                  {active} of them run.",
-                open.len()
+                available.len()
             );
             return Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
         }
 
-        // If all are sick there is nothing to prefer, and internal topics must still be created.
-        let is_healthy = |id: &i32| image.is_active(*id) && !self.sick.contains(id);
-        let has_healthy = open.iter().any(is_healthy);
-        Ok(open.into_iter().partition(|id| if has_healthy { is_healthy(id) } else { image.is_active(*id) }))
+        // If all brokers are unhealthy there is none to prefer, and internal topics must still be created.
+        let is_healthy = |id: &i32| image.is_active(*id) && !self.unhealthy.contains(id);
+        let has_healthy = available.iter().any(is_healthy);
+        Ok(available.into_iter().partition(|id| if has_healthy { is_healthy(id) } else { image.is_active(*id) }))
     }
 }
 
@@ -141,7 +142,8 @@ impl Ring {
     }
 }
 
-/// The directory that a new replica on this broker is written down with; `None` where replicas have none.
+/// The directory id to record for a new replica on this broker. `None` if the metadata version has no directory
+/// assignments.
 pub(super) fn first_directory(image: &MetadataImage, id: i32) -> Option<Uuid> {
     let only = image.broker(id).map(|broker| &broker.log_dirs).filter(|all| all.len() == 1);
     (image.metadata_version() >= DIRECTORIES_SINCE).then(|| only.map_or(UNASSIGNED_DIRECTORY, |all| all[0]))

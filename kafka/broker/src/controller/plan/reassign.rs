@@ -1,4 +1,5 @@
-//! Moving replicas to other brokers (KIP-455): the new ones are added here, and [`elect`] drops the old ones once the new are in sync.
+//! Partition reassignment (KIP-455). The new replicas are added here, and [`elect`] removes the old ones once the new
+//! ones are in sync.
 
 use super::{Plan, Rejection, place};
 use crate::controller::elect::{self, Election};
@@ -7,7 +8,7 @@ use crate::metadata::image::{directory_of, was_in_sync};
 use protocol::ErrorCode;
 
 impl Plan {
-    /// Begins to move a partition to `target`, in place of a move that is under way.
+    /// Starts to reassign a partition to `target`. It replaces a reassignment in progress.
     pub fn reassign(&mut self, old: &PartitionImage, target: &[i32]) -> Result<(), Rejection> {
         let target = self.check_manual(vec![target.to_vec()], None)?.concat();
         self.check_not_leaving(target.iter().filter(|id| !old.replicas.contains(id)))?;
@@ -40,7 +41,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The replicas that the move under way was adding, and that neither `target` nor the ISR needs.
+    /// The replicas that the reassignment in progress was adding, and that neither `target` nor the ISR needs.
     ///
     /// Kafka keeps them and counts them as original replicas from then on, so a cancellation raises the replication factor.
     fn abandoned_replicas(&self, old: &PartitionImage, target: &[i32]) -> Vec<i32> {
@@ -52,7 +53,7 @@ impl Plan {
         abandoned
     }
 
-    /// Gives a move up.
+    /// Cancels a reassignment, unless only its new replicas have all committed records.
     pub fn cancel_reassignment(&mut self, old: &PartitionImage) -> Result<(), Rejection> {
         if old.adding_replicas.is_empty() && old.removing_replicas.is_empty() {
             return Err(ErrorCode::NoReassignmentInProgress.into());

@@ -13,11 +13,11 @@ const UNSEEN_EPOCHS: i32 = 1_000;
 const UNSEEN_PRODUCER_IDS: i64 = 1 << 32;
 /// The topic settings under which no record is deleted.
 const KEEP_ALL: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-/// Topics that a warning names.
+/// The most topics that a warning lists.
 const NAMED_MAX: usize = 10;
 
-/// The metadata with `topics`, whose epochs are the last ones in their logs, and with what is `known`. The settings of `empty` have the
-/// cluster id, and `producer_id` is the highest in the logs.
+/// Builds an image from `topics`, whose epochs are the last ones in their logs, and from the readable metadata `known`.
+/// The settings of `empty` have the cluster id, and `producer_id` is the highest in the logs.
 pub fn rebuilt_image(
     empty: MetadataImage,
     known: &MetadataImage,
@@ -38,7 +38,7 @@ pub fn rebuilt_image(
     }
 
     let mut plan = Plan::new(empty);
-    plan.name_cluster(&mut || 0);
+    plan.assign_cluster_id(&mut || 0);
     let found = TakeOver { topics, kafka: Some(Arc::new(known.clone())), was_told: true };
     plan.take_over_all(&found, Some(producer_id.max(known.next_producer_id()).saturating_add(UNSEEN_PRODUCER_IDS)));
     plan.inherit_history(known);
@@ -51,7 +51,7 @@ pub fn rebuilt_image(
     plan.image
 }
 
-/// Names the topics that still have the settings of [`rebuilt_image`], because they grow until the disk is full.
+/// Warns of the topics that still have the settings of [`rebuilt_image`], because they grow until the disk is full.
 pub(crate) fn warn_of_disabled_retention(image: &MetadataImage) {
     // Every rebuild skips these ids. Without one, the operator has chosen the settings.
     if image.next_producer_id() < UNSEEN_PRODUCER_IDS {

@@ -1,4 +1,5 @@
-//! What a follower region's controller makes of the region that it follows: the same topics under the same ids, a generation above.
+//! How a follower region's controller copies the primary region: the same topics with the same ids, in a higher region
+//! generation.
 
 use super::{Plan, Rejection, configs};
 use crate::config::resource::ResourceType;
@@ -35,9 +36,10 @@ impl Plan {
         }
     }
 
-    /// Raises this cluster's generation above its peer's. The key comes last: it says that all else is done.
-    pub(crate) fn rise_above(&mut self, peers: i32) {
-        let generation = peers + 1;
+    /// Raises this cluster's generation above its peer's. The generation key is written last, so that it marks the
+    /// change as complete.
+    pub(crate) fn rise_above(&mut self, peer_generation: i32) {
+        let generation = peer_generation + 1;
         if generation <= self.image.generation() || generation > region::GENERATION_MAX {
             return;
         }
@@ -51,10 +53,11 @@ impl Plan {
         self.set_region(GENERATION, Some(&generation.to_string()));
     }
 
-    /// Makes the topic here, or gives it the partitions and the settings that it has `there`; without these it is not made.
+    /// Creates the topic in this region, or gives it the partitions and `settings` that it has `there`. It is not
+    /// created without `settings`.
     pub(crate) fn copy_topic(&mut self, there: &PeerTopic<'_>, settings: Option<&Values>) -> Result<(), Rejection> {
         let here = self.image.topic_by_id(there.id).cloned();
-        let (have, before) =
+        let (existing_count, before) =
             here.as_ref().map(|it| (it.partitions.len(), Values::clone(&it.overrides))).unwrap_or_default();
         let is_copied = |key: &String| !LOCAL_KEYS.contains(&key.as_str()) && key != remote::EVER_TIERED;
         let after: Values = match settings {
@@ -70,11 +73,12 @@ impl Plan {
         };
         configs::check_sizes(&after)?;
         let mut assignments = Vec::new();
-        if have < there.partitions {
-            let usual = there.replication_factor.clamp(1, self.image.brokers().len().max(1));
-            let factor = here.as_ref().filter(|_| have > 0).map_or(usual, |it| it.replication_factor());
-            self.check_size(there.partitions - have)?;
-            assignments = self.placer.place(&self.image, factor, have..there.partitions)?;
+        if existing_count < there.partitions {
+            let primary_factor = there.replication_factor.clamp(1, self.image.brokers().len().max(1));
+            let factor =
+                here.as_ref().filter(|_| existing_count > 0).map_or(primary_factor, |it| it.replication_factor());
+            self.check_size(there.partitions - existing_count)?;
+            assignments = self.placer.place(&self.image, factor, existing_count..there.partitions)?;
             self.check_leaders(&assignments)?;
         }
         match &here {
@@ -90,14 +94,14 @@ impl Plan {
             Some(here) if &*here.name != there.name => return Ok(()),
             Some(_) => {}
         }
-        // Before the partitions, which would otherwise begin with the wrong policy.
+        // The configuration precedes the partitions, which would otherwise start with the wrong cleanup policy.
         self.push_configs(ResourceType::Topic, there.name, &before, &after);
         self.follow_primary_tiering(there.id, &before);
-        self.push_partitions(there.id, have, assignments);
+        self.push_partitions(there.id, existing_count, assignments);
         Ok(())
     }
 
-    /// Whether clients may make this topic, or add partitions to it.
+    /// Checks that clients may create this topic, or add partitions to it.
     pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
         if self.image.is_restoring() && !INTERNAL_TOPICS.contains(&name) {
             let message = "This cluster is being restored from a backup: wait until `ringlog restore` has ended";
@@ -110,7 +114,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Whether clients may give a topic these values: the next look at the other region would take back all but a few.
+    /// Checks that clients may give a topic these overrides. In a follower region, the next sync with the primary would
+    /// revert all but the local keys.
     pub(super) fn check_region_settings(&self, name: &str, values: &Values) -> Result<(), Rejection> {
         let is_copied = |(key, _): &(&String, &String)| !LOCAL_KEYS.contains(&key.as_str());
         let before = self.image.topic(name).into_iter().flat_map(|topic| topic.overrides.iter());
@@ -121,7 +126,7 @@ impl Plan {
         }
     }
 
-    /// Whether all brokers may have these values, as far as regions go.
+    /// Validates the region's keys in a new cluster-wide configuration.
     pub(super) fn check_region(&self, values: &Values) -> Result<(), Rejection> {
         let value = |key| values.get(key).map(String::as_str);
         // Two followers may begin a switchover at once, and both would become writable.
@@ -129,7 +134,7 @@ impl Plan {
             let yields = RegionRole::of(value(ROLE)) == RegionRole::Yielding;
             yields && self.image.region_role().is_read_only() && value(PEER_ID) != Some(*id)
         });
-        let why =
+        let reason =
             if RegionRole::of(value(ROLE)) != RegionRole::First && !self.image.settings().has_inter_broker_listener() {
                 "A standalone broker cannot be a region; restart it with --controller or --join".to_owned()
             } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
@@ -147,6 +152,6 @@ impl Plan {
             } else {
                 return Ok(());
             };
-        Err(Rejection::new(ErrorCode::InvalidConfig, why))
+        Err(Rejection::new(ErrorCode::InvalidConfig, reason))
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Scope {
     pub(crate) local: BTreeSet<String>,
 }
 
-/// What the primary shares.
+/// The primary's group configurations, ACLs, users and quotas.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClients {
     pub(crate) scope: Scope,
@@ -43,7 +43,7 @@ pub(crate) struct PeerClients {
 }
 
 impl Scope {
-    /// By this node's settings and the cluster's ACLs.
+    /// The scope that follows from this node's settings and the cluster's ACLs.
     pub(crate) fn of(image: &MetadataImage) -> Scope {
         let mut kinds = configured_kinds(image).map(str::to_owned).collect_set();
         if kinds.is_empty() {
@@ -58,7 +58,8 @@ impl Scope {
         let of_nodes = acls.filter(|it| is_for_nodes(&it.principal, it.resource, it.operation, it.permission));
         local.extend(of_nodes.map(|acl| acl.principal.clone()));
 
-        // A controller does not know how the brokers authenticate, so its own logins are not enough to go by.
+        // A controller does not know how the brokers authenticate. Without any known local principal, replicating users
+        // could replace the nodes' credentials.
         if local.is_empty() {
             kinds.remove(USERS);
         }
@@ -109,7 +110,7 @@ impl PeerClients {
         PeerClients { scope, ..PeerClients::default() }
     }
 
-    /// Takes one of the primary's [`Scope::records`].
+    /// Applies one of the primary's [`Scope::records`].
     pub(crate) fn apply(&mut self, record: &MetadataRecord<'_>) {
         if let MetadataRecord::Config(it) = record
             && let Some(value) = it.value.as_deref()
@@ -122,8 +123,8 @@ impl PeerClients {
 }
 
 impl Plan {
-    /// Plans up to about [`CHANGES_PER_REQUEST_MAX`] of the changes that make this region equal to its primary, and returns what cannot
-    /// follow. `cleared` are the groups whose settings the primary has removed.
+    /// Plans up to about [`CHANGES_PER_REQUEST_MAX`] of the changes that make this region equal to its primary, and
+    /// describes what cannot be replicated. `cleared` are the groups whose settings the primary has removed.
     pub(crate) fn copy_clients(&mut self, there: &PeerClients, cleared: &BTreeSet<String>) -> Vec<String> {
         let mut scope = Scope::of(&self.image);
         scope.kinds.retain(|kind| there.scope.kinds.contains(kind));
@@ -135,7 +136,7 @@ impl Plan {
             format!("{kind} do not follow: both regions must list them in {REPLICATE}{more}")
         }));
 
-        // A node from before subnets would ignore a DENY for one.
+        // A node that predates subnet ACLs would ignore a DENY for a subnet.
         if self.image.metadata_version() < ACL_SUBNETS_SINCE
             && there.clients.acls.iter().any(|(_, acl)| acl.host.contains('/'))
             && scope.kinds.remove(ACLS)

@@ -1,5 +1,5 @@
-//! Acting on [replica reports](crate::replication::report): elections by log comparison, replicas that step aside, and the end
-//! of a reassignment.
+//! Handles [replica reports](crate::replication::report): elections by log comparison, replicas that resign, and the
+//! completion of a reassignment.
 
 use super::Plan;
 use crate::PartitionKey;
@@ -13,7 +13,7 @@ use crate::replication::report::{Kind, Report, ReportedCompleteness};
 use protocol::ErrorCode;
 
 impl Plan {
-    /// Takes one report of a broker whose epoch is current.
+    /// Handles one report from a broker whose epoch is current.
     pub(crate) fn take_report(&mut self, logs: &mut LogReports, broker: i32, report: Report, now_ms: u64) {
         let Report { key, leader_epoch, kind } = report;
         let Ok(old) = self.partition(key.topic, key.index) else { return };
@@ -33,7 +33,7 @@ impl Plan {
             }
             Kind::HandOver if old.leader == broker => {
                 if let Some(leader) = self.reachable_in_sync(&old).or(others.first().copied()) {
-                    self.install(&old, &Choice { leader, is_clean: true, behind: Vec::new() });
+                    self.apply_choice(&old, &Choice { leader, is_clean: true, behind: Vec::new() });
                 } else if self.image.compares_logs(&old)
                     && self.image.running_eligible(&old).any(|id| !self.unreachable.contains(&id))
                 {
@@ -68,7 +68,7 @@ impl Plan {
             match compare::choose(&self.replicas(&old, Some(round), sessions, now_ms), policy) {
                 // That directory may have records that all of these logs lack.
                 Ok(choice) if !choice.is_clean && policy == Policy::Clean && awaits_directory => {}
-                Ok(choice) => self.install(&old, &choice),
+                Ok(choice) => self.apply_choice(&old, &choice),
                 Err(_) if round.has_warned => {}
                 Err(wait) => {
                     if let Some(reason) = offline_reason(wait, &old) {
@@ -98,7 +98,7 @@ impl Plan {
         let round = logs.0.get(&PartitionKey { topic: old.topic_id, index });
         let replicas = self.replicas(&old, round.filter(|it| it.leader_epoch == old.leader_epoch), sessions, now_ms);
         match compare::choose(&replicas, Policy::Forced) {
-            Ok(choice) => self.install(&old, &choice),
+            Ok(choice) => self.apply_choice(&old, &choice),
             // There is nothing to compare it with, so a single replica need not have reported.
             Err(_) if running < 2 => return self.elect_leader(topic, index, Election::Unclean),
             Err(_) => return Err(ErrorCode::EligibleLeadersNotAvailable),
@@ -106,7 +106,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Plans the same election, and says what it gives up.
+    /// Plans the same election, and describes the records that it would lose.
     pub(crate) fn describe_unclean(
         &mut self,
         logs: &LogReports,
@@ -188,14 +188,14 @@ impl Plan {
         state.replicas.iter().map(replica).collect()
     }
 
-    fn install(&mut self, old: &PartitionImage, choice: &Choice) {
+    fn apply_choice(&mut self, old: &PartitionImage, choice: &Choice) {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
         let new = elect::decide(&self.image, topic, old, old.clone(), Election::AsNeeded, Some(choice));
         self.push_partition(old, &new);
     }
 }
 
-/// What the operator is told about a wait that may not end by itself.
+/// The reason to log for a wait that may not end by itself.
 fn offline_reason(wait: Wait, partition: &PartitionImage) -> Option<String> {
     let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
     Some(match wait {

@@ -27,7 +27,7 @@ impl Plan {
                 self.check_bucket_for(purpose)
             }
             _ if self.repeats_finish(step) => Ok(()),
-            (_, None | Some(Restore { stage: Stage::Done, .. })) => Err(refusal("no restore is under way")),
+            (_, None | Some(Restore { stage: Stage::Done, .. })) => Err(policy_violation("no restore is under way")),
             (RestoreStep::Topic(topic), Some(_)) => self.restore_topic(topic),
             (RestoreStep::Client(record), Some(_)) => self.restore_client(record),
             (RestoreStep::Cut(fingerprint), Some(restore)) => {
@@ -51,12 +51,12 @@ impl Plan {
             && self.image.restore().is_some_and(|restore| restore.stage == Stage::Done)
     }
 
-    /// `cluster recover --finish` deletes a key that only the last step of a restore sets. Before that step the deletion
-    /// would change nothing, and pass for a success.
+    /// `cluster recover --finish` deletes a key that only the last step of a restore sets. Before that step the
+    /// deletion would change nothing, but appear to succeed.
     pub(super) fn check_recovery_can_finish(&self, how: &How) -> Result<(), Rejection> {
         let is_finish = matches!(how, How::Steps(steps) if steps.iter().any(|step| step.key == recovery::KEY));
         if is_finish && self.image.is_restoring() && self.image.region_value(recovery::KEY).is_none() {
-            return Err(refusal("the restore from a backup has not ended, and clients still wait for it"));
+            return Err(policy_violation("the restore from a backup has not ended, and clients still wait for it"));
         }
         Ok(())
     }
@@ -70,18 +70,18 @@ impl Plan {
             ));
         }
         if self.image.region_role() != RegionRole::First {
-            return Err(refusal("the cluster is one of two regions; restore into a new one"));
+            return Err(policy_violation("the cluster is one of two regions; restore into a new one"));
         }
-        // A restore to an earlier time names that after the directory.
+        // In a point-in-time restore, `source` has the time after the directory.
         let directory = source.rsplit_once(" at ").map_or(source, |(directory, _)| directory);
         if self.image.cluster_id() == Some(keys::cluster_id_of(directory)) {
-            return Err(refusal("the cluster has the id of the old one; format it with a new cluster id"));
+            return Err(policy_violation("the cluster has the id of the old one; format it with a new cluster id"));
         }
         if self.image.bucket_directory() != self.image.cluster_id() {
-            return Err(refusal("the cluster has an earlier history in the bucket; restore into a new one"));
+            return Err(policy_violation("the cluster has an earlier history in the bucket; restore into a new one"));
         }
         if !(0..GENERATION_MAX).contains(&old_generation) {
-            return Err(refusal(format!("no region generation follows {old_generation}")));
+            return Err(policy_violation(format!("no region generation follows {old_generation}")));
         }
         self.check_bucket_for(purpose)?;
 
@@ -91,13 +91,16 @@ impl Plan {
         Ok(())
     }
 
-    /// Also when a restore is resumed, because it may have begun as a drill.
+    /// A resumed restore is checked too, because it may have begun as a drill.
     fn check_bucket_for(&self, purpose: RestorePurpose) -> Result<(), Rejection> {
         if purpose != RestorePurpose::Takeover {
             return Ok(());
         }
         self.check_cluster_can_tier().map_err(|why| {
-            refusal(format!("every broker needs the backup's bucket in {}, as for tiered storage: {why}", remote::URL))
+            policy_violation(format!(
+                "every broker needs the backup's bucket in {}, as for tiered storage: {why}",
+                remote::URL
+            ))
         })
     }
 
@@ -106,7 +109,7 @@ impl Plan {
         let existing = self.image.topic_by_id(*id).cloned();
         let existing_count = existing.as_ref().map_or(0, |it| it.partitions.len());
         if INTERNAL_TOPICS.contains(&name.as_str()) || existing.as_ref().is_some_and(|it| *it.name != **name) {
-            return Err(refusal(format!("{} cannot have the topic id {id}", printable(name))));
+            return Err(policy_violation(format!("{} cannot have the topic id {id}", printable(name))));
         }
         if existing_count >= *partition_count {
             return Ok(());
@@ -122,22 +125,25 @@ impl Plan {
         if existing.is_none() {
             self.check_new_name(name)?;
             if id.is_zero() || self.image.was_deleted(*id) {
-                return Err(refusal(format!("{name} was deleted during the restore; begin again with a new cluster")));
+                return Err(policy_violation(format!(
+                    "{name} was deleted during the restore; begin again with a new cluster"
+                )));
             }
             self.push(record::topic(name, *id));
         }
-        // Before the partitions, which would otherwise begin with the wrong policy.
+        // The configuration precedes the partitions, which would otherwise start with the wrong cleanup policy.
         let before = existing.map(|it| Values::clone(&it.overrides)).unwrap_or_default();
         self.push_configs(ResourceType::Topic, name, &before, &overrides);
         self.push_partitions(*id, existing_count, assignments);
         Ok(())
     }
 
-    /// What the new cluster has stays, because its nodes and its administrator authenticate with it.
+    /// Restores an ACL, credential, quota or token. An existing one is kept, because the new cluster's nodes and
+    /// administrator authenticate with it.
     fn restore_client(&mut self, bytes: &[u8]) -> Result<(), Rejection> {
         let record = MetadataRecord::decode(bytes).ok().filter(|_| bytes.len() <= CLIENT_RECORD_BYTES_MAX);
         let mut old = Clients::default();
-        old.apply(&record.ok_or_else(|| refusal("a record of the backup is malformed"))?);
+        old.apply(&record.ok_or_else(|| policy_violation("a record of the backup is malformed"))?);
 
         let own = self.image.clients();
         let has_quota = |entity, key| own.quotas.get(entity).is_some_and(|values| values.contains_key(key));
@@ -155,10 +161,12 @@ fn check_resumable(restore: Restore<'_>, source: &str, fingerprint: u64) -> Resu
     let from = restore.source;
     match restore.stage {
         Stage::Done => {
-            Err(refusal(format!("the cluster has already been restored, from the backup of cluster {from}")))
+            Err(policy_violation(format!("the cluster has already been restored, from the backup of cluster {from}")))
         }
-        _ if from != source => Err(refusal(format!("the cluster is being restored from the backup of cluster {from}"))),
-        Stage::Cutting(pinned) if pinned != fingerprint => Err(refusal(
+        _ if from != source => {
+            Err(policy_violation(format!("the cluster is being restored from the backup of cluster {from}")))
+        }
+        Stage::Cutting(pinned) if pinned != fingerprint => Err(policy_violation(
             "the backup has changed since the interrupted restore chose its cut. Stop all nodes of the old cluster, and \
              begin again with a new cluster",
         )),
@@ -176,7 +184,7 @@ fn restored_overrides(old: &Values) -> Values {
     overrides
 }
 
-fn refusal(message: impl Into<String>) -> Rejection {
+fn policy_violation(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::PolicyViolation, message)
 }
 

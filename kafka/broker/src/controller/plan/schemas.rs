@@ -80,7 +80,8 @@ impl Plan {
     }
 }
 
-/// Keeps what prevents the reuse of ids while the topic is the registry's. A legacy AlterConfigs replaces all overrides.
+/// Keeps the overrides that prevent the reuse of schema ids, while the topic is the registry's. A legacy AlterConfigs
+/// would replace them.
 pub(super) fn keep_registry_state(before: &Values, after: &mut Values) {
     for key in [ID_FLOOR, UNCLEAN_EPOCH] {
         if let Some(value) = before.get(key).filter(|_| is_registry(after)) {

@@ -1,4 +1,4 @@
-//! A cluster of one node: how its broker registers, and what changes when it grows.
+//! A single-node cluster: how its broker registers, and what changes when it grows.
 
 use super::features::MIN_ISR;
 use super::{Layout, Plan, auto_topic};
@@ -15,7 +15,7 @@ use protocol::messages::metadata_records::BrokerEndpoint;
 use protocol::messages::{PartitionChangeRecord, RegisterBrokerRecord};
 
 impl Plan {
-    /// Registers this node's broker, unfenced and as the leader of all partitions, unless another node has a part in the cluster.
+    /// Registers this node's broker, unfenced and as the leader of all partitions, unless the cluster has another node.
     ///
     /// The previous process has exited, since this one holds its log directories, and no other replica can be ahead. So there is no
     /// session to wait for, and no election to hold.
@@ -33,11 +33,12 @@ impl Plan {
         );
         self.add_first_users();
 
-        // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
-        // So does a share group that has acknowledged them.
+        // A follower region may have fetched records that a crash has lost, and a share group may have acknowledged
+        // them. Both detect the loss by the new leader epoch.
         let needs_epoch = can_replicate || before.topic(SHARE_STATE_TOPIC).is_some();
         self.records.reserve(if needs_epoch { before.partitions().count() } else { 0 });
-        // And so does a manifest, whose epoch also fences the last process's writes, and marks its uploads as orphans.
+        // A tiered partition's manifest needs a new epoch too. It fences the previous process's writes, and marks its
+        // uploads as orphans.
         let is_tiered = |id| before.topic_by_id(id).is_some_and(|topic| topic.overrides.contains_key(EVER_TIERED));
         for own in before
             .partitions()
@@ -58,8 +59,9 @@ impl Plan {
         }
     }
 
-    /// Makes the settings by which the only broker retains more than the default cluster-wide, before a second broker registers.
-    /// A new replica with default settings would delete those records, and have the others delete them once it leads.
+    /// Before a second broker registers, copies the only broker's retention settings to the cluster-wide default if
+    /// they retain more than the built-in default. Otherwise a new replica would delete those records, and make the
+    /// others delete them once it leads.
     pub(super) fn share_retention(&mut self) {
         let before = self.image.clone();
         if before.brokers() != [before.settings().node_id] || before.topics().all(|topic| topic.internal) {
@@ -139,7 +141,7 @@ impl Plan {
                 target.rotate_left(index % factor);
                 match self.reassign(partition, &target) {
                     Ok(()) => started.push(partition.clone()),
-                    Err(why) => self.warn(format!("{}-{index} keeps one replica: {why}", topic.name)),
+                    Err(reason) => self.warn(format!("{}-{index} keeps one replica: {reason}", topic.name)),
                 }
             }
         }
@@ -174,7 +176,8 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
     Some(plan.image)
 }
 
-/// The batch that makes a single node's `min.insync.replicas` cluster-wide, as Kafka expects; `None` if nothing is to change.
+/// The batch that makes a single node's `min.insync.replicas` cluster-wide, as Kafka expects. `None` if nothing
+/// changes.
 pub fn min_isr_batch(image: &MetadataImage) -> Option<Vec<u8>> {
     let mut plan = Plan::new(image.clone());
     plan.share_min_isr();
@@ -185,7 +188,7 @@ pub fn min_isr_batch(image: &MetadataImage) -> Option<Vec<u8>> {
     })
 }
 
-/// This node's broker, unfenced, without an epoch and an incarnation.
+/// The registration of this node's broker: unfenced, and without a broker epoch or incarnation id.
 pub(crate) fn registration(image: &MetadataImage) -> RegisterBrokerRecord<'static> {
     let settings = image.settings();
     let end_points = settings.listeners.iter().map(|listener| {

@@ -71,7 +71,7 @@ impl Plan {
     }
 }
 
-/// `None` for the controller's own bookkeeping, which no principal has asked for.
+/// `None` for the controller's own bookkeeping, which no principal has requested.
 fn resource(record: &ConfigRecord<'_>) -> Option<String> {
     let name = printable(&record.resource_name);
     Some(match ResourceType::of(record.resource_type)? {

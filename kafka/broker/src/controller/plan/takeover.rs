@@ -1,6 +1,6 @@
-//! Topics that another broker left in the data folders, such as Kafka before a move to this one. Their files are there; their
-//! settings come from Kafka's metadata. Where these cannot be had, as from a Kafka that kept them in ZooKeeper, nothing of a
-//! topic is deleted until somebody sets a limit.
+//! Takes over the topics that another broker left in the log directories, as in a migration from Kafka. Their
+//! configuration comes from Kafka's metadata. If that is unavailable, as with a ZooKeeper-based Kafka, retention is
+//! disabled until an operator configures it.
 
 use super::super::{names, producer_ids};
 use super::differences::{self, Difference};
@@ -14,48 +14,48 @@ use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A topic as its folders tell of it.
+/// A topic, as found in the log directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundTopic {
     /// Its name.
     pub name: String,
     /// Its id.
     pub id: Uuid,
-    /// By partition index, the leader epoch that this broker begins with: above any that the files know. `None` for a partition
-    /// without a folder.
+    /// By partition index, the leader epoch that this broker starts with, which is above any in the files. `None` for a
+    /// partition without a directory.
     pub leader_epochs: Vec<Option<i32>>,
 }
 
-/// What another broker left in the data folders.
+/// What another broker left in the log directories.
 #[derive(Clone, Debug, Default)]
 pub struct TakeOver {
     /// Topics whose logs were never served here.
     pub topics: Vec<FoundTopic>,
-    /// What Kafka's metadata say, where there are any that were not spoken of at an earlier start, or that `topics` need.
+    /// Kafka's metadata, if it has changed since an earlier startup, or `topics` need it.
     pub kafka: Option<Arc<MetadataImage>>,
-    /// Kafka's metadata are as they were at an earlier start: what differs from them was named then.
+    /// Kafka's metadata is unchanged since an earlier startup, which has already logged the differences.
     pub was_told: bool,
 }
 
-/// What a topic of unknown settings is given: nothing is deleted.
-const KEEP: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
+/// The overrides for a topic whose configuration is unknown. They disable retention.
+const NO_RETENTION: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
 
-/// Producer ids that a Kafka may have given out above the highest in its logs: a hundred a second for a year.
+/// The producer ids that Kafka may have assigned above the highest in its logs: a hundred per second for a year.
 const UNSEEN_IDS_MAX: i64 = 1 << 32;
 
-/// Names that a line lists before it only counts.
+/// The most names that one log line lists. The rest are only counted.
 const NAMES_SHOWN: usize = 20;
 
-/// What a take-over came to, for people.
+/// The summary of a takeover, for the log.
 #[derive(Debug, Default)]
-struct Account {
+struct Summary {
     /// Topics that are served from now on.
     taken: Vec<Uuid>,
-    /// Names of those of them whose settings are known, and partitions.
+    /// The names of those whose configuration is known, and their total partition count.
     with_settings: (Vec<String>, usize),
-    /// Names of those whose settings are not, and partitions.
+    /// The same for those whose configuration is unknown.
     without_settings: (Vec<String>, usize),
-    /// Partitions that begin empty although Kafka had them, or their neighbours.
+    /// Partitions that start empty, because they have no directory here.
     empty: Vec<String>,
     /// Partitions whose replica here was behind.
     behind: Vec<String>,
@@ -63,43 +63,43 @@ struct Account {
 }
 
 impl Plan {
-    /// Nothing was ever recorded but the cluster's id: what Kafka's metadata list was not deleted here since.
+    /// Whether only the cluster id has been recorded. No topic in Kafka's metadata can then have been deleted here.
     fn is_first(&self) -> bool {
         self.image.topic_count() == 0 && self.image.version() <= 1
     }
 
-    fn take_over(&mut self, found: &TakeOver) -> Account {
-        let mut account = Account::default();
+    fn take_over(&mut self, found: &TakeOver) -> Summary {
+        let mut summary = Summary::default();
         let is_first = self.is_first();
         let mut topics = found.topics.clone();
         if let Some(kafka) = found.kafka.as_deref().filter(|_| is_first) {
-            self.inherit_cluster(kafka, &mut account.dropped);
+            self.inherit_cluster(kafka, &mut summary.dropped);
             let node = self.image.settings().node_id;
-            let has_folder = |id: Uuid| found.topics.iter().any(|topic| topic.id == id);
-            let unwritten = kafka.topics().filter(|topic| has_replica(topic, node) && !has_folder(topic.id));
-            let nothing = |topic: &Arc<TopicImage>| FoundTopic {
+            let has_directory = |id: Uuid| found.topics.iter().any(|topic| topic.id == id);
+            let unwritten = kafka.topics().filter(|topic| has_replica(topic, node) && !has_directory(topic.id));
+            let without_directories = |topic: &Arc<TopicImage>| FoundTopic {
                 name: topic.name.to_string(),
                 id: topic.id,
                 leader_epochs: Vec::new(),
             };
-            topics.extend(unwritten.map(nothing));
+            topics.extend(unwritten.map(without_directories));
         }
         for topic in topics {
             let known =
                 found.kafka.as_deref().filter(|kafka| kafka.topic(&topic.name).is_some_and(|k| k.id == topic.id));
-            self.take_topic(topic, known, &mut account);
+            self.take_topic(topic, known, &mut summary);
         }
-        account
+        summary
     }
 
-    /// Takes a topic under the id that its files have. One that is known gets the partitions that it lacks.
-    fn take_topic(&mut self, mut topic: FoundTopic, kafka: Option<&MetadataImage>, account: &mut Account) {
-        // What is left of a deleted topic is removed, whoever wrote it.
+    /// Takes over a topic with the id in its files. A topic that already exists gets its missing partitions.
+    fn take_topic(&mut self, mut topic: FoundTopic, kafka: Option<&MetadataImage>, summary: &mut Summary) {
+        // The remaining files of a deleted topic are removed, whichever broker wrote them.
         if self.image.was_deleted(topic.id) {
             return;
         }
         if let Some(image) = kafka.and_then(|kafka| kafka.topic(&topic.name)) {
-            self.compare_partitions(&mut topic, image, account);
+            self.compare_partitions(&mut topic, image, summary);
         } else if self.image.topic_by_id(topic.id).is_none()
             && INTERNAL_TOPICS.contains(&topic.name.as_str())
             && topic.leader_epochs.contains(&None)
@@ -109,9 +109,10 @@ impl Plan {
             let count = usize::try_from(count).unwrap_or(0).max(topic.leader_epochs.len());
             topic.leader_epochs.resize(count, None);
         }
-        let have = self.image.topic_by_id(topic.id).map(|known| known.partitions.len());
-        if have.is_none() {
-            // Kafka of old allowed names that differ in a dot only; they are there, and so is what is in them.
+        let existing_count = self.image.topic_by_id(topic.id).map(|known| known.partitions.len());
+        if existing_count.is_none() {
+            // Names are not checked for collisions: old Kafka versions allowed names that differ only in `.` and `_`,
+            // and their records must be served.
             if let Some(other) = self.image.topic(&topic.name) {
                 let name = &topic.name;
                 let id = other.id;
@@ -128,24 +129,24 @@ impl Plan {
             self.push(record::topic(&topic.name, topic.id));
         }
         let partitions = topic.leader_epochs.len();
-        self.push_found_partitions(&topic, have.unwrap_or(0));
-        if have.is_some_and(|have| have >= partitions) {
+        self.push_found_partitions(&topic, existing_count.unwrap_or(0));
+        if existing_count.is_some_and(|existing_count| existing_count >= partitions) {
             return;
         }
-        account.taken.push(topic.id);
-        if have.is_some() {
+        summary.taken.push(topic.id);
+        if existing_count.is_some() {
             return;
         }
         let missing = topic.leader_epochs.iter().enumerate().filter(|(_, epoch)| epoch.is_none());
-        account.empty.extend(missing.map(|(index, _)| format!("{}-{index}", topic.name)));
+        summary.empty.extend(missing.map(|(index, _)| format!("{}-{index}", topic.name)));
         let (values, list) = match kafka {
-            Some(kafka) => (inherited::of_topic(kafka, &topic.name, &mut account.dropped), &mut account.with_settings),
+            Some(kafka) => (inherited::of_topic(kafka, &topic.name, &mut summary.dropped), &mut summary.with_settings),
             None if INTERNAL_TOPICS.contains(&topic.name.as_str()) => {
-                (internal::defaults(&self.image, &topic.name), &mut account.with_settings)
+                (internal::defaults(&self.image, &topic.name), &mut summary.with_settings)
             }
             None => {
-                let keep = KEEP.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-                (keep.collect_map(), &mut account.without_settings)
+                let keep = NO_RETENTION.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+                (keep.collect_map(), &mut summary.without_settings)
             }
         };
         list.0.push(topic.name.clone());
@@ -153,8 +154,8 @@ impl Plan {
         self.push_configs(ResourceType::Topic, &topic.name, &Values::new(), &values);
     }
 
-    /// Kafka may know more partitions than there are folders, and later epochs than there are records of.
-    fn compare_partitions(&self, topic: &mut FoundTopic, kafka: &TopicImage, account: &mut Account) {
+    /// Kafka's metadata may have more partitions than there are directories, and later leader epochs than the logs.
+    fn compare_partitions(&self, topic: &mut FoundTopic, kafka: &TopicImage, summary: &mut Summary) {
         let node = self.image.settings().node_id;
         let count = kafka.partitions.len();
         if topic.leader_epochs.len() < count {
@@ -162,21 +163,22 @@ impl Plan {
         }
         for (index, (partition, epoch)) in kafka.partitions.iter().zip(&mut topic.leader_epochs).enumerate() {
             if epoch.is_some() && !partition.isr.is_empty() && !partition.isr.contains(&node) {
-                account.behind.push(format!("{}-{index}", topic.name));
+                summary.behind.push(format!("{}-{index}", topic.name));
             }
             *epoch = epoch.map(|own| own.max(partition.leader_epoch.saturating_add(1)));
         }
     }
 
-    fn push_found_partitions(&mut self, topic: &FoundTopic, have: usize) {
+    fn push_found_partitions(&mut self, topic: &FoundTopic, existing_count: usize) {
         let replicas = vec![self.image.settings().node_id];
-        for (index, leader_epoch) in topic.leader_epochs.iter().enumerate().skip(have) {
+        for (index, leader_epoch) in topic.leader_epochs.iter().enumerate().skip(existing_count) {
             let index = i32::try_from(index).unwrap_or(i32::MAX);
             self.push(record::partition(topic.id, index, replicas.clone(), leader_epoch.unwrap_or(0)));
         }
     }
 
-    /// Settings of brokers, groups and subscriptions, what is known of clients, and the producer ids that were given out.
+    /// Takes over the configuration of brokers, groups and client metrics, the ACLs, quotas and credentials, and the
+    /// next producer id.
     fn inherit_cluster(&mut self, kafka: &MetadataImage, dropped: &mut Dropped) {
         let none = Values::new();
         let node = self.image.settings().node_id;
@@ -202,49 +204,49 @@ fn has_replica(topic: &TopicImage, node: i32) -> bool {
     topic.partitions.iter().any(|partition| partition.replicas.contains(&node))
 }
 
-/// What there is to say of a take-over once it is on its way into the log.
+/// What to log about a takeover once it is staged.
 #[derive(Debug)]
 pub(crate) struct Report {
-    account: Account,
+    summary: Summary,
     not_in_force: Option<String>,
     differences: BTreeMap<Difference, Vec<String>>,
-    /// Commands that make the settings of Kafka's brokers.
+    /// Commands that apply the configuration of Kafka's brokers.
     of_brokers: Vec<String>,
-    mended: Vec<&'static str>,
+    repaired: Vec<&'static str>,
 }
 
 impl Plan {
-    /// Makes topics of `found` that the metadata does not know, with the settings that they had, and gives internal topics the
-    /// policy that they must have. Names that are taken are left alone. `producer_id` is the highest in any log: ids that are
-    /// in use must not be given out again.
+    /// Creates the topics of `found` that are not in the metadata, with their previous configuration, and restores the
+    /// cleanup policy of internal topics. A topic whose name is in use is skipped. `producer_id` is the highest in any
+    /// log, so that no id in use is assigned again.
     pub(crate) fn take_over_all(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Report {
         let kafka = found.kafka.as_deref().filter(|_| !found.was_told);
         let differences = kafka.map(|kafka| differences::all(&self.image, kafka)).unwrap_or_default();
         let of_brokers = kafka.filter(|_| !self.is_first()).map(|kafka| differences::of_brokers(&self.image, kafka));
-        let account = self.take_over(found);
+        let summary = self.take_over(found);
         // Only Kafka's metadata cover the ids of transactional producers that have no record left.
-        let is_taken = |topic: &TopicImage| account.taken.contains(&topic.id);
+        let is_taken = |topic: &TopicImage| summary.taken.contains(&topic.id);
         let producer_id = match self.image.topic(TRANSACTIONS_TOPIC) {
             Some(topic) if found.kafka.is_none() && is_taken(topic) => {
                 Some(producer_id.unwrap_or(0).saturating_add(UNSEEN_IDS_MAX))
             }
             _ => producer_id,
         };
-        if let Some(used) = producer_id.filter(|_| !found.topics.is_empty() || !account.taken.is_empty()) {
+        if let Some(used) = producer_id.filter(|_| !found.topics.is_empty() || !summary.taken.is_empty()) {
             producer_ids::pass(self, used);
         }
-        let mended = self.mend_internal_topics();
+        let repaired = self.repair_internal_topics();
         let not_in_force = kafka.and_then(|kafka| inherited::not_in_force(kafka, self.image.settings()));
-        Report { account, not_in_force, differences, of_brokers: of_brokers.unwrap_or_default(), mended }
+        Report { summary, not_in_force, differences, of_brokers: of_brokers.unwrap_or_default(), repaired }
     }
 }
 
-/// What a new metadata log begins with: `known`, which is empty or what a log of the first release said, and what Kafka's metadata
-/// add to it. Tells the operator as [`Broker::take_over`](crate::Broker::take_over) does.
+/// The initial image of a new metadata log: `known`, plus what Kafka's metadata adds to it. `known` is empty, or comes
+/// from a log of the first release. Logs the same report as [`Broker::take_over`](crate::Broker::take_over).
 pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnMut() -> u128) -> MetadataImage {
     let mut plan = Plan::new(known);
     if plan.image.cluster_id().is_none() {
-        plan.name_cluster(random);
+        plan.assign_cluster_id(random);
     }
     if found.kafka.is_some() {
         plan.take_over_all(found, None).log_and_list_topics();
@@ -254,12 +256,12 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
 }
 
 impl Report {
-    /// Tells the operator, and returns the ids of the topics that are served from now on.
+    /// Logs the report, and returns the ids of the topics that are served from now on.
     pub(crate) fn log_and_list_topics(self) -> Vec<Uuid> {
-        for name in &self.mended {
+        for name in &self.repaired {
             tracing::info!("{name}: restored the cleanup.policy that group and producer state depends on");
         }
-        self.account.report();
+        self.summary.report();
         differences::report(&self.differences);
         if !self.of_brokers.is_empty() {
             tracing::warn!(
@@ -268,11 +270,11 @@ impl Report {
             );
         }
         self.not_in_force.iter().for_each(|text| tracing::warn!("{text}"));
-        self.account.taken
+        self.summary.taken
     }
 }
 
-impl Account {
+impl Summary {
     fn report(&self) {
         let (names, partitions) = &self.with_settings;
         if !names.is_empty() {
@@ -310,7 +312,7 @@ impl Account {
     }
 }
 
-/// Names for a line, the first of many.
+/// Joins sorted names for a log line, and truncates a long list.
 pub fn listed<T: AsRef<str> + Ord>(names: &[T]) -> String {
     let sorted: BTreeSet<&str> = names.iter().map(AsRef::as_ref).collect_set();
     let shown: Vec<&str> = sorted.iter().copied().take(NAMES_SHOWN).collect();
@@ -364,24 +366,24 @@ mod tests {
         let settings = [("cleanup.policy", "compact"), ("message.format.version", "3.0")];
         let kafka = kafka(&[("t", ID, &settings), ("never.written", never, &[])]);
         let mut plan = empty();
-        let account = plan.take_over(&TakeOver { topics: vec![found("t", ID, &[Some(3)])], kafka, was_told: false });
+        let summary = plan.take_over(&TakeOver { topics: vec![found("t", ID, &[Some(3)])], kafka, was_told: false });
         assert_eq!(overrides(&plan, "t"), values(&[("cleanup.policy", "compact")]));
-        assert_eq!(account.dropped.text().as_deref(), Some("message.format.version=3.0"));
+        assert_eq!(summary.dropped.text().as_deref(), Some("message.format.version=3.0"));
         let epochs = |name| -> Vec<i32> {
             plan.image().topic(name).expect("there").partitions.iter().map(|partition| partition.leader_epoch).collect()
         };
         assert_eq!((epochs("t"), epochs("never.written").len()), (vec![6, 0], 2));
-        assert_eq!(account.empty, ["t-1", "never.written-0", "never.written-1"]);
+        assert_eq!(summary.empty, ["t-1", "never.written-0", "never.written-1"]);
     }
 
     #[test]
-    fn nothing_is_deleted_of_a_topic_whose_settings_nobody_knows() {
+    fn retention_is_disabled_for_a_topic_with_unknown_settings() {
         let topics = vec![found("t", ID, &[Some(0), Some(0)]), found(OFFSETS, Uuid([8; 16]), &[Some(0)])];
         let mut plan = empty();
-        let account = plan.take_over(&TakeOver { topics, ..TakeOver::default() });
+        let summary = plan.take_over(&TakeOver { topics, ..TakeOver::default() });
         assert_eq!(overrides(&plan, "t"), values(&[("retention.bytes", "-1"), ("retention.ms", "-1")]));
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
-        assert_eq!(account.without_settings, (vec!["t".to_owned()], 2));
+        assert_eq!(summary.without_settings, (vec!["t".to_owned()], 2));
     }
 
     #[test]
@@ -396,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn producer_ids_that_only_a_coordinator_may_know_are_passed() {
+    fn producer_ids_that_only_a_coordinator_may_know_are_skipped() {
         for (name, next) in [("t", 5_000), (TRANSACTIONS_TOPIC, 4_294_972_000)] {
             let mut plan = empty();
             plan.take_over_all(
@@ -435,11 +437,11 @@ mod tests {
     fn offsets_of_groups_are_compacted_whatever_was_found_and_stay_so() {
         let mut plan = empty();
         plan.push(record::topic(OFFSETS, ID));
-        // What a release that did not read Kafka's settings made of it.
-        plan.push_configs(ResourceType::Topic, OFFSETS, &Values::new(), &values(&KEEP[..]));
-        assert_eq!(plan.mend_internal_topics(), [OFFSETS]);
+        // The state left by a release that did not read Kafka's configuration.
+        plan.push_configs(ResourceType::Topic, OFFSETS, &Values::new(), &values(&NO_RETENTION[..]));
+        assert_eq!(plan.repair_internal_topics(), [OFFSETS]);
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
-        assert!(plan.mend_internal_topics().is_empty(), "once");
+        assert!(plan.repair_internal_topics().is_empty(), "once");
         let target = Target::Topic(OFFSETS.to_owned());
         let mut alter = |pairs: &[(&str, &str)]| {
             plan.alter_configs(&target, &How::Replace(values(pairs))).map_err(|rejection| rejection.message)

@@ -120,8 +120,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Why `ringlog.version` cannot be lowered to `level`, if a topic is tiered. An older release, or Kafka, would take
-    /// each local log for the whole log.
+    /// Why `ringlog.version` cannot be lowered to `level`, if a topic is tiered. An older release, or Kafka, would
+    /// mistake each local log for the whole log.
     pub(super) fn tiering_prevents_level(&self, level: i16) -> Option<String> {
         if level < TIERED_STORAGE_SINCE && self.image.running_backup().is_some() {
             return Some(format!("The backup is running. Set {}=false first.", backup::ENABLE));
@@ -224,7 +224,7 @@ fn check_tiered_topic(layers: Layers<'_>, overrides: &Values) -> Result<(), Reje
 
 /// A topic's limits in one unit, as they are configured.
 struct Limits {
-    /// What their keys end in.
+    /// The suffix of their keys.
     unit: &'static str,
     total: i64,
     local: i64,

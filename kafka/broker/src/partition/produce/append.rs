@@ -83,7 +83,8 @@ impl<S: Storage> Partitions<S> {
             params.may_be_message_set = false;
         }
 
-        // Validation also detects duplicates, so a retry gets its original result even after its transaction has ended.
+        // Validation also detects duplicates. They skip the transaction check below, because the original is already in
+        // the log.
         let validation = if partition.schemas.validates() {
             match partition.validate_with_schemas(
                 &self.schema_feed,

@@ -212,6 +212,7 @@ fn has_all_running(replicas: &[Replica]) -> bool {
 fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -> Result<Choice, Wait> {
     let eligible = || reported.iter().filter(|it| it.replica.is_eligible);
     let choice = |leader: &Candidate, is_clean: bool| {
+        assert!(leader.can_lead(), "only an active replica with an intact log is chosen here: {leader:?}");
         let behind = eligible()
             .filter(|it| it.log.completeness != ReportedCompleteness::Confirmed && it.length() < leader.length());
         Ok(Choice { leader: leader.replica.id, is_clean, behind: behind.map(|it| it.replica.id).collect() })

@@ -264,6 +264,7 @@ impl Controller {
 /// Encodes the records that follow `image`. A large change is split into several batches, whose offsets the quorum
 /// assigns.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
+    assert!(!records.is_empty(), "a staged change has records");
     let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
     let (mut bytes, mut builder, level) = (Vec::new(), empty(), image.metadata_version());
     for record in records {

@@ -419,6 +419,7 @@ impl Plan {
         }
         for (index, replicas) in (first..).zip(assignments) {
             let isr: Vec<i32> = replicas.iter().copied().filter(|id| self.image.is_active(*id)).collect();
+            assert!(!isr.is_empty(), "a new partition has a replica that can lead, unlike {replicas:?}");
             self.push(Record::Partition(PartitionRecord {
                 topic_id: topic,
                 partition_id: i32::try_from(index).unwrap_or(i32::MAX),

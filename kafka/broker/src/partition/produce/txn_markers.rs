@@ -65,9 +65,10 @@ impl<S: Storage> Partitions<S> {
         let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
         partition.purgatory.verifications_mut().handle_marker(params);
 
-        // The coordinator never resends an acknowledged marker, so the response waits until it is committed. A group
-        // coordinator is notified first, so that the transaction's offset commits have taken effect by then.
+        // The coordinator never resends an acknowledged marker, so the response waits until it is committed. The
+        // group coordinator waits for that too, before it applies or discards the transaction's offset commits.
         let end = partition.offsets.log_end();
+        debug_assert!(end > partition.offsets.high_watermark(), "{key:?}: a marker is committed only after its append");
         if is_offsets_topic {
             let callback = AppendCallback::Marker { partition: key.index, producer_id, is_commit: marker.is_commit };
             partition.purgatory.await_commit(end, Waiter::Internal(callback));

@@ -117,6 +117,7 @@ impl<S: Storage> Partitions<S> {
         let Some(PendingVerification { epoch, is_stale, mut appends, .. }) = pending.remove(&producer_id) else {
             return;
         };
+        assert!(!appends.is_empty(), "{key:?}: a verification is requested only for a waiting append");
 
         // The result applies only to the batches of the verified epoch. The others start a new verification when they are retried.
         let is_covered = |append: &QueuedAppend<S::Chunk>| {

@@ -89,8 +89,8 @@ impl<'a> RegisteredDirectories<'a> {
 }
 
 impl Plan {
-    /// Runs the elections for a broker whose registration has just changed from `old` to `new`. `has_all_records` means that
-    /// the broker itself knows of no data loss.
+    /// Runs the elections for a broker whose registration has just changed from `old` to `new`. `has_all_records` means
+    /// that the broker itself knows of no data loss.
     pub(super) fn elect_after_registration(
         &mut self,
         old: Option<&RegisterBrokerRecord<'_>>,

@@ -2,7 +2,7 @@
 
 use super::classic::state::{ClassicGroup, State};
 use super::coordinator::Coordinator;
-use super::effects::{Effects, Reply, Then, append_error};
+use super::effects::{Continuation, Effects, Reply, append_error};
 use super::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use super::limits::RECORD_TEXT_BYTES_MAX;
 use super::offsets::{Committed, Offsets, TopicPartition};
@@ -230,9 +230,9 @@ impl Coordinator {
 impl Group {
     fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
         // Producers before KIP-447 do not say which member they are of.
-        let is_nameless =
+        let is_anonymous =
             request.transaction.is_some() && request.member.as_str().is_empty() && request.instance.is_none();
-        if request.generation < 0 && (self.is_empty() || is_nameless) && self.commits_offsets() {
+        if request.generation < 0 && (self.is_empty() || is_anonymous) && self.commits_offsets() {
             return Ok(());
         }
         match &self.kind {
@@ -263,7 +263,7 @@ impl Group {
         }
         let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
         written.iter().for_each(|w| self.offsets.begin(&w.at, producer_id));
-        let pending = self.pending(Then::Commit { ticket, written, reply, producer_id, _reserved: reserved });
+        let pending = self.pending(Continuation::Commit { ticket, written, reply, producer_id, _reserved: reserved });
         fx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 

@@ -2,7 +2,7 @@
 //! methods in files of their own (`join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `describe`, `delete`).
 
 use super::commit;
-use super::effects::{Effects, GroupOutput, Pending, Reply, Then};
+use super::effects::{Continuation, Effects, GroupOutput, Pending, Reply};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
 use super::modern::Refused;
@@ -35,13 +35,13 @@ pub(crate) struct Coordinator {
     /// Groups of all partitions here, in any load state.
     pub(super) groups: HashMap<GroupId, Group>,
     /// Deleted groups whose tombstones are being written.
-    pub(super) buried: HashMap<Incarnation, Group>,
+    pub(super) deleting: HashMap<Incarnation, Group>,
     /// Partitions of `__consumer_offsets` on this shard.
     pub(super) partitions: BTreeMap<i32, Load>,
     /// Partitions of `__consumer_offsets` altogether; 0 without that topic.
     pub(super) partition_count: i32,
     /// Topics that were deleted while a partition here was being read, by partition.
-    pub(super) deleted_meanwhile: HashMap<i32, BTreeSet<Arc<str>>>,
+    pub(super) topics_deleted_during_load: HashMap<i32, BTreeSet<Arc<str>>>,
     /// The offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
     pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// What it wants done.
@@ -60,10 +60,10 @@ impl Coordinator {
         fx.set_timer(Timer::Expiry, fx.settings.retention_check_interval_ms);
         Self {
             groups: HashMap::new(),
-            buried: HashMap::new(),
+            deleting: HashMap::new(),
             partitions: BTreeMap::new(),
             partition_count: 0,
-            deleted_meanwhile: HashMap::new(),
+            topics_deleted_during_load: HashMap::new(),
             staged: HashMap::new(),
             fx,
             holds: Holds::default(),
@@ -95,7 +95,7 @@ impl Coordinator {
     }
 
     /// Topics and configurations are these from now on.
-    pub(crate) fn follow(&mut self, image: Arc<MetadataImage>) {
+    pub(crate) fn set_image(&mut self, image: Arc<MetadataImage>) {
         if !self.fx.image.has_same_topics(&image) {
             self.fx.topics_changes += 1;
         }
@@ -123,7 +123,7 @@ impl Coordinator {
     fn fire(&mut self, timer: &Timer) {
         let id = match timer {
             Timer::Expiry => return self.expire(),
-            Timer::Hold(id, member) => return self.stop_waiting(id, member),
+            Timer::Hold(id, member) => return self.release_hold(id, member),
             Timer::Session(id, _)
             | Timer::Join(id)
             | Timer::Sync(id)
@@ -131,21 +131,21 @@ impl Coordinator {
             | Timer::MemberSync(id, _)
             | Timer::Assign(id) => id,
         };
-        self.holds.stir(id);
+        self.holds.mark_changed(id);
         let Some(group) = self.groups.get_mut(id) else { return };
         match timer {
             Timer::Session(_, member) => match &mut group.kind {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.on_session_timeout(&mut self.fx, member),
                 GroupKind::Modern(_) => {
-                    group.on_member_overdue(&mut self.fx, member, "its session timed out");
+                    group.on_member_timeout(&mut self.fx, member, "its session timed out");
                 }
             },
             Timer::Rebalance(_, member) => {
-                group.on_member_overdue(&mut self.fx, member, "it did not revoke its partitions or rejoin in time");
+                group.on_member_timeout(&mut self.fx, member, "it did not revoke its partitions or rejoin in time");
             }
             Timer::MemberSync(_, member) => {
-                group.on_member_overdue(&mut self.fx, member, "it did not send SyncGroup in time");
+                group.on_member_timeout(&mut self.fx, member, "it did not send SyncGroup in time");
             }
             Timer::Assign(_) => group.on_assignment_due(&mut self.fx),
             Timer::Join(_) => group.classic_mut().into_iter().for_each(|classic| classic.on_join_timeout(&mut self.fx)),
@@ -160,7 +160,7 @@ impl Coordinator {
             while let Some(token) = self.fx.pop_oversized() {
                 self.appended(self.fx.now, token, Err(ErrorCode::MessageTooLarge));
             }
-            self.tell_news();
+            self.recheck_holds();
             match self.fx.pop()? {
                 GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
                 output => return Some(output),
@@ -173,22 +173,22 @@ impl Coordinator {
         self.fx.now = now;
         let Some(Pending { group: id, incarnation, then }) = self.fx.take_pending(token) else { return };
         match then {
-            Then::Nothing => {
+            Continuation::Nothing => {
                 if let Err(error) = result {
                     tracing::warn!(group = %id, ?error, "the metadata of an empty group was not stored");
                 }
             }
-            Then::Forget { removed, ticket } => {
-                let group = self.buried.remove(&incarnation);
-                self.on_forgotten(group, &removed, ticket, result);
+            Continuation::DeleteGroup { removed, ticket } => {
+                let group = self.deleting.remove(&incarnation);
+                self.on_group_deleted(group, &removed, ticket, result);
             }
-            Then::Remove { removed, ticket } => {
+            Continuation::DeleteOffsets { removed, ticket } => {
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
-                    group.forget_offsets(&removed, result);
+                    group.apply_offset_tombstones(&removed, result);
                 }
-                self.on_removed(ticket, result);
+                self.on_offsets_deleted(ticket, result);
             }
-            Then::Commit { ticket, written, reply, producer_id, .. } => {
+            Continuation::Commit { ticket, written, reply, producer_id, .. } => {
                 if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
                     written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
                 }
@@ -199,29 +199,29 @@ impl Coordinator {
                     group.on_committed(written, producer_id, result);
                 }
                 if let Some(group) = self.groups.get(&id).filter(|_| !orphans.is_empty()) {
-                    group.drop_offsets(&mut self.fx, orphans);
+                    group.write_offset_tombstones(&mut self.fx, orphans);
                 }
                 self.fx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
             }
-            Then::Modern { held } => {
+            Continuation::Modern { deferred } => {
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(Group { kind: GroupKind::Modern(state), .. }) = group {
                     state.journal().on_stored(&id, token, result);
                 }
-                held.into_iter().for_each(|held| held.settle(&mut self.fx, result));
+                deferred.into_iter().for_each(|deferred| deferred.complete(&mut self.fx, result));
             }
-            Then::Assign { generation, assignment, .. } => {
-                self.holds.stir(&id);
+            Continuation::Assign { generation, assignment, .. } => {
+                self.holds.mark_changed(&id);
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(group) = group.and_then(Group::classic_mut) {
-                    group.on_assigned(&mut self.fx, generation, &assignment, result);
+                    group.on_assignment_stored(&mut self.fx, generation, &assignment, result);
                 }
             }
-            Then::Replace(replaced) => {
-                self.holds.stir(&id);
+            Continuation::ReplaceStatic(replaced) => {
+                self.holds.mark_changed(&id);
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(group) = group.and_then(Group::classic_mut) {
-                    group.on_replaced(&mut self.fx, *replaced, result);
+                    group.on_replacement_stored(&mut self.fx, *replaced, result);
                 }
             }
         }
@@ -231,7 +231,7 @@ impl Coordinator {
     fn find_incarnation(&mut self, id: &GroupId, incarnation: Incarnation) -> Option<&mut Group> {
         match self.groups.get_mut(id).filter(|g| g.incarnation == incarnation) {
             Some(group) => Some(group),
-            None => self.buried.get_mut(&incarnation),
+            None => self.deleting.get_mut(&incarnation),
         }
     }
 

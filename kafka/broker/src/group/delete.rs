@@ -2,7 +2,7 @@
 //! durable a deleted group is out of sight but not forgotten, so that a failure brings it back.
 
 use super::coordinator::Coordinator;
-use super::effects::{Effects, Reply, Then, append_error};
+use super::effects::{Continuation, Effects, Reply, append_error};
 use super::ids::{GroupId, RequestTicket};
 use super::offsets::TopicPartition;
 use super::records;
@@ -49,22 +49,22 @@ impl Coordinator {
         });
         match outcome {
             Ok(()) if self.modern_mut::<ShareGroup>(id).is_some() => self.delete_share_group(to, id),
-            Ok(()) => self.bury_group(id, Some(to)),
+            Ok(()) => self.write_group_tombstones(id, Some(to)),
             Err(error) => self.fx.reply(to, Reply::Deleted(error)),
         }
     }
 
     /// Writes the tombstones of an Empty group and of all its offsets, also of those that are still being written.
-    pub(crate) fn bury_group(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
+    pub(crate) fn write_group_tombstones(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
         let Some(mut group) = self.groups.remove(id) else { return };
         assert!(group.is_empty(), "only an Empty group is deleted");
-        let offsets = group.offsets.names();
+        let offsets = group.offsets.keys();
         let mut tombstones: Vec<_> = offsets.iter().map(|at| records::offset_tombstone(id, at)).collect();
         match &mut group.kind {
             GroupKind::Modern(state) => tombstones.extend(state.all_tombstones(id)),
             GroupKind::OffsetsOnly | GroupKind::Classic(_) => tombstones.push(records::group_tombstone(id)),
         }
-        for member in group.classic().iter().flat_map(|classic| classic.expected.keys()) {
+        for member in group.classic().iter().flat_map(|classic| classic.pending_members.keys()) {
             self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
         }
         let mut batches = records::batches(tombstones, self.fx.settings.batch_bytes_max);
@@ -72,16 +72,20 @@ impl Coordinator {
         let mut offsets = offsets.into_iter();
         for batch in batches {
             let removed = offsets.by_ref().take(batch.len()).collect();
-            self.fx.append(group.partition, batch, group.pending(Then::Remove { removed, ticket: None }));
+            self.fx.append(
+                group.partition,
+                batch,
+                group.pending(Continuation::DeleteOffsets { removed, ticket: None }),
+            );
         }
-        let then = Then::Forget { removed: offsets.collect(), ticket };
+        let then = Continuation::DeleteGroup { removed: offsets.collect(), ticket };
         self.fx.append(group.partition, last, group.pending(then));
-        self.buried.insert(group.incarnation, group);
+        self.deleting.insert(group.incarnation, group);
     }
 
     /// The last tombstones of a group are durable, or not; then it is there again, with a namesake's life if one began meanwhile.
     /// So are offsets whose tombstones, in a batch before, were refused.
-    pub(crate) fn on_forgotten(
+    pub(crate) fn on_group_deleted(
         &mut self,
         group: Option<Group>,
         removed: &[TopicPartition],
@@ -89,7 +93,7 @@ impl Coordinator {
         mut result: Result<(), ErrorCode>,
     ) {
         let group = group.map(|mut group| {
-            group.forget_offsets(removed, result);
+            group.apply_offset_tombstones(removed, result);
             if result.is_ok() && !group.offsets.is_empty() {
                 result = Err(ErrorCode::CoordinatorNotAvailable);
                 group.kind = GroupKind::OffsetsOnly;
@@ -107,7 +111,7 @@ impl Coordinator {
             return;
         }
         match self.groups.get_mut(&group.id) {
-            Some(namesake) => namesake.offsets.absorb(group.offsets),
+            Some(successor) => successor.offsets.absorb(group.offsets),
             None => _ = self.groups.insert(group.id.clone(), group),
         }
     }
@@ -127,7 +131,7 @@ impl Coordinator {
             return self.fx.reply(to, Reply::OffsetsDeleted(reply));
         }
         let tombstones = removed.iter().map(|at| records::offset_tombstone(id, at)).collect();
-        let then = Then::Remove { removed, ticket: Some((to, reply)) };
+        let then = Continuation::DeleteOffsets { removed, ticket: Some((to, reply)) };
         self.fx.append(group.partition, tombstones, group.pending(then));
     }
 
@@ -136,7 +140,7 @@ impl Coordinator {
         self.fx.now = now;
         for (&partition, load) in &self.partitions {
             if *load == Load::Reading {
-                self.deleted_meanwhile.entry(partition).or_default().insert(topic.into());
+                self.topics_deleted_during_load.entry(partition).or_default().insert(topic.into());
             }
         }
         for group in self.groups.values_mut() {
@@ -147,8 +151,8 @@ impl Coordinator {
     }
 
     /// A partition was read: what was deleted meanwhile is gone for its groups, too.
-    pub(super) fn drop_deleted_meanwhile(&mut self, partition: i32) {
-        let deleted = self.deleted_meanwhile.remove(&partition).unwrap_or_default();
+    pub(super) fn drop_topics_deleted_during_load(&mut self, partition: i32) {
+        let deleted = self.topics_deleted_during_load.remove(&partition).unwrap_or_default();
         for group in self.groups.values_mut().filter(|group| group.partition == partition) {
             for topic in &deleted {
                 group.drop_topic(&mut self.fx, topic);
@@ -157,7 +161,7 @@ impl Coordinator {
     }
 
     /// Tombstones of offsets are durable, or not.
-    pub(crate) fn on_removed(
+    pub(crate) fn on_offsets_deleted(
         &mut self,
         ticket: Option<(RequestTicket, OffsetDeleteReply)>,
         result: Result<(), ErrorCode>,
@@ -174,7 +178,7 @@ impl Group {
     /// While members are there, only a consumer group tells which topics nobody reads.
     fn check_offset_delete(&self) -> Result<&Self, ErrorCode> {
         match &self.kind {
-            GroupKind::Classic(classic) if !classic.is_empty() && !classic.is_of_consumers() => {
+            GroupKind::Classic(classic) if !classic.is_empty() && !classic.has_consumer_protocol_type() => {
                 Err(ErrorCode::NonEmptyGroup)
             }
             GroupKind::Modern(_) if !self.commits_offsets() => Err(ErrorCode::GroupIdNotFound),
@@ -203,25 +207,25 @@ impl Group {
     /// The offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
     fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
         self.forget_share_topic(fx, topic);
-        let removed = self.offsets.names_of(topic);
-        self.forget_offsets(&removed, Ok(()));
-        self.drop_offsets(fx, removed);
+        let removed = self.offsets.keys_of(topic);
+        self.apply_offset_tombstones(&removed, Ok(()));
+        self.write_offset_tombstones(fx, removed);
     }
 
     /// Writes tombstones of offsets for which nobody waits, in as many batches as it takes.
-    pub(crate) fn drop_offsets(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
+    pub(crate) fn write_offset_tombstones(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
         let tombstones = removed.iter().map(|at| records::offset_tombstone(&self.id, at)).collect();
         let mut removed = removed.into_iter();
         for batch in records::batches(tombstones, fx.settings.batch_bytes_max) {
             let removed = removed.by_ref().take(batch.len()).collect();
-            fx.append(self.partition, batch, self.pending(Then::Remove { removed, ticket: None }));
+            fx.append(self.partition, batch, self.pending(Continuation::DeleteOffsets { removed, ticket: None }));
         }
     }
 
     /// Offsets that are gone for good.
-    pub(crate) fn forget_offsets(&mut self, removed: &[TopicPartition], result: Result<(), ErrorCode>) {
+    pub(crate) fn apply_offset_tombstones(&mut self, removed: &[TopicPartition], result: Result<(), ErrorCode>) {
         if result.is_ok() {
-            removed.iter().for_each(|at| self.offsets.bury(at));
+            removed.iter().for_each(|at| self.offsets.delete(at));
         }
     }
 }

@@ -130,7 +130,7 @@ impl Group {
             GroupKind::Modern(_) => return None,
         };
         let protocol = classic.and_then(|classic| match &classic.state {
-            State::Stable(formed) => Some(&formed.protocol),
+            State::Stable(current) => Some(&current.protocol),
             State::Empty | State::PreparingRebalance { .. } | State::CompletingRebalance { .. } => None,
         });
         let members = classic.into_iter().flat_map(|classic| &classic.members).map(|(id, member)| DescribedMember {

@@ -1,14 +1,14 @@
 //! What the coordinator wants done, and what it needs to remember until it is done. Groups write into it; they hold no
 //! timer and no output of their own.
 
-use super::classic::join::{JoinReply, Replaced};
+use super::classic::join::{JoinReply, StaticReplacement};
 use super::classic::sync::SyncReply;
 use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
 use super::memory::{Charge, LongIds, MemberMemory};
-use super::modern::{Held, Refused};
+use super::modern::{DeferredReply, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
@@ -79,7 +79,7 @@ pub(crate) enum Reply {
 
 /// What happens when records are durable, or refused.
 #[derive(Debug)]
-pub(crate) enum Then {
+pub(crate) enum Continuation {
     /// Nothing waits for it: the record of a new or of an emptied group. A failure costs only what a restart would show.
     Nothing,
     /// The leader's assignment reaches the members.
@@ -92,7 +92,7 @@ pub(crate) enum Then {
         _reserved: Charge,
     },
     /// A static member that came back under a new id learns it; on failure its old self is restored.
-    Replace(Box<Replaced>),
+    ReplaceStatic(Box<StaticReplacement>),
     /// Committed offsets become visible.
     Commit {
         /// The waiting OffsetCommit.
@@ -107,7 +107,7 @@ pub(crate) enum Then {
         _reserved: Charge,
     },
     /// The group, already out of sight, is gone for good.
-    Forget {
+    DeleteGroup {
         /// Its offsets whose tombstones are in the last batch.
         removed: Vec<TopicPartition>,
         /// The waiting DeleteGroups; none for expiry.
@@ -116,10 +116,10 @@ pub(crate) enum Then {
     /// Members of a modern group learn what was written.
     Modern {
         /// Answers that wait for it.
-        held: Vec<Held>,
+        deferred: Vec<DeferredReply>,
     },
     /// Offsets disappear.
-    Remove {
+    DeleteOffsets {
         /// Which.
         removed: Vec<TopicPartition>,
         /// The waiting OffsetDelete; none for expiry and deleted topics.
@@ -135,7 +135,7 @@ pub(crate) struct Pending {
     /// Which group of that name.
     pub(crate) incarnation: Incarnation,
     /// What happens next.
-    pub(crate) then: Then,
+    pub(crate) then: Continuation,
 }
 
 /// Outputs, timers, pending appends, and the facts that every step needs.
@@ -258,9 +258,9 @@ impl Effects {
     }
 
     /// The answers that wait for an append of a modern group; none once that has ended.
-    pub(crate) fn held_by(&mut self, token: AppendToken) -> Option<&mut Vec<Held>> {
+    pub(crate) fn deferred_replies(&mut self, token: AppendToken) -> Option<&mut Vec<DeferredReply>> {
         match self.pending.get_mut(&token).map(|pending| &mut pending.then) {
-            Some(Then::Modern { held }) => Some(held),
+            Some(Continuation::Modern { deferred }) => Some(deferred),
             Some(_) | None => None,
         }
     }

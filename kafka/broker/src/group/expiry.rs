@@ -10,13 +10,13 @@ use super::timers::Timer;
 
 /// What retention says about a group.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum ExpiryAction {
     /// Nothing is due.
     Keep,
     /// These offsets are.
-    Drop(Vec<TopicPartition>),
+    DeleteOffsets(Vec<TopicPartition>),
     /// Nobody is there and nothing is left.
-    Bury,
+    DeleteGroup,
 }
 
 impl Coordinator {
@@ -31,25 +31,25 @@ impl Coordinator {
             if self.check_partition(Some(group.partition)).is_err() || !group.commits_offsets() {
                 continue;
             }
-            match group.judge(self.fx.settings.offsets_retention_ms, wall_ms) {
-                Verdict::Keep => {}
-                Verdict::Bury => self.bury_group(&id, None),
-                Verdict::Drop(removed) => group.drop_offsets(&mut self.fx, removed),
+            match group.decide_expiry(self.fx.settings.offsets_retention_ms, wall_ms) {
+                ExpiryAction::Keep => {}
+                ExpiryAction::DeleteGroup => self.write_group_tombstones(&id, None),
+                ExpiryAction::DeleteOffsets(removed) => group.write_offset_tombstones(&mut self.fx, removed),
             }
         }
     }
 }
 
 impl Group {
-    fn judge(&self, retention_ms: i64, wall_ms: i64) -> Verdict {
+    fn decide_expiry(&self, retention_ms: i64, wall_ms: i64) -> ExpiryAction {
         let expired = self.expired(retention_ms, wall_ms);
-        let is_expected = self.classic().is_some_and(|classic| !classic.expected.is_empty());
-        if self.is_empty() && !is_expected && expired.len() == self.offsets.names().len() {
-            Verdict::Bury
+        let has_pending_members = self.classic().is_some_and(|classic| !classic.pending_members.is_empty());
+        if self.is_empty() && !has_pending_members && expired.len() == self.offsets.keys().len() {
+            ExpiryAction::DeleteGroup
         } else if expired.is_empty() {
-            Verdict::Keep
+            ExpiryAction::Keep
         } else {
-            Verdict::Drop(expired)
+            ExpiryAction::DeleteOffsets(expired)
         }
     }
 
@@ -60,12 +60,12 @@ impl Group {
             GroupKind::OffsetsOnly | GroupKind::Modern(_) => Some(committed.committed_ms),
             GroupKind::Classic(classic) => classic.age_counts_from(committed),
         };
-        let is_over = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {
+        let is_expired = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {
             (_, None) => false,
             (Some(expires_ms), Some(_)) => wall_ms >= expires_ms,
             (None, Some(from_ms)) => wall_ms.saturating_sub(from_ms) >= retention_ms,
         };
-        self.offsets.settled_if(|topic, committed| is_over(committed) && !self.reads(topic))
+        self.offsets.settled_if(|topic, committed| is_expired(committed) && !self.reads(topic))
     }
 }
 
@@ -74,8 +74,8 @@ impl ClassicGroup {
     fn age_counts_from(&self, committed: &Committed) -> Option<i64> {
         match &self.state {
             _ if self.protocol_type.is_none() => Some(committed.committed_ms),
-            State::Empty => Some(self.since_wall_ms.unwrap_or(committed.committed_ms)),
-            State::Stable(_) if self.is_of_consumers() => Some(committed.committed_ms),
+            State::Empty => Some(self.state_since_wall_ms.unwrap_or(committed.committed_ms)),
+            State::Stable(_) if self.has_consumer_protocol_type() => Some(committed.committed_ms),
             State::PreparingRebalance { .. } | State::CompletingRebalance { .. } | State::Stable(_) => None,
         }
     }

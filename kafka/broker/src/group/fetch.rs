@@ -36,9 +36,9 @@ impl Coordinator {
     }
 
     /// Validates the member and epoch that an OffsetFetch names, if it names any.
-    pub(crate) fn check_reader(&self, group: &GroupId, reader: Option<(MemberId, i32)>) -> Result<(), ErrorCode> {
+    pub(crate) fn check_fetch(&self, group: &GroupId, reader: Option<(MemberId, i32)>) -> Result<(), ErrorCode> {
         let rules = self.groups.get(group).and_then(|group| group.kind.modern()?.offset_rules());
-        rules.zip(reader).map_or(Ok(()), |(rules, (member, epoch))| rules.check_reader(&member, epoch))
+        rules.zip(reader).map_or(Ok(()), |(rules, (member, epoch))| rules.check_fetch(&member, epoch))
     }
 
     /// Whether requests for the group can be served here and now.

@@ -37,7 +37,7 @@ impl Coordinator {
             }
             Fact::Offset { group, at, committed: None } => {
                 if let Some(group) = self.groups.get_mut(&group) {
-                    group.offsets.bury(&at);
+                    group.offsets.delete(&at);
                 }
             }
             Fact::Group { group, value: Some(value) } => {
@@ -71,7 +71,7 @@ impl Coordinator {
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
         self.fx.now = now;
         self.partitions.insert(partition, Load::Done);
-        self.drop_deleted_meanwhile(partition);
+        self.drop_topics_deleted_during_load(partition);
         for group in self.groups.values_mut().filter(|g| g.partition == partition) {
             group.charge_all_to(&self.fx.memory);
             match &mut group.kind {
@@ -89,11 +89,11 @@ impl Coordinator {
     pub(crate) fn unload(&mut self, now: Now, partition: i32) {
         self.fx.now = now;
         self.partitions.remove(&partition);
-        self.deleted_meanwhile.remove(&partition);
+        self.topics_deleted_during_load.remove(&partition);
         self.staged.retain(|(of, _), _| *of != partition);
         let gone = self.groups.extract_if(|_, group| group.partition == partition);
         for (id, group) in gone.collect::<Vec<_>>() {
-            self.holds.stir(&id);
+            self.holds.mark_changed(&id);
             for timer in [Timer::Join(id.clone()), Timer::Sync(id.clone()), Timer::Assign(id.clone())] {
                 self.fx.timers.cancel(timer);
             }

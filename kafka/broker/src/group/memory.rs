@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn charges_are_given_back_and_copies_count() {
+    fn charges_are_released_on_drop_and_clones_count() {
         let memory = MemberMemory::new(10 * MEMBER_OVERHEAD_BYTES);
         let one = memory.charge(100);
         assert_eq!(memory.used(), MEMBER_OVERHEAD_BYTES + 100);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_say_how_much() {
+    fn a_member_fits_if_it_shrinks_is_alone_or_stays_within_the_limit() {
         let memory = MemberMemory::new(10_000);
         assert!(memory.has_room_for(50_000, None), "the only one, whatever it says");
         let large = memory.charge(9_000);

@@ -158,34 +158,34 @@ impl Offsets {
     }
 
     /// Names of everything held, durable or being written.
-    pub(crate) fn names(&self) -> Vec<TopicPartition> {
-        self.names_if(|_, _| true)
+    pub(crate) fn keys(&self) -> Vec<TopicPartition> {
+        self.keys_if(|_, _| true)
     }
 
     /// Names of everything held of one topic.
-    pub(crate) fn names_of(&self, topic: &str) -> Vec<TopicPartition> {
-        self.names_if(|name, _| &**name == topic)
+    pub(crate) fn keys_of(&self, topic: &str) -> Vec<TopicPartition> {
+        self.keys_if(|name, _| &**name == topic)
     }
 
     /// Names of durable offsets, none of them being written again or staged, that satisfy a condition.
     pub(crate) fn settled_if(&self, mut condition: impl FnMut(&Arc<str>, &Committed) -> bool) -> Vec<TopicPartition> {
-        self.names_if(|topic, slot| {
+        self.keys_if(|topic, slot| {
             slot.writing == 0 && slot.staged.is_empty() && slot.durable.as_ref().is_some_and(|c| condition(topic, c))
         })
     }
 
-    fn names_if(&self, mut condition: impl FnMut(&Arc<str>, &Slot) -> bool) -> Vec<TopicPartition> {
-        let mut names = Vec::new();
+    fn keys_if(&self, mut condition: impl FnMut(&Arc<str>, &Slot) -> bool) -> Vec<TopicPartition> {
+        let mut keys = Vec::new();
         for (topic, slots) in &self.topics {
             let partitions = slots.iter().filter(|(_, slot)| condition(topic, slot));
-            names.extend(partitions.map(|(p, _)| TopicPartition { topic: topic.clone(), partition: *p }));
+            keys.extend(partitions.map(|(p, _)| TopicPartition { topic: topic.clone(), partition: *p }));
         }
-        names
+        keys
     }
 
     /// Names of those that a transaction is writing or has staged.
     pub(crate) fn unstable(&self) -> Vec<TopicPartition> {
-        self.names_if(|_, slot| slot.staging > 0 || !slot.staged.is_empty())
+        self.keys_if(|_, slot| slot.staging > 0 || !slot.staged.is_empty())
     }
 
     /// A commit is being written, in the transaction of a producer or in none.
@@ -235,7 +235,7 @@ impl Offsets {
     }
 
     /// A tombstone is durable. Commits written behind it stay counted.
-    pub(crate) fn bury(&mut self, at: &TopicPartition) {
+    pub(crate) fn delete(&mut self, at: &TopicPartition) {
         self.update(at, |slot| (slot.durable, slot.staged) = (None, Vec::new()));
     }
 

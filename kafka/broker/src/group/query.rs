@@ -146,7 +146,7 @@ impl GroupQuery {
     /// Its answer where no coordinator is asked.
     pub(crate) fn refused(self, code: ErrorCode) -> GroupResult {
         match self {
-            GroupQuery::Fetch(question) => GroupResult::Fetched(question.refused(code)),
+            GroupQuery::Fetch(query) => GroupResult::Fetched(query.refused(code)),
             GroupQuery::Describe { group, operations } => {
                 GroupResult::Described { group, operations, described: Err(Undescribed::Failed(code)) }
             }

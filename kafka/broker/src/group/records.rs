@@ -167,7 +167,7 @@ pub(crate) fn group_metadata(group: &ClassicGroup, assignments: &HashMap<MemberI
         generation: group.generation,
         protocol: protocol.map(|p| Cow::Borrowed(&**p)),
         leader: group.leader.as_ref().map(|l| Cow::Borrowed(l.as_str())),
-        current_state_timestamp: group.since_wall_ms.unwrap_or(-1),
+        current_state_timestamp: group.state_since_wall_ms.unwrap_or(-1),
         members: members.collect(),
     };
     let value = prefixed(GROUP_VALUE_VERSION, |w| value.encode(w, GROUP_VALUE_VERSION));
@@ -284,7 +284,7 @@ pub(crate) fn prefixed(number: i16, encode: impl FnOnce(&mut Writer) -> Result<(
 mod tests {
     use super::*;
     use crate::group::classic::member::{Member, Protocol};
-    use crate::group::classic::state::{Formed, State};
+    use crate::group::classic::state::{Generation, State};
     use crate::group::ids::Incarnation;
     use crate::group::state::Group;
     use protocol::batch::iter_batches;
@@ -366,7 +366,7 @@ mod tests {
         };
         group.add("m".into(), member, &"consumer".into());
         group.generation = 2;
-        group.state = State::Stable(Formed { protocol: "range".into(), unsynced: Default::default() });
+        group.state = State::Stable(Generation { protocol: "range".into(), pending_sync: Default::default() });
         group
     }
 

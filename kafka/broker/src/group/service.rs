@@ -111,9 +111,9 @@ impl Groups {
     }
 
     /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::QueryResult`].
-    pub(crate) fn query(&mut self, now: Now, ticket: ReplyTo, ask: GroupQuery) -> Option<GroupResult> {
-        let tell = match ask {
-            GroupQuery::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
+    pub(crate) fn query(&mut self, now: Now, ticket: ReplyTo, query: GroupQuery) -> Option<GroupResult> {
+        let result = match query {
+            GroupQuery::Fetch(query) => return self.fetch_offsets_in_order(ticket, query),
             GroupQuery::Describe { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe(&group));
                 GroupResult::Described { group, operations, described }
@@ -146,13 +146,13 @@ impl Groups {
                 GroupResult::Listed(self.coordinator.list(&states, &types))
             }
         };
-        Some(tell)
+        Some(result)
     }
 
     pub(crate) fn poll_event(&mut self, now: Now, image: &MetadataImage) -> Option<GroupEvent> {
-        while let Some((ticket, ask)) = self.unblocked.pop_front() {
-            if let Some(answer) = self.fetch_offsets_in_order(ticket, ask) {
-                return Some(GroupEvent::QueryResult(ticket, answer));
+        while let Some((ticket, query)) = self.unblocked.pop_front() {
+            if let Some(result) = self.fetch_offsets_in_order(ticket, query) {
+                return Some(GroupEvent::QueryResult(ticket, result));
             }
         }
 
@@ -192,23 +192,24 @@ impl Groups {
     ///
     /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
     /// which lets pipelined commits share a flush.
-    fn fetch_offsets_in_order(&mut self, ticket: ReplyTo, ask: OffsetsQuery) -> Option<GroupResult> {
-        let first = Origin { seq: 0, ..ask.origin };
-        if let Some((_, fetches)) = self.commits.range_mut(first..ask.origin).next_back() {
-            fetches.push((ticket, ask));
+    fn fetch_offsets_in_order(&mut self, ticket: ReplyTo, query: OffsetsQuery) -> Option<GroupResult> {
+        let first = Origin { seq: 0, ..query.origin };
+        if let Some((_, fetches)) = self.commits.range_mut(first..query.origin).next_back() {
+            fetches.push((ticket, query));
             return None;
         }
-        Some(GroupResult::Fetched(self.fetch_offsets(ask)))
+        Some(GroupResult::Fetched(self.fetch_offsets(query)))
     }
 
-    fn fetch_offsets(&self, ask: OffsetsQuery) -> OffsetsResult {
+    fn fetch_offsets(&self, query: OffsetsQuery) -> OffsetsResult {
         let coordinator = &self.coordinator;
-        if let Err(error) =
-            coordinator.check_active(&ask.group).and_then(|()| coordinator.check_reader(&ask.group, ask.reader.clone()))
+        if let Err(error) = coordinator
+            .check_active(&query.group)
+            .and_then(|()| coordinator.check_fetch(&query.group, query.reader.clone()))
         {
-            return ask.refused(error);
+            return query.refused(error);
         }
-        let OffsetsQuery { group, topics, require_stable, .. } = ask;
+        let OffsetsQuery { group, topics, require_stable, .. } = query;
         let is_of_all = topics.is_none();
         let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
         // Who asks for all is told of those that there are.
@@ -232,7 +233,7 @@ impl Groups {
 impl Coordinator for Groups {
     fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         let count = Coordinated::Groups.partition_count(new);
-        self.coordinator.follow(Arc::clone(new));
+        self.coordinator.set_image(Arc::clone(new));
         self.coordinator.set_partition_count(count);
         let gone: BTreeSet<Arc<str>> = old
             .topics()

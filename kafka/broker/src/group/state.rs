@@ -4,7 +4,7 @@
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
-use super::effects::{Pending, Then};
+use super::effects::{Continuation, Pending};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use super::memory::{Charge, LongIds, MemberMemory};
 use super::modern::ModernGroup;
@@ -91,7 +91,7 @@ impl Group {
     }
 
     /// Whether a consumer or streams group may take its place.
-    pub(crate) fn is_vacant(&self) -> bool {
+    pub(crate) fn is_convertible(&self) -> bool {
         self.kind.modern().is_none() && self.is_empty()
     }
 
@@ -117,9 +117,10 @@ impl Group {
     pub(crate) fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
         match &self.kind {
             GroupKind::OffsetsOnly => None,
-            GroupKind::Classic(classic) => {
-                classic.member_for(id, instance).map(|member| &member.charge).or_else(|| classic.expected.get(id))
-            }
+            GroupKind::Classic(classic) => classic
+                .member_for(id, instance)
+                .map(|member| &member.charge)
+                .or_else(|| classic.pending_members.get(id)),
             GroupKind::Modern(state) => state.charge_of(id, instance),
         }
     }
@@ -145,7 +146,7 @@ impl Group {
     }
 
     /// What is remembered of an append of this group.
-    pub(crate) fn pending(&self, then: Then) -> Pending {
+    pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }
 }

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_come_out_and_damage_does_not() {
+    fn topics_are_parsed_and_malformed_metadata_is_rejected() {
         let one = b"\0\x01\0\0\0\x01\0\x03abc\xff\xff\xff\xff\0\0\0\0";
         assert_eq!(topics_of(one), Some(vec!["abc".to_owned()]));
         assert_eq!(topics_of(b"\0\0\0\0\0\0"), Some(vec![]));

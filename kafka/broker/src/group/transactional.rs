@@ -25,7 +25,7 @@ impl Coordinator {
         for (id, staged) in self.staged.remove(&(partition, producer_id)).unwrap_or_default() {
             // One that is being deleted comes back if that fails.
             for group in
-                self.groups.get_mut(&id).into_iter().chain(self.buried.values_mut().filter(|group| group.id == id))
+                self.groups.get_mut(&id).into_iter().chain(self.deleting.values_mut().filter(|group| group.id == id))
             {
                 staged.iter().for_each(|at| group.offsets.end_transaction(at, producer_id, is_commit));
             }

@@ -24,8 +24,8 @@ impl Coordinator {
     /// Handles Heartbeat.
     pub(crate) fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.fx.now = now;
-        let verdict = self.verdict(request);
-        if matches!(verdict, Ok(()) | Err(ErrorCode::RebalanceInProgress))
+        let outcome = self.check_heartbeat(request);
+        if matches!(outcome, Ok(()) | Err(ErrorCode::RebalanceInProgress))
             && let Some(group) = self.groups.get(&request.group)
         {
             if let Some(classic) = group.classic() {
@@ -34,11 +34,11 @@ impl Coordinator {
                 state.restart_session(&mut self.fx, &group.id, &request.member);
             }
         }
-        verdict
+        outcome
     }
 
     /// What a member is to be told now.
-    pub(in crate::group) fn verdict(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    pub(in crate::group) fn check_heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         match self.check_named_and_active(&request.group) {
             // Nothing is known about the member yet, and sending it away would only cause a rebalance.
             Err(ErrorCode::CoordinatorLoadInProgress) => return Ok(()),
@@ -47,14 +47,14 @@ impl Coordinator {
         let group = self.groups.get_mut(&request.group).ok_or(ErrorCode::UnknownMemberId)?;
         match &group.kind {
             GroupKind::OffsetsOnly => Err(ErrorCode::UnknownMemberId),
-            GroupKind::Classic(classic) => classic.verdict(request),
-            GroupKind::Modern(_) => group.verdict_in_consumer(&mut self.fx, request),
+            GroupKind::Classic(classic) => classic.check_heartbeat(request),
+            GroupKind::Modern(_) => group.check_classic_heartbeat(&mut self.fx, request),
         }
     }
 }
 
 impl ClassicGroup {
-    fn verdict(&self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    fn check_heartbeat(&self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.check_member(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);

@@ -1,11 +1,11 @@
 //! JoinGroup: who is let in, under which id, and what a member that is already in may do with it.
 
 use super::member::{Awaiting, Member, Protocol, bytes_of, memory_of};
-use super::rebalance::refuse_awaiting;
+use super::rebalance::fail_awaiting;
 use super::state::{ClassicGroup, State};
 use crate::Now;
 use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply, Then, append_error, timeout_ms};
+use crate::group::effects::{Continuation, Effects, Reply, append_error, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::{
     MEMBER_ID_COPIES, MEMBER_ID_SUFFIX_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS,
@@ -129,15 +129,15 @@ impl Coordinator {
         if let Err(error) = self.check_join(&request).and_then(|()| self.check_memory(&request)) {
             return self.fx.refuse_join(to, request.member.as_str(), error);
         }
-        self.holds.stir(&request.group);
+        self.holds.mark_changed(&request.group);
         if self.join_consumer_group(to, &request) {
             return;
         }
-        let is_unnamed = request.member.as_str().is_empty();
+        let lacks_member_id = request.member.as_str().is_empty();
         if let Some(group) = self.groups.get_mut(&request.group) {
             return group.join(&mut self.fx, to, request);
         }
-        if !is_unnamed {
+        if !lacks_member_id {
             return self.fx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
         if let Err(refused) = self.check_room_for_group(&request.group) {
@@ -145,12 +145,12 @@ impl Coordinator {
         }
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
-        if !classic.accepts(&request.protocol_type, &request.protocols) {
+        if !classic.supports_protocols(&request.protocol_type, &request.protocols) {
             // Kafka makes the group all the same; an empty one is of no use to anybody.
             return self.fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
         }
         let record = records::group_metadata(&classic, &Default::default());
-        self.fx.append(classic.partition, vec![record], classic.pending(Then::Nothing));
+        self.fx.append(classic.partition, vec![record], classic.pending(Continuation::Nothing));
         classic.join(&mut self.fx, to, request);
         group.kind = GroupKind::Classic(Box::new(classic));
         self.groups.insert(group.id.clone(), group);
@@ -200,19 +200,19 @@ impl Group {
 
 impl ClassicGroup {
     fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
-        let told_id = request.member.as_str();
+        let member_id = request.member.as_str();
         if !self.has_room_for(&request.member, fx.settings.members_max) {
-            self.dismiss(fx, &request.member);
+            self.evict(fx, &request.member);
             fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
-        } else if !self.accepts(&request.protocol_type, &request.protocols) {
-            fx.refuse_join(to, told_id, ErrorCode::InconsistentGroupProtocol);
-        } else if told_id.is_empty() {
-            self.join_unnamed(fx, to, request);
-        } else if request.instance.is_none() && self.expected.contains_key(&request.member) {
+        } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
+            fx.refuse_join(to, member_id, ErrorCode::InconsistentGroupProtocol);
+        } else if member_id.is_empty() {
+            self.join_unknown_member(fx, to, request);
+        } else if request.instance.is_none() && self.pending_members.contains_key(&request.member) {
             let id = request.member.clone();
-            self.admit(fx, to, request, id);
+            self.add_new_member(fx, to, request, id);
         } else if let Err(error) = self.check_member(&request.member, request.instance.as_ref()) {
-            fx.refuse_join(to, told_id, error);
+            fx.refuse_join(to, member_id, error);
         } else {
             self.rejoin(fx, to, request);
         }
@@ -234,30 +234,32 @@ impl ClassicGroup {
 
     /// A member without an id: a static one is known by its instance, a dynamic one is first told its id where the
     /// version knows that, so that a lost answer leaves no ghost behind.
-    fn join_unnamed(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
+    fn join_unknown_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let id = fx.ids.next(request.id_prefix());
-        let known = request.instance.as_ref().and_then(|i| self.statics.get(i)).cloned();
+        let known = request.instance.as_ref().and_then(|i| self.static_members.get(i)).cloned();
         match (known, &request.instance) {
             (Some(old), Some(_)) => self.replace_static(fx, to, request, &old, id),
-            (None, None) if request.version >= MEMBER_ID_REQUIRED_SINCE => self.hand_out_id(fx, to, &request, id),
-            _ => self.admit(fx, to, request, id),
+            (None, None) if request.version >= MEMBER_ID_REQUIRED_SINCE => {
+                self.add_pending_member(fx, to, &request, id)
+            }
+            _ => self.add_new_member(fx, to, request, id),
         }
     }
 
-    fn hand_out_id(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: MemberId) {
-        if self.expected.len() >= PENDING_MEMBERS_MAX {
+    fn add_pending_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: MemberId) {
+        if self.pending_members.len() >= PENDING_MEMBERS_MAX {
             return fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         }
         fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
         fx.set_timer(Timer::Session(self.id.clone(), id.clone()), timeout_ms(request.session_timeout_ms));
         let charge = fx.memory.charge(id.as_str().len() * MEMBER_ID_COPIES);
-        self.expected.insert(id, charge);
+        self.pending_members.insert(id, charge);
     }
 
     /// Lets a new member in.
-    fn admit(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest, id: MemberId) {
+    fn add_new_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest, id: MemberId) {
         if let State::PreparingRebalance { initial: Some(delay) } = &mut self.state {
-            delay.joined_since = true;
+            delay.has_new_member = true;
         }
         let mut member = Member {
             instance: request.instance,
@@ -281,7 +283,7 @@ impl ClassicGroup {
     fn rejoin(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let id = &request.member;
         let is_same = self.members.get(id).is_some_and(|m| m.protocols == request.protocols);
-        let is_news = match &self.state {
+        let needs_rebalance = match &self.state {
             State::Empty => {
                 return fx.refuse_join(to, id.as_str(), ErrorCode::UnknownMemberId);
             }
@@ -289,8 +291,8 @@ impl ClassicGroup {
             State::CompletingRebalance { .. } => !is_same,
             State::Stable(_) => !is_same || self.is_leader(id),
         };
-        if !is_news {
-            return fx.reply(to, Reply::Join(self.current_generation(id)));
+        if !needs_rebalance {
+            return fx.reply(to, Reply::Join(self.join_reply(id)));
         }
         self.update_member(fx, to, &request, id);
         self.rebalance(fx, "a member rejoined");
@@ -301,7 +303,7 @@ impl ClassicGroup {
     fn update_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Join(to));
-        refuse_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
+        fail_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
         member.protocols.clone_from(&request.protocols);
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
@@ -319,7 +321,7 @@ impl ClassicGroup {
     ) {
         let old_leader = self.leader.clone();
         let Some(mut member) = self.members.remove(old) else { return };
-        refuse_awaiting(fx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
+        fail_awaiting(fx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
         member.awaiting = Awaiting::Nothing;
         fx.timers.cancel(Timer::Session(self.id.clone(), old.clone()));
         let before = (old.clone(), member.clone());
@@ -327,7 +329,7 @@ impl ClassicGroup {
         self.update_member(fx, to, &request, &new);
         self.restart_session(fx, &new);
         match &self.state {
-            State::Stable(formed) if self.elect_protocol().as_ref() == Some(&formed.protocol) => {
+            State::Stable(current) if self.select_protocol().as_ref() == Some(&current.protocol) => {
                 self.store_replacement(fx, to, &request, before, old_leader, new);
             }
             // In CompletingRebalance the leader may have assigned to the old id already.
@@ -341,15 +343,15 @@ impl ClassicGroup {
     /// Puts a static member back under another id, with all roles of the old one.
     fn put_static(&mut self, new: MemberId, member: Member, old: &MemberId) {
         if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), new.clone());
+            self.static_members.insert(instance.clone(), new.clone());
         }
         if self.is_leader(old) {
             self.leader = Some(new.clone());
         }
-        if let Some(formed) = self.formed_mut()
-            && formed.unsynced.remove(old)
+        if let Some(current) = self.generation_mut()
+            && current.pending_sync.remove(old)
         {
-            formed.unsynced.insert(new.clone());
+            current.pending_sync.insert(new.clone());
         }
         self.members.insert(new, member);
     }
@@ -367,13 +369,18 @@ impl ClassicGroup {
         let Some(instance) = request.instance.clone() else { return };
         let record = records::group_metadata(self, &self.assignments());
         let skips_assignment = request.version >= SKIP_ASSIGNMENT_SINCE;
-        let replaced = Replaced { ticket, skips_assignment, instance, old, old_leader, new };
-        fx.append(self.partition, vec![record], self.pending(Then::Replace(Box::new(replaced))));
+        let replaced = StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new };
+        fx.append(self.partition, vec![record], self.pending(Continuation::ReplaceStatic(Box::new(replaced))));
     }
 
     /// The record of a static member's new id is durable, or not. Answers the JoinGroup unless something else did.
-    pub(crate) fn on_replaced(&mut self, fx: &mut Effects, replaced: Replaced, result: Result<(), ErrorCode>) {
-        let Replaced { ticket, skips_assignment, instance, old, old_leader, new } = replaced;
+    pub(crate) fn on_replacement_stored(
+        &mut self,
+        fx: &mut Effects,
+        replaced: StaticReplacement,
+        result: Result<(), ErrorCode>,
+    ) {
+        let StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new } = replaced;
         let waits = self.members.get(&new).is_some_and(|m| m.awaiting == Awaiting::Join(ticket));
         if !waits || !matches!(self.state, State::Stable(_)) {
             return;
@@ -381,7 +388,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(&new) {
             member.awaiting = Awaiting::Nothing;
         }
-        let mut reply = self.current_generation(&new);
+        let mut reply = self.join_reply(&new);
         match result {
             Ok(()) if skips_assignment => reply.skip_assignment = self.is_leader(&new),
             // Older clients would assign if they saw that they lead, and nobody would listen: they are told the old id.
@@ -406,7 +413,7 @@ impl ClassicGroup {
 
 /// A static member under its new id, until that is durable.
 #[derive(Debug)]
-pub(crate) struct Replaced {
+pub(crate) struct StaticReplacement {
     /// The waiting JoinGroup.
     ticket: RequestTicket,
     /// Whether its version knows `skip_assignment`.

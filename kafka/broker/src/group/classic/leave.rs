@@ -30,36 +30,36 @@ impl Coordinator {
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
         self.fx.now = now;
         self.check_named_and_active(group)?;
-        self.holds.stir(group);
+        self.holds.mark_changed(group);
         let Some(group) = self.groups.get_mut(group) else {
             return Ok(vec![Err(ErrorCode::UnknownMemberId); leaving.len()]);
         };
         Ok(match group.classic_mut() {
             Some(classic) => classic.leave(&mut self.fx, leaving),
-            None => group.leave_consumer(&mut self.fx, leaving),
+            None => group.classic_leave(&mut self.fx, leaving),
         })
     }
 }
 
 impl ClassicGroup {
     fn leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
-        let outcomes: Vec<_> = leaving.iter().map(|leaving| self.let_go(fx, leaving)).collect();
+        let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(fx, leaving)).collect();
         if outcomes.iter().any(Result::is_ok) && !self.is_empty() {
             self.rebalance(fx, "a member left");
         }
         outcomes
     }
 
-    fn let_go(&mut self, fx: &mut Effects, leaving: &Leaving) -> Result<(), ErrorCode> {
+    fn leave_member(&mut self, fx: &mut Effects, leaving: &Leaving) -> Result<(), ErrorCode> {
         if leaving.member.as_str().is_empty() {
-            let known = leaving.instance.as_ref().and_then(|i| self.statics.get(i));
+            let known = leaving.instance.as_ref().and_then(|i| self.static_members.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;
-            self.dismiss(fx, &id);
-        } else if self.expected.remove(&leaving.member).is_some() {
+            self.evict(fx, &id);
+        } else if self.pending_members.remove(&leaving.member).is_some() {
             fx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;
-            self.dismiss(fx, &leaving.member);
+            self.evict(fx, &leaving.member);
         }
         Ok(())
     }

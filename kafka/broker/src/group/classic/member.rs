@@ -82,7 +82,7 @@ impl Member {
     }
 
     /// Whether being silent is fine: a member whose request waits cannot send heartbeats. New ones time out all the same.
-    pub(crate) fn is_excused(&self) -> bool {
+    pub(crate) fn is_exempt_from_session_timeout(&self) -> bool {
         !self.is_new && self.awaiting != Awaiting::Nothing
     }
 

@@ -3,9 +3,9 @@
 
 use super::join::{JoinReply, JoinedMember};
 use super::member::{Awaiting, Member};
-use super::state::{ClassicGroup, Formed, InitialDelay, State};
+use super::state::{ClassicGroup, Generation, InitialDelay, State};
 use super::sync::SyncReply;
-use crate::group::effects::{Effects, Reply, Then, timeout_ms};
+use crate::group::effects::{Continuation, Effects, Reply, timeout_ms};
 use crate::group::ids::MemberId;
 use crate::group::limits::REJOIN_WAIT_MS_MIN;
 use crate::group::records;
@@ -30,11 +30,11 @@ impl ClassicGroup {
         assert!(!self.is_preparing(), "a rebalance begins once");
         tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
         if matches!(self.state, State::CompletingRebalance { .. }) {
-            self.refuse_syncs(fx, ErrorCode::RebalanceInProgress);
+            self.fail_pending_syncs(fx, ErrorCode::RebalanceInProgress);
         }
         fx.timers.cancel(Timer::Sync(self.id.clone()));
         if self.is_empty() {
-            return self.await_company(fx);
+            return self.begin_initial_delay(fx);
         }
         self.enter(State::PreparingRebalance { initial: None }, fx.now.wall_ms);
         if self.all_joined() {
@@ -45,10 +45,10 @@ impl ClassicGroup {
     }
 
     /// The first member of an empty group: more are likely to follow at once, so wait for them.
-    fn await_company(&mut self, fx: &mut Effects) {
+    fn begin_initial_delay(&mut self, fx: &mut Effects) {
         let delay_ms = fx.settings.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
-        let initial = Some(InitialDelay { delay_ms, remaining_ms, joined_since: false });
+        let initial = Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
         self.enter(State::PreparingRebalance { initial }, fx.now.wall_ms);
         fx.set_timer(Timer::Join(self.id.clone()), delay_ms);
     }
@@ -57,10 +57,10 @@ impl ClassicGroup {
     pub(crate) fn on_join_timeout(&mut self, fx: &mut Effects) {
         let State::PreparingRebalance { initial } = &mut self.state else { return };
         match initial {
-            Some(delay) if delay.joined_since && delay.remaining_ms > 0 => {
+            Some(delay) if delay.has_new_member && delay.remaining_ms > 0 => {
                 let next_ms = fx.settings.initial_rebalance_delay_ms.min(delay.remaining_ms);
                 let remaining_ms = delay.remaining_ms.saturating_sub(delay.delay_ms);
-                *delay = InitialDelay { delay_ms: next_ms, remaining_ms, joined_since: false };
+                *delay = InitialDelay { delay_ms: next_ms, remaining_ms, has_new_member: false };
                 fx.set_timer(Timer::Join(self.id.clone()), next_ms);
             }
             Some(_) | None => self.complete_join(fx),
@@ -114,30 +114,30 @@ impl ClassicGroup {
         self.enter(State::Empty, fx.now.wall_ms);
         tracing::info!(group = %self.id, generation = self.generation, "group is empty");
         let record = records::group_metadata(self, &HashMap::new());
-        fx.append(self.partition, vec![record], self.pending(Then::Nothing));
+        fx.append(self.partition, vec![record], self.pending(Continuation::Nothing));
     }
 
     #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
     fn form_generation(&mut self, fx: &mut Effects) {
         self.advance_generation();
-        let protocol = self.elect_protocol().expect("members share a protocol");
-        let unsynced = self.members.keys().cloned().collect_set();
-        let formed = Formed { protocol, unsynced };
-        self.enter(State::CompletingRebalance { formed, storing: false }, fx.now.wall_ms);
+        let protocol = self.select_protocol().expect("members share a protocol");
+        let pending_sync = self.members.keys().cloned().collect_set();
+        let current = Generation { protocol, pending_sync };
+        self.enter(State::CompletingRebalance { current, is_storing_assignment: false }, fx.now.wall_ms);
         if self.members.len() > 1 {
             marks::reached!("broker: a generation of several members formed");
         }
         tracing::info!(group = %self.id, generation = self.generation, members = self.members.len(), "Stabilized group");
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            self.answer_join(fx, &id);
+            self.respond_to_join(fx, &id);
             self.restart_session(fx, &id);
         }
         fx.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
     }
 
     /// Answers a member's waiting JoinGroup with the generation just formed.
-    fn answer_join(&mut self, fx: &mut Effects, id: &MemberId) {
-        let reply = self.current_generation(id);
+    fn respond_to_join(&mut self, fx: &mut Effects, id: &MemberId) {
+        let reply = self.join_reply(id);
         let Some(member) = self.members.get_mut(id) else { return };
         member.is_new = false;
         if let Awaiting::Join(ticket) = member.awaiting {
@@ -147,7 +147,7 @@ impl ClassicGroup {
     }
 
     /// The answer to a JoinGroup that finds its member in the current generation; the leader learns of all members.
-    pub(crate) fn current_generation(&self, id: &MemberId) -> JoinReply {
+    pub(crate) fn join_reply(&self, id: &MemberId) -> JoinReply {
         JoinReply {
             error: ErrorCode::None,
             generation: self.generation,
@@ -172,7 +172,7 @@ impl ClassicGroup {
     }
 
     /// Answers all waiting SyncGroups with an error; nobody has an assignment any more.
-    pub(crate) fn refuse_syncs(&mut self, fx: &mut Effects, error: ErrorCode) {
+    pub(crate) fn fail_pending_syncs(&mut self, fx: &mut Effects, error: ErrorCode) {
         let empty: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
@@ -186,10 +186,10 @@ impl ClassicGroup {
     }
 
     /// A member goes: whatever request of it waits is answered, so that it can come back, and its timer ends.
-    pub(crate) fn dismiss(&mut self, fx: &mut Effects, id: &MemberId) {
+    pub(crate) fn evict(&mut self, fx: &mut Effects, id: &MemberId) {
         fx.timers.cancel(Timer::Session(self.id.clone(), id.clone()));
         if let Some(member) = self.remove(id) {
-            refuse_awaiting(fx, member.awaiting, "", ErrorCode::UnknownMemberId);
+            fail_awaiting(fx, member.awaiting, "", ErrorCode::UnknownMemberId);
         }
     }
 
@@ -198,11 +198,11 @@ impl ClassicGroup {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             fx.timers.cancel(timer);
         }
-        for member in self.members.keys().chain(self.expected.keys()) {
+        for member in self.members.keys().chain(self.pending_members.keys()) {
             fx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
         }
         for (id, member) in std::mem::take(&mut self.members) {
-            refuse_awaiting(fx, member.awaiting, id.as_str(), error);
+            fail_awaiting(fx, member.awaiting, id.as_str(), error);
         }
     }
 
@@ -216,12 +216,14 @@ impl ClassicGroup {
 
     /// The member was not heard of for its session timeout.
     pub(crate) fn on_session_timeout(&mut self, fx: &mut Effects, id: &MemberId) {
-        if !self.expected.contains_key(id) && self.members.get(id).is_none_or(Member::is_excused) {
+        if !self.pending_members.contains_key(id)
+            && self.members.get(id).is_none_or(Member::is_exempt_from_session_timeout)
+        {
             return;
         }
         tracing::info!(group = %self.id, member = %id, "member timed out");
         let was_member = self.members.contains_key(id);
-        self.dismiss(fx, id);
+        self.evict(fx, id);
         if self.is_preparing() {
             // Kafka ends even the initial delay here.
             if self.all_joined() {
@@ -234,23 +236,23 @@ impl ClassicGroup {
 
     /// Members that never sent SyncGroup for this generation are taken for gone.
     pub(crate) fn on_sync_timeout(&mut self, fx: &mut Effects) {
-        let Some(formed) = self.formed_mut() else { return };
-        let silent: Vec<MemberId> = formed.unsynced.iter().cloned().collect();
-        if silent.is_empty() {
+        let Some(current) = self.generation_mut() else { return };
+        let overdue: Vec<MemberId> = current.pending_sync.iter().cloned().collect();
+        if overdue.is_empty() {
             return;
         }
-        for id in &silent {
-            self.dismiss(fx, id);
+        for id in &overdue {
+            self.evict(fx, id);
         }
         self.prepare_rebalance(fx, "members did not send SyncGroup in time");
     }
 }
 
-/// Answers the waiting request of a member with an error. `told_id` is the member id that a JoinGroup is told.
-pub(crate) fn refuse_awaiting(fx: &mut Effects, awaiting: Awaiting, told_id: &str, error: ErrorCode) {
+/// Answers the waiting request of a member with an error. `member_id` is the member id that a JoinGroup is told.
+pub(crate) fn fail_awaiting(fx: &mut Effects, awaiting: Awaiting, member_id: &str, error: ErrorCode) {
     match awaiting {
         Awaiting::Nothing => {}
-        Awaiting::Join(ticket) => fx.refuse_join(ticket, told_id, error),
+        Awaiting::Join(ticket) => fx.refuse_join(ticket, member_id, error),
         Awaiting::Sync(ticket) => fx.reply(ticket, Reply::Sync(SyncReply::error(error))),
     }
 }

@@ -1,7 +1,7 @@
 //! What a record of the log says becomes a classic group again.
 
 use super::member::{Member, Protocol};
-use super::state::{ClassicGroup, Formed, State};
+use super::state::{ClassicGroup, Generation, State};
 use crate::group::effects::Effects;
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::state::Group;
@@ -14,18 +14,18 @@ impl ClassicGroup {
     /// The shape that a record tells of `group`.
     pub(crate) fn restored(group: &Group, value: &GroupMetadataValue<'_>) -> Self {
         let protocol: Arc<str> = value.protocol.as_deref().unwrap_or_default().into();
-        let since_wall_ms = (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp);
-        let mut classic = ClassicGroup::new(group, since_wall_ms);
+        let state_since_wall_ms = (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp);
+        let mut classic = ClassicGroup::new(group, state_since_wall_ms);
         classic.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         classic.generation =
             if marks::planted!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
         classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
-        let statics = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
-        classic.statics = classic.members.iter().filter_map(statics).collect();
+        let static_members = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
+        classic.static_members = classic.members.iter().filter_map(static_members).collect();
         let leader = value.leader.as_deref().map(MemberId::from).filter(|id| classic.members.contains_key(id));
         classic.leader = leader.or_else(|| classic.members.keys().next().cloned());
         if !classic.members.is_empty() {
-            classic.state = State::Stable(Formed { protocol, unsynced: BTreeSet::new() });
+            classic.state = State::Stable(Generation { protocol, pending_sync: BTreeSet::new() });
         }
         classic
     }

@@ -11,7 +11,7 @@
 //! *Dead* is the state of a group that is not there; no value stands for it.
 
 use super::member::{Member, Protocol};
-use crate::group::effects::{Pending, Then, timeout_ms};
+use crate::group::effects::{Continuation, Pending, timeout_ms};
 use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use crate::group::memory::{Charge, LongIds};
 use crate::group::modern::find_member;
@@ -36,12 +36,12 @@ pub(crate) enum State {
     /// The generation is formed; the leader owes the assignment.
     CompletingRebalance {
         /// What it agreed on.
-        formed: Formed,
+        current: Generation,
         /// Whether the leader sent the assignment, so that its record is being written.
-        storing: bool,
+        is_storing_assignment: bool,
     },
     /// The assignment is durable.
-    Stable(Formed),
+    Stable(Generation),
 }
 
 /// `group.initial.rebalance.delay.ms` at work.
@@ -52,16 +52,16 @@ pub(crate) struct InitialDelay {
     /// What may still be waited after it.
     pub(crate) remaining_ms: u64,
     /// Whether a member arrived since it began, which extends it.
-    pub(crate) joined_since: bool,
+    pub(crate) has_new_member: bool,
 }
 
 /// What a generation agreed on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Formed {
+pub(crate) struct Generation {
     /// The protocol every member supports.
     pub(crate) protocol: Arc<str>,
     /// Members that did not send SyncGroup yet.
-    pub(crate) unsynced: BTreeSet<MemberId>,
+    pub(crate) pending_sync: BTreeSet<MemberId>,
 }
 
 /// What a group has that the classic protocol governs.
@@ -81,44 +81,44 @@ pub(crate) struct ClassicGroup {
     /// Who joined. Ordered, so that every choice among members is reproducible.
     pub(crate) members: BTreeMap<MemberId, Member>,
     /// Invariant: exactly the members with an instance, by it.
-    pub(crate) statics: HashMap<InstanceId, MemberId>,
+    pub(crate) static_members: HashMap<InstanceId, MemberId>,
     /// Ids handed out with MEMBER_ID_REQUIRED. Invariant: disjoint from `members`.
-    pub(crate) expected: BTreeMap<MemberId, Charge>,
+    pub(crate) pending_members: BTreeMap<MemberId, Charge>,
     /// Invariant: a member, unless there is none.
     pub(crate) leader: Option<MemberId>,
     /// Where it is.
     pub(crate) state: State,
     /// Since when it is there, in milliseconds of the wall clock; unknown after old records.
-    pub(crate) since_wall_ms: Option<i64>,
+    pub(crate) state_since_wall_ms: Option<i64>,
 }
 
 impl ClassicGroup {
     /// What `group` is in the classic protocol before anybody joined.
-    pub(crate) fn new(group: &Group, since_wall_ms: Option<i64>) -> Self {
+    pub(crate) fn new(group: &Group, state_since_wall_ms: Option<i64>) -> Self {
         Self {
             id: group.id.clone(),
             incarnation: group.incarnation,
             partition: group.partition,
-            since_wall_ms,
+            state_since_wall_ms,
             ..Self::default()
         }
     }
 
     /// What is remembered of an append of this group.
-    pub(crate) fn pending(&self, then: Then) -> Pending {
+    pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }
 
     /// Enters a state.
     pub(crate) fn enter(&mut self, state: State, wall_ms: i64) {
         self.state = state;
-        self.since_wall_ms = Some(wall_ms);
+        self.state_since_wall_ms = Some(wall_ms);
     }
 
     /// What the current generation agreed on; none between generations.
-    pub(crate) fn formed_mut(&mut self) -> Option<&mut Formed> {
+    pub(crate) fn generation_mut(&mut self) -> Option<&mut Generation> {
         match &mut self.state {
-            State::CompletingRebalance { formed, .. } | State::Stable(formed) => Some(formed),
+            State::CompletingRebalance { current, .. } | State::Stable(current) => Some(current),
             State::Empty | State::PreparingRebalance { .. } => None,
         }
     }
@@ -126,7 +126,7 @@ impl ClassicGroup {
     /// The protocol of the current generation.
     pub(crate) fn protocol(&self) -> Option<&Arc<str>> {
         match &self.state {
-            State::CompletingRebalance { formed, .. } | State::Stable(formed) => Some(&formed.protocol),
+            State::CompletingRebalance { current, .. } | State::Stable(current) => Some(&current.protocol),
             State::Empty | State::PreparingRebalance { .. } => None,
         }
     }
@@ -142,10 +142,10 @@ impl ClassicGroup {
             self.protocol_type = Some(protocol_type.clone());
         }
         if let Some(instance) = &member.instance {
-            let old = self.statics.insert(instance.clone(), id.clone());
+            let old = self.static_members.insert(instance.clone(), id.clone());
             assert!(old.is_none(), "an instance has one member");
         }
-        self.expected.remove(&id);
+        self.pending_members.remove(&id);
         self.leader.get_or_insert_with(|| id.clone());
         self.members.insert(id, member);
     }
@@ -157,32 +157,34 @@ impl ClassicGroup {
 
     /// Takes a member, or an expected one, out. A lost leader is replaced by any other member.
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
-        self.expected.remove(id);
-        if let Some(formed) = self.formed_mut() {
-            formed.unsynced.remove(id);
+        self.pending_members.remove(id);
+        if let Some(current) = self.generation_mut() {
+            current.pending_sync.remove(id);
         }
         let member = self.members.remove(id)?;
         if let Some(instance) = &member.instance {
-            self.statics.remove(instance);
+            self.static_members.remove(instance);
         }
         if self.leader.as_ref() == Some(id) {
             self.leader = self.members.keys().next().cloned();
         }
         // Empty maps keep their capacity, and the group's offsets may keep it for days.
         if self.members.is_empty() {
-            (self.members, self.statics) = Default::default();
+            (self.members, self.static_members) = Default::default();
         }
         Some(member)
     }
 
     /// The member with this instance id, or else this member id: the one whose metadata a JoinGroup would replace.
     pub(crate) fn member_for(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Member> {
-        self.members.get(instance.and_then(|instance| self.statics.get(instance)).unwrap_or(id))
+        self.members.get(instance.and_then(|instance| self.static_members.get(instance)).unwrap_or(id))
     }
 
     /// Checks that a request is from a member of the group (KIP-345 for those with an instance).
     pub(crate) fn check_member(&self, id: &MemberId, instance: Option<&InstanceId>) -> Result<(), ErrorCode> {
-        find_member(&self.id, &self.members, &self.statics, id, instance).map(drop).map_err(|refused| refused.error)
+        find_member(&self.id, &self.members, &self.static_members, id, instance)
+            .map(drop)
+            .map_err(|refused| refused.error)
     }
 
     /// Whether `id` leads.
@@ -197,7 +199,7 @@ impl ClassicGroup {
 
     /// Whether the join phase has nobody left to wait for.
     pub(crate) fn all_joined(&self) -> bool {
-        self.expected.is_empty() && self.members.values().all(Member::awaits_join)
+        self.pending_members.is_empty() && self.members.values().all(Member::awaits_join)
     }
 
     /// The longest rebalance timeout of its members, in milliseconds.
@@ -207,7 +209,7 @@ impl ClassicGroup {
     }
 
     /// Whether a member with these protocols fits in.
-    pub(crate) fn accepts(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
+    pub(crate) fn supports_protocols(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
@@ -217,7 +219,7 @@ impl ClassicGroup {
 
     /// The protocol with the most votes among those that everybody supports. A tie goes to the one that the leader
     /// prefers; in Kafka it depends on a hash map.
-    pub(crate) fn elect_protocol(&self) -> Option<Arc<str>> {
+    pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let leader = self.members.get(self.leader.as_ref()?)?;
         let common = leader.protocols.iter().map(|p| p.name.clone());
         let candidates = common.filter(|p| self.members.values().all(|m| m.supports(p))).collect_set();
@@ -246,7 +248,7 @@ impl ClassicGroup {
     }
 
     /// Whether its members are consumers.
-    pub(crate) fn is_of_consumers(&self) -> bool {
+    pub(crate) fn has_consumer_protocol_type(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
@@ -256,6 +258,6 @@ impl ClassicGroup {
             let topics = self.protocol().and_then(|protocol| topics_of(&member.metadata(protocol)));
             topics.is_none_or(|topics| topics.iter().any(|it| it == topic))
         };
-        self.is_of_consumers() && self.members.values().any(reads)
+        self.has_consumer_protocol_type() && self.members.values().any(reads)
     }
 }

@@ -1,11 +1,11 @@
 //! SyncGroup: the leader's assignment is written down, and then reaches everybody.
 
 use super::member::Awaiting;
-use super::rebalance::refuse_awaiting;
+use super::rebalance::fail_awaiting;
 use super::state::{ClassicGroup, State};
 use crate::Now;
 use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply, Then, append_error};
+use crate::group::effects::{Continuation, Effects, Reply, append_error};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::MEMBER_OVERHEAD_BYTES;
 use crate::group::records;
@@ -74,7 +74,7 @@ impl Coordinator {
                     Ok(()) => classic.sync(&mut self.fx, to, request),
                     Err(error) => self.fx.reply(to, Reply::Sync(SyncReply::error(error))),
                 },
-                GroupKind::Modern(_) => group.sync_in_consumer(&mut self.fx, to, &request),
+                GroupKind::Modern(_) => group.classic_sync(&mut self.fx, to, &request),
             },
         }
     }
@@ -106,11 +106,11 @@ impl ClassicGroup {
         if let State::Stable(_) = self.state {
             // The client uses its assignment for a whole session timeout from now on.
             self.restart_session(fx, &id);
-            return fx.reply(to, Reply::Sync(self.assignment_of(&id)));
+            return fx.reply(to, Reply::Sync(self.sync_reply(&id)));
         }
         if let Some(member) = self.members.get_mut(&id) {
             let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Sync(to));
-            refuse_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
+            fail_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
         }
         if self.is_leader(&id) {
             self.store_assignment(fx, request);
@@ -118,17 +118,17 @@ impl ClassicGroup {
     }
 
     fn mark_synced(&mut self, fx: &mut Effects, id: &MemberId) {
-        let Some(formed) = self.formed_mut() else { return };
-        formed.unsynced.remove(id);
-        if formed.unsynced.is_empty() {
+        let Some(current) = self.generation_mut() else { return };
+        current.pending_sync.remove(id);
+        if current.pending_sync.is_empty() {
             fx.timers.cancel(Timer::Sync(self.id.clone()));
         }
     }
 
     /// Writes the leader's assignment down, once a generation. Members it left out get an empty one.
     fn store_assignment(&mut self, fx: &mut Effects, request: SyncRequest) {
-        let State::CompletingRebalance { storing, .. } = &mut self.state else { return };
-        if std::mem::replace(storing, true) {
+        let State::CompletingRebalance { is_storing_assignment, .. } = &mut self.state else { return };
+        if std::mem::replace(is_storing_assignment, true) {
             return;
         }
         let assignment: HashMap<MemberId, Arc<[u8]>> =
@@ -153,37 +153,38 @@ impl ClassicGroup {
         }
 
         let record = records::group_metadata(self, &assignment);
-        let then = Then::Assign { generation: self.generation, assignment, _reserved: fx.memory.pool.charge(more) };
+        let then =
+            Continuation::Assign { generation: self.generation, assignment, _reserved: fx.memory.pool.charge(more) };
         fx.append(self.partition, vec![record], self.pending(then));
     }
 
     /// The assignment's record is durable, or not. Unless a rebalance began meanwhile, everybody learns of it.
-    pub(crate) fn on_assigned(
+    pub(crate) fn on_assignment_stored(
         &mut self,
         fx: &mut Effects,
         generation: i32,
         assignment: &HashMap<MemberId, Arc<[u8]>>,
         result: Result<(), ErrorCode>,
     ) {
-        let State::CompletingRebalance { formed, .. } = &self.state else { return };
+        let State::CompletingRebalance { current, .. } = &self.state else { return };
         if generation != self.generation {
             return;
         }
         match result {
             Ok(()) => {
-                let formed = formed.clone();
-                self.enter(State::Stable(formed), fx.now.wall_ms);
-                self.spread(fx, assignment);
+                let current = current.clone();
+                self.enter(State::Stable(current), fx.now.wall_ms);
+                self.propagate_assignment(fx, assignment);
             }
             Err(error) => {
                 tracing::warn!(group = %self.id, generation, ?error, "the assignment was not stored");
-                self.refuse_syncs(fx, append_error(error, ErrorCode::UnknownServerError));
+                self.fail_pending_syncs(fx, append_error(error, ErrorCode::UnknownServerError));
                 self.prepare_rebalance(fx, "the assignment was not stored");
             }
         }
     }
 
-    fn spread(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
+    fn propagate_assignment(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
         let nothing: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
@@ -191,23 +192,23 @@ impl ClassicGroup {
             member.charge_to(&id, &fx.memory);
             if let Awaiting::Sync(ticket) = member.awaiting {
                 member.awaiting = Awaiting::Nothing;
-                fx.reply(ticket, Reply::Sync(self.assignment_of(&id)));
+                fx.reply(ticket, Reply::Sync(self.sync_reply(&id)));
                 self.restart_session(fx, &id);
             }
         }
     }
 
-    fn assignment_of(&self, id: &MemberId) -> SyncReply {
+    fn sync_reply(&self, id: &MemberId) -> SyncReply {
         SyncReply {
             error: ErrorCode::None,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol().cloned(),
-            assignment: self.members.get(self.sharer(id)).map_or_else(|| Arc::from([]), |m| m.assignment.clone()),
+            assignment: self.members.get(self.assignee(id)).map_or_else(|| Arc::from([]), |m| m.assignment.clone()),
         }
     }
 
     /// Whose share a member gets: its own.
-    fn sharer<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
+    fn assignee<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one assignment"));
         first.unwrap_or(id)
     }

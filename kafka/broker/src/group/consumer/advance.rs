@@ -9,7 +9,7 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::modern::{Progress, Turn};
+use crate::group::modern::{MemberState, Step};
 use crate::group::timers::Timer;
 use protocol::Uuid;
 use std::borrow::Cow;
@@ -20,54 +20,54 @@ impl ConsumerGroup {
     /// After a member was heard of, and what it said was taken in. Whether it may use other partitions now.
     pub(super) fn advance(
         &mut self,
-        turn: &mut Turn<'_>,
+        step: &mut Step<'_>,
         id: &MemberId,
         subscription_changed: bool,
         owned: Option<&PartitionSet>,
     ) -> bool {
-        if self.look_at_topics(turn, subscription_changed) || subscription_changed || self.has_found_room(turn.fx) {
-            self.bump_epoch(turn);
+        if self.refresh_topics(step, subscription_changed) || subscription_changed || self.has_found_room(step.fx) {
+            self.bump_epoch(step);
         }
-        self.assign_if_due(turn);
-        self.reconcile(turn, id, owned)
+        self.assign_if_due(step);
+        self.reconcile(step, id, owned)
     }
 
     /// The next group epoch.
-    pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        turn.records.push(records::group_epoch(turn.group, self));
-        tracing::debug!(group = %turn.group, epoch = self.epoch, "the group epoch was raised");
+        step.records.push(records::group_epoch(step.group, self));
+        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
     }
 
     /// Computes targets if the group epoch is ahead of them. Within `consumer.assignment.interval.ms` of the last time it waits
     /// for more changes to come (KIP-1263).
-    pub(super) fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = turn.fx.group_number(turn.group, "consumer.assignment.interval.ms");
-        if turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
-            self.assign(turn);
+        let interval_ms = step.fx.group_number(step.group, "consumer.assignment.interval.ms");
+        if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+            self.assign(step);
         }
     }
 
-    fn assign(&mut self, turn: &mut Turn<'_>) {
-        self.reserve(turn.fx);
-        let assignor = self.assignor(turn.fx.settings.consumer.default_assignor());
-        let targets = assignor.assign(&self.spec(turn));
+    fn assign(&mut self, step: &mut Step<'_>) {
+        self.reserve(step.fx);
+        let assignor = self.assignor(step.fx.settings.consumer.default_assignor());
+        let targets = assignor.assign(&self.spec(step));
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for (id, target) in ids.into_iter().zip(targets) {
             let is_same = self.targets.get(&id).map_or(target.is_empty(), |before| **before == target);
             if !is_same {
-                turn.records.push(records::target(turn.group, &id, &target));
+                step.records.push(records::target(step.group, &id, &target));
                 self.targets.insert(id, Arc::new(target));
             }
         }
         self.assignment_epoch = self.epoch;
-        self.assigned_wall_ms = turn.fx.now.wall_ms;
-        turn.records.push(records::assignment_epoch(turn.group, self));
+        self.assigned_wall_ms = step.fx.now.wall_ms;
+        step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(
-            group = %turn.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
+            group = %step.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
         );
     }
 
@@ -82,8 +82,8 @@ impl ConsumerGroup {
         winner.and_then(|(name, _)| Assignor::named(name)).unwrap_or(default)
     }
 
-    fn spec(&self, turn: &Turn<'_>) -> Spec {
-        let image = &turn.fx.image;
+    fn spec(&self, step: &Step<'_>) -> Spec {
+        let image = &step.fx.image;
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
@@ -96,14 +96,14 @@ impl ConsumerGroup {
     }
 
     /// Moves a member towards its target as far as that goes now. Whether it may use other partitions now.
-    pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
+    pub(super) fn reconcile(&mut self, step: &mut Step<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
         let mut target = Cow::Borrowed(self.targets.get(id).map_or(&nothing, |target| &**target));
 
         // While the next assignment is deferred, the target may be older than the subscription.
         let is_unsubscribed = |topic: &Uuid| {
-            turn.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
+            step.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
         };
         let is_stale = self.epoch > self.assignment_epoch;
         if is_stale && target.keys().any(is_unsubscribed) {
@@ -115,34 +115,34 @@ impl ConsumerGroup {
                 || marks::planted!("broker: assign a partition that another member holds")
         };
         let next = reconcile::next(member, self.assignment_epoch, &target, owned, is_free);
-        let may_have_unsubscribed = is_stale || member.progress == Progress::Unrevoked;
+        let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
         let Some(next) = next else { return false };
-        if next.progress == Progress::Unreleased {
+        if next.state == MemberState::Unreleased {
             marks::reached!("broker: a member waited for another to revoke partitions");
         }
         let is_classic = member.is_classic();
-        let is_other = next.assigned != member.assigned;
+        let assignment_changed = next.assigned != member.assigned;
         let rebalance_ms = timeout_ms(member.facts.rebalance_timeout_ms);
         if let Some(member) = self.members.get_mut(id) {
             if member.epoch != next.epoch {
                 member.previous_epoch = member.epoch;
             }
             member.epoch = next.epoch;
-            member.progress = next.progress;
+            member.state = next.state;
         }
-        self.hold(id, next.assigned, next.revoking);
-        self.recharge(&turn.fx.memory);
-        turn.records.extend(records::current(turn.group, id, self));
+        self.set_assignment(id, next.assigned, next.revoking);
+        self.recharge(&step.fx.memory);
+        step.records.extend(records::current(step.group, id, self));
         // Members of the classic protocol have their time to join and to sync instead.
-        let timer = Timer::Rebalance(turn.group.clone(), id.clone());
-        match next.progress {
+        let timer = Timer::Rebalance(step.group.clone(), id.clone());
+        match next.state {
             _ if is_classic => {}
-            Progress::Unrevoked => turn.fx.set_timer(timer, rebalance_ms),
-            Progress::Stable | Progress::Unreleased => turn.fx.timers.cancel(timer),
+            MemberState::Unrevoked => step.fx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::Unreleased => step.fx.timers.cancel(timer),
         }
-        is_other
+        assignment_changed
     }
 
     /// Whether a member waits for partitions that others still hold.

@@ -3,7 +3,7 @@
 //! coordinator assigned. Nobody leads.
 
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
-use super::membership::Joining;
+use super::membership::JoinKind;
 use super::memory;
 use super::migrate;
 use super::partitions::PartitionSet;
@@ -17,7 +17,9 @@ use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::modern::{Held, Progress, Turn, check_id_lengths, check_member_record, newer};
+use crate::group::modern::{
+    DeferredReply, MemberState, Step, check_id_lengths, check_member_record, reported_or_previous,
+};
 use crate::group::state::{CONSUMER, Group};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
@@ -41,20 +43,20 @@ impl Coordinator {
                 return true;
             }
         };
-        let replaces_consumer = matches!(&joining, Joining::Replacing(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
+        let replaces_consumer = matches!(&joining, JoinKind::Replacing(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
 
         let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
-        let mut turn = Turn::new(&mut self.fx, &group.id);
-        if let Joining::Replacing(old) = joining {
-            state.replace(&mut turn, &old, &id);
+        let mut step = Step::new(&mut self.fx, &group.id);
+        if let JoinKind::Replacing(old) = joining {
+            state.replace(&mut step, &old, &id);
         }
-        let reply = state.classic_join(&mut turn, &id, request);
-        let records = turn.records;
-        let held = Some(Held { to, reply: Reply::Join(reply) });
+        let reply = state.classic_join(&mut step, &id, request);
+        let records = step.records;
+        let deferred = Some(DeferredReply { to, reply: Reply::Join(reply) });
         if replaces_consumer {
-            group.store_and_settle(&mut self.fx, records, held);
+            group.store_and_maybe_downgrade(&mut self.fx, records, deferred);
         } else {
-            group.store(&mut self.fx, records, held);
+            group.store(&mut self.fx, records, deferred);
         }
         true
     }
@@ -62,8 +64,8 @@ impl Coordinator {
 
 impl ConsumerGroup {
     /// The id of a member that may join, and whom it replaces; changes nothing but the source of ids.
-    fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, Joining), ErrorCode> {
-        let is_unnamed = request.member.as_str().is_empty();
+    fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, JoinKind), ErrorCode> {
+        let lacks_member_id = request.member.as_str().is_empty();
         if fx.settings.consumer.migration.is_disabled() {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -73,20 +75,20 @@ impl ConsumerGroup {
         if bytes_of(&request.protocols) > fx.settings.batch_bytes_max {
             return Err(ErrorCode::InvalidRequest);
         }
-        if is_unnamed && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
+        if lacks_member_id && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
             return Err(ErrorCode::MemberIdRequired);
         }
 
         // As in Kafka, the subscription is parsed only once the member has an id.
         let subscription = request.protocols.first().map(|p| migrate::subscription(&p.metadata));
         let Some(Ok(_)) = subscription else { return Err(ErrorCode::InconsistentGroupProtocol) };
-        if !is_unnamed && request.instance.is_some() {
+        if !lacks_member_id && request.instance.is_some() {
             self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
         }
-        let id = if is_unnamed { fx.ids.next(request.id_prefix()) } else { request.member.clone() };
+        let id = if lacks_member_id { fx.ids.next(request.id_prefix()) } else { request.member.clone() };
         let joining = self.check_instance(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
-        let is_more = joining == Joining::AsItself && !self.members.contains_key(&id);
-        if is_more && self.members.len() >= fx.settings.consumer.members_max {
+        let is_new_member = joining == JoinKind::Direct && !self.members.contains_key(&id);
+        if is_new_member && self.members.len() >= fx.settings.consumer.members_max {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
 
@@ -109,15 +111,15 @@ impl ConsumerGroup {
         protocols.iter().any(|p| others().all(|classic| has(classic, &p.name)))
     }
 
-    fn classic_join(&mut self, turn: &mut Turn<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
+    fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
         let before = self.members.get(id).map(|member| &member.facts);
-        let (facts, owned) = classic_facts(turn.fx, before, request);
-        let subscription_changed = self.update(turn, id, facts);
-        self.advance(turn, id, subscription_changed, Some(&owned));
-        turn.fx.timers.cancel(Timer::Rebalance(turn.group.clone(), id.clone()));
-        self.restart_session(turn.fx, turn.group, id);
-        let sync = Timer::MemberSync(turn.group.clone(), id.clone());
-        turn.fx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
+        let (facts, owned) = classic_facts(step.fx, before, request);
+        let subscription_changed = self.update(step, id, facts);
+        self.advance(step, id, subscription_changed, Some(&owned));
+        step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+        self.restart_session(step.fx, step.group, id);
+        let sync = Timer::MemberSync(step.group.clone(), id.clone());
+        step.fx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
         JoinReply {
             error: ErrorCode::None,
             generation: self.members.get(id).map_or(-1, |member| member.epoch),
@@ -159,7 +161,7 @@ fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) ->
     let before = before.unwrap_or(&unknown);
     let facts = Facts {
         instance: request.instance.clone().or_else(|| before.instance.clone()),
-        rack: newer(subscription.rack_id.as_deref(), &before.rack),
+        rack: reported_or_previous(subscription.rack_id.as_deref(), &before.rack),
         client_id: request.client_id.clone(),
         client_host: request.client_host.clone(),
         names: sorted_names(subscription.topics.iter().map(|name| &**name)),
@@ -176,10 +178,10 @@ fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) ->
 
 impl Group {
     /// SyncGroup in a group of the new protocol.
-    pub(crate) fn sync_in_consumer(&mut self, fx: &mut Effects, to: RequestTicket, request: &SyncRequest) {
+    pub(crate) fn classic_sync(&mut self, fx: &mut Effects, to: RequestTicket, request: &SyncRequest) {
         let outcome = self.try_sync(fx, request);
         let reply = outcome.unwrap_or_else(SyncReply::error);
-        self.store(fx, Vec::new(), Some(Held { to, reply: Reply::Sync(reply) }));
+        self.store(fx, Vec::new(), Some(DeferredReply { to, reply: Reply::Sync(reply) }));
     }
 
     fn try_sync(&self, fx: &mut Effects, request: &SyncRequest) -> Result<SyncReply, ErrorCode> {
@@ -196,7 +198,7 @@ impl Group {
         }
         // One that has to give partitions up has joined already, and will again when it has.
         // While the next target assignment is pending, rejoining would only return the same generation.
-        if state.assignment_epoch > member.epoch && member.progress != Progress::Unrevoked {
+        if state.assignment_epoch > member.epoch && member.state != MemberState::Unrevoked {
             state.await_join(fx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -207,7 +209,11 @@ impl Group {
     }
 
     /// What a Heartbeat in a group of the new protocol is to be told.
-    pub(crate) fn verdict_in_consumer(&self, fx: &mut Effects, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    pub(crate) fn check_classic_heartbeat(
+        &self,
+        fx: &mut Effects,
+        request: &HeartbeatRequest,
+    ) -> Result<(), ErrorCode> {
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
         let (member, _) = state.find_classic(&self.id, &request.member, request.instance.as_ref())?;
         if member.epoch != request.generation {
@@ -219,8 +225,9 @@ impl Group {
         // classic members it takes a JoinGroup to compute one.
         let is_deferred = fx.timers.is_set(&Timer::Assign(self.id.clone()));
         let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };
-        let may_have_more = member.progress == Progress::Unreleased && !state.waits_for_others(&request.member, member);
-        if member.epoch < reachable_epoch || member.progress == Progress::Unrevoked || may_have_more {
+        let has_released_partitions =
+            member.state == MemberState::Unreleased && !state.waits_for_others(&request.member, member);
+        if member.epoch < reachable_epoch || member.state == MemberState::Unrevoked || has_released_partitions {
             state.await_join(fx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -229,22 +236,22 @@ impl Group {
 
     /// LeaveGroup in a group of the new protocol. It removes members of both protocols, because it is also the request behind
     /// `removeMembersFromConsumerGroup`.
-    pub(crate) fn leave_consumer(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
+    pub(crate) fn classic_leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
         let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
         };
-        let mut turn = Turn::new(fx, &self.id);
+        let mut step = Step::new(fx, &self.id);
         let mut outcomes = Vec::with_capacity(leaving.len());
         for leaving in leaving {
             // An administrator names the instance alone.
             let named = leaving.instance.as_ref().filter(|_| leaving.member.as_str().is_empty());
-            let id = named.and_then(|instance| state.statics.get(instance)).unwrap_or(&leaving.member).clone();
+            let id = named.and_then(|instance| state.static_members.get(instance)).unwrap_or(&leaving.member).clone();
             let found =
                 state.find(&self.id, &id, leaving.instance.as_ref()).map(|_| id).map_err(|refused| refused.error);
-            outcomes.push(found.map(|id| state.fence(&mut turn, &id)));
+            outcomes.push(found.map(|id| state.fence(&mut step, &id)));
         }
-        let records = turn.records;
-        self.store_and_settle(fx, records, None);
+        let records = step.records;
+        self.store_and_maybe_downgrade(fx, records, None);
         outcomes
     }
 }

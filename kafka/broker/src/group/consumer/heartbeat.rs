@@ -3,7 +3,7 @@
 
 use super::describe::TYPE;
 use super::member::{Facts, sorted_names};
-use super::membership::Joining;
+use super::membership::JoinKind;
 use super::memory;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
@@ -13,10 +13,13 @@ use crate::Now;
 use crate::client::HeartbeatWait;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
-use crate::group::hold::Beat;
+use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
-use crate::group::modern::{self, Held, INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
+use crate::group::modern::{
+    self, DeferredReply, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, Refused, STATIC_LEAVE_EPOCH, Step,
+    reported_or_previous,
+};
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
 use protocol::ErrorCode;
@@ -75,9 +78,9 @@ impl ConsumerHeartbeat {
     fn check(&self, effects: &Effects) -> Result<(), Refused> {
         self.check_texts()?;
         match self.epoch {
-            JOINS => self.check_join()?,
-            LEFT_FOR_NOW if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
-            LEFT_FOR_NOW | LEAVES | 1.. => {}
+            JOIN_EPOCH => self.check_join()?,
+            STATIC_LEAVE_EPOCH if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
+            STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
             _ => return Err(Refused::invalid("MemberEpoch is invalid.")),
         }
         let settings = &effects.settings.consumer;
@@ -98,7 +101,7 @@ impl ConsumerHeartbeat {
         let (group, member) = (self.group.as_str(), self.member.as_str());
         let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
         modern::check_not_blank(&[("GroupId", Some(group))])?;
-        if member.is_empty() && (self.version > 0 || self.epoch != JOINS) {
+        if member.is_empty() && (self.version > 0 || self.epoch != JOIN_EPOCH) {
             return Err(Refused::invalid("MemberId can't be empty."));
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
@@ -123,22 +126,23 @@ impl ConsumerHeartbeat {
     fn facts(&self, before: Option<&Facts>) -> Facts {
         let unknown = Facts::default();
         let before = before.unwrap_or(&unknown);
-        let keep = |said: &Arc<str>, before: &Arc<str>| if said == before { before.clone() } else { said.clone() };
+        let keep =
+            |reported: &Arc<str>, before: &Arc<str>| if reported == before { before.clone() } else { reported.clone() };
         Facts {
             instance: self.instance.clone().or_else(|| before.instance.clone()),
-            rack: newer(self.rack.as_deref(), &before.rack),
+            rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: keep(&self.client_id, &before.client_id),
             client_host: keep(&self.client_host, &before.client_host),
             names: match &self.names {
                 Some(names) => sorted_names(names.iter().map(|name| &**name)),
                 None => before.names.clone(),
             },
-            regex: newer(self.regex.as_deref(), &before.regex),
+            regex: reported_or_previous(self.regex.as_deref(), &before.regex),
             rebalance_timeout_ms: match self.rebalance_timeout_ms {
                 -1 => before.rebalance_timeout_ms,
                 ms => ms,
             },
-            assignor: newer(self.assignor.as_deref(), &before.assignor),
+            assignor: reported_or_previous(self.assignor.as_deref(), &before.assignor),
             classic: None,
         }
     }
@@ -149,7 +153,7 @@ impl ConsumerHeartbeat {
     }
 
     /// Who sent it and nothing that it told.
-    fn bare(&self) -> ConsumerHeartbeat {
+    fn identity_only(&self) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
             group: self.group.clone(),
             member: self.member.clone(),
@@ -169,7 +173,7 @@ impl ConsumerHeartbeat {
     /// Whether it tells everything, so that it is to be told everything.
     fn is_full(&self) -> bool {
         let subscribes = self.names.is_some() || self.regex.is_some();
-        self.epoch == JOINS || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
+        self.epoch == JOIN_EPOCH || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
     }
 }
 
@@ -183,9 +187,9 @@ impl Coordinator {
             request.member = self.fx.ids.next_bare();
         }
         let outcome = checked.and_then(|()| match request.epoch {
-            JOINS => self.consumer_join(to, &request),
-            LEAVES | LEFT_FOR_NOW => self.consumer_leave(to, &request),
-            _ => self.consumer_beat(to, &request),
+            JOIN_EPOCH => self.consumer_join(to, &request),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.consumer_leave(to, &request),
+            _ => self.consumer_regular_heartbeat(to, &request),
         });
         if let Err(refused) = outcome {
             self.fx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
@@ -201,7 +205,7 @@ impl Coordinator {
 
         // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
         let may_grow = || before.is_some_and(|member| request.may_grow(&member.facts));
-        if request.epoch < JOINS || (request.epoch > JOINS && !may_grow()) {
+        if request.epoch < JOIN_EPOCH || (request.epoch > JOIN_EPOCH && !may_grow()) {
             return Ok(());
         }
         let facts = request.facts(before.map(|member| &member.facts));
@@ -210,25 +214,25 @@ impl Coordinator {
         memory::check_subscription(&mut self.fx, &request.group, state, &facts, request.viewer.as_deref())
     }
 
-    fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn consumer_regular_heartbeat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
-        let mut turn = Turn::new(&mut self.fx, id);
-        let reply = state.heartbeat(&mut turn, request);
-        let records = turn.records;
-        let is_news = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
-        if !is_news && let Some(ms) = self.consumer_hold_ms(request) {
-            self.let_wait(to, Beat::Consumer(request.bare()), ms);
+        let mut step = Step::new(&mut self.fx, id);
+        let reply = state.heartbeat(&mut step, request);
+        let records = step.records;
+        let has_update = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
+        if !has_update && let Some(ms) = self.consumer_hold_ms(request) {
+            self.hold_heartbeat(to, HeldHeartbeat::Consumer(request.identity_only()), ms);
             return Ok(());
         }
         if !records.is_empty() {
-            self.holds.stir(&request.group);
+            self.holds.mark_changed(&request.group);
         }
-        let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(held));
+        let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
+        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(deferred));
         Ok(())
     }
 
@@ -237,12 +241,12 @@ impl Coordinator {
         let members_max = self.fx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);
-        let is_vacant = group.is_none_or(Group::is_vacant);
+        let is_convertible = group.is_none_or(Group::is_convertible);
 
         // A member that is refused leaves the group as it was.
         let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
-        } else if is_vacant {
+        } else if is_convertible {
             let state = ConsumerGroup::initial();
             (check(&state)?, self.convert(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
@@ -255,40 +259,40 @@ impl Coordinator {
         // The members' timers share the group's own copy of its id.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let mut turn = Turn { fx: &mut self.fx, group: id, records };
+        let mut step = Step { fx: &mut self.fx, group: id, records };
         match joining {
-            Joining::Replacing(old) => state.replace(&mut turn, &old, &request.member),
-            Joining::AsItself => state.come_back(&request.member),
+            JoinKind::Replacing(old) => state.replace(&mut step, &old, &request.member),
+            JoinKind::Direct => state.rejoin_static(&request.member),
         }
-        let reply = state.heartbeat(&mut turn, request);
-        let mut records = turn.records;
+        let reply = state.heartbeat(&mut step, request);
+        let mut records = step.records;
 
         // A first member without topics raises no epoch, so nothing has recorded the initial one.
-        if is_vacant && state.epoch == INITIAL_EPOCH {
+        if is_convertible && state.epoch == INITIAL_EPOCH {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
-        self.holds.stir(&request.group);
-        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
+        self.holds.mark_changed(&request.group);
+        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
         Ok(())
     }
 
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        self.holds.stir(&request.group);
+        self.holds.mark_changed(&request.group);
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         state.find(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
-        let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let mut turn = Turn::new(&mut self.fx, id);
-        if request.epoch == LEFT_FOR_NOW {
-            state.leave_for_now(&mut turn, &request.member);
-            let records = turn.records;
-            group.store(&mut self.fx, records, Some(held));
+        let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
+        let mut step = Step::new(&mut self.fx, id);
+        if request.epoch == STATIC_LEAVE_EPOCH {
+            state.leave_static(&mut step, &request.member);
+            let records = step.records;
+            group.store(&mut self.fx, records, Some(deferred));
         } else {
-            state.fence(&mut turn, &request.member);
-            let records = turn.records;
-            group.store_and_settle(&mut self.fx, records, Some(held));
+            state.fence(&mut step, &request.member);
+            let records = step.records;
+            group.store_and_maybe_downgrade(&mut self.fx, records, Some(deferred));
         }
         Ok(())
     }
@@ -296,7 +300,7 @@ impl Coordinator {
 
 impl Coordinator {
     /// What a member is to be told whose heartbeat waits, and what has to be written for it; none if nothing has changed for it.
-    pub(crate) fn consumer_news(
+    pub(crate) fn recheck_consumer_heartbeat(
         &mut self,
         waiting: &ConsumerHeartbeat,
         records: &mut Vec<GroupRecord>,
@@ -306,17 +310,17 @@ impl Coordinator {
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
-        let mut turn = Turn::new(&mut self.fx, id);
-        let has_more = state.advance(&mut turn, &waiting.member, false, None);
-        if turn.records.is_empty() {
+        let mut step = Step::new(&mut self.fx, id);
+        let assignment_changed = state.advance(&mut step, &waiting.member, false, None);
+        if step.records.is_empty() {
             return Ok(None);
         }
-        records.append(&mut turn.records);
-        Ok(Some(state.reply(&self.fx, id, &waiting.member, has_more)))
+        records.append(&mut step.records);
+        Ok(Some(state.reply(&self.fx, id, &waiting.member, assignment_changed)))
     }
 
     /// The answer to a heartbeat that waited for nothing.
-    pub(crate) fn no_news(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
+    pub(crate) fn unchanged_reply(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
         let state = self.groups.get(&waiting.group).and_then(Group::consumer);
         let interval_ms = state.map_or(0, |state| state.interval_ms(&self.fx, &waiting.group, &waiting.member));
         HeartbeatReply {
@@ -329,10 +333,10 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<Joining, Refused> {
+    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<JoinKind, Refused> {
         let joining = self.check_instance(&request.member, request.instance.as_ref(), false)?;
-        let is_more = joining == Joining::AsItself && !self.members.contains_key(&request.member);
-        if is_more {
+        let is_new_member = joining == JoinKind::Direct && !self.members.contains_key(&request.member);
+        if is_new_member {
             modern::check_size(TYPE, self.members.len(), members_max)?;
         }
         self.check_pattern(request)?;
@@ -352,35 +356,35 @@ impl ConsumerGroup {
     ///
     /// What it says that it uses counts only with its current epoch: a heartbeat that was long under way, or a member that joins
     /// anew, may have been given partitions since. It learns its epoch now, and says so with it.
-    fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.viewer.clone_from(&request.viewer);
         let id = &request.member;
         let before = self.members.get(id);
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
         let owned = request.owned.as_ref().filter(|_| is_current);
         let facts = request.facts(before.map(|member| &member.facts));
-        let subscription_changed = self.update(turn, id, facts);
-        let has_more = self.advance(turn, id, subscription_changed, owned);
-        self.restart_session(turn.fx, turn.group, id);
-        self.reply(turn.fx, turn.group, id, has_more || request.is_full())
+        let subscription_changed = self.update(step, id, facts);
+        let assignment_changed = self.advance(step, id, subscription_changed, owned);
+        self.restart_session(step.fx, step.group, id);
+        self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
     }
 
     /// When a member is to be heard of again: soon while others have partitions of its to give up.
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
-        let awaits_others = self.members.get(id).is_some_and(|member| member.progress == Progress::Unreleased);
+        let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
         if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
     /// What a member is told; its whole share where that is news.
-    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, has_share: bool) -> HeartbeatReply {
+    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
         let interval_ms = self.interval_ms(fx, group, id);
         let member = self.members.get(id);
         HeartbeatReply {
             member: id.clone(),
             epoch: member.map_or(0, |member| member.epoch),
             interval_ms: i32::try_from(interval_ms).unwrap_or(i32::MAX),
-            assignment: member.map(|member| member.assigned.clone()).filter(|_| has_share),
+            assignment: member.map(|member| member.assigned.clone()).filter(|_| sends_assignment),
         }
     }
 }

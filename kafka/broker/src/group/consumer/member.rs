@@ -5,7 +5,7 @@ use crate::group::classic::member::{Protocol, memory_of};
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::MEMBER_ID_COPIES;
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use protocol::Uuid;
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ impl Facts {
     }
 
     /// Whether the other one subscribes to something else.
-    pub(crate) fn subscribes_otherwise(&self, other: &Facts) -> bool {
+    pub(crate) fn subscription_differs(&self, other: &Facts) -> bool {
         self.names != other.names || self.pattern() != other.pattern()
     }
 
@@ -96,12 +96,12 @@ pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc
 pub(crate) struct ConsumerMember {
     /// What it said.
     pub(crate) facts: Facts,
-    /// The target it has reached; 0 before the first, `LEFT_FOR_NOW` while it is away.
+    /// The target it has reached; 0 before the first, `STATIC_LEAVE_EPOCH` while it is away.
     pub(crate) epoch: i32,
     /// The epoch before: what a member says that missed an answer.
     pub(crate) previous_epoch: i32,
     /// How far it is.
-    pub(crate) progress: Progress,
+    pub(crate) state: MemberState,
     /// What it may use.
     pub(crate) assigned: PartitionSet,
     /// What it has to give up, and may still be using.
@@ -118,7 +118,7 @@ impl ConsumerMember {
 
     /// Whether it has all of the target of that epoch.
     pub(crate) fn has_reached(&self, epoch: i32) -> bool {
-        self.progress == Progress::Stable && self.epoch == epoch
+        self.state == MemberState::Stable && self.epoch == epoch
     }
 
     /// Whether it speaks the classic protocol.

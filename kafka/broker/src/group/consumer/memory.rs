@@ -28,7 +28,7 @@ pub(super) struct Reservation {
     /// What they cost once they are assigned.
     bytes: usize,
     /// Some subscribed partitions may be missing.
-    is_short: bool,
+    is_partial: bool,
     charge: Charge,
 }
 
@@ -62,13 +62,13 @@ impl ConsumerGroup {
     pub(super) fn reserve(&mut self, fx: &mut Effects) {
         let wanted = self.subscribed_partitions(fx);
         if self.has_room_for(fx, &wanted) {
-            (self.reservation.topics, self.reservation.is_short) = (wanted, false);
+            (self.reservation.topics, self.reservation.is_partial) = (wanted, false);
         } else {
             let reserved = |(id, count): (&Uuid, &i32)| Some((*id, *self.reservation.topics.get(id)?.min(count)));
             self.reservation.topics = wanted.iter().filter_map(reserved).collect_map();
-            self.reservation.is_short = self.reservation.topics != wanted;
+            self.reservation.is_partial = self.reservation.topics != wanted;
         }
-        if self.reservation.is_short {
+        if self.reservation.is_partial {
             let consequence = "new partitions of a consumer group stay unassigned";
             fx.memory.pool.warn(fx.now.mono_ms, MemoryLimit::Members, consequence);
         }
@@ -79,13 +79,13 @@ impl ConsumerGroup {
 
     /// Whether partitions that were left out can be assigned now.
     pub(super) fn has_found_room(&mut self, fx: &Effects) -> bool {
-        if !self.reservation.is_short || self.epoch != self.assignment_epoch {
+        if !self.reservation.is_partial || self.epoch != self.assignment_epoch {
             return false;
         }
         let wanted = self.subscribed_partitions(fx);
-        self.reservation.is_short =
+        self.reservation.is_partial =
             wanted.iter().any(|(id, count)| self.reservation.topics.get(id).is_none_or(|reserved| reserved < count));
-        self.reservation.is_short && self.has_room_for(fx, &wanted)
+        self.reservation.is_partial && self.has_room_for(fx, &wanted)
     }
 
     /// After a load or a conversion: reserves what is assigned, even beyond the limit.
@@ -101,7 +101,7 @@ impl ConsumerGroup {
         let count: usize = self.targets.values().flat_map(|target| target.values()).map(BTreeSet::len).sum();
         let bytes_max = count * (ASSIGNED_PARTITION_BYTES + ASSIGNED_TOPIC_BYTES);
         let bytes = assignment_bytes(topics.values().copied(), self.members.len()).min(bytes_max);
-        self.reservation = Reservation { topics, bytes, is_short: true, charge: Charge::default() };
+        self.reservation = Reservation { topics, bytes, is_partial: true, charge: Charge::default() };
         self.recharge(memory);
     }
 
@@ -123,7 +123,7 @@ impl ConsumerGroup {
     /// The last member has left. Its offsets may keep the group for days, so its tables must not keep their capacity.
     pub(super) fn shrink(&mut self) {
         (self.members, self.viewer) = (BTreeMap::new(), None);
-        self.statics.shrink_to_fit();
+        self.static_members.shrink_to_fit();
         self.targets.shrink_to_fit();
         self.owners.shrink_to_fit();
         self.names.shrink_to_fit();

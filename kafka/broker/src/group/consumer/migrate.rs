@@ -10,12 +10,12 @@ use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::ConsumerGroup;
 use crate::group::classic::member::Member;
-use crate::group::classic::state::{ClassicGroup, Formed, State};
+use crate::group::classic::state::{ClassicGroup, Generation, State};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
 use crate::group::limits::ASSIGNED_PARTITION_BYTES;
-use crate::group::modern::{Held, ModernGroup, Refused, cancel_timers};
+use crate::group::modern::{DeferredReply, ModernGroup, Refused, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
@@ -56,7 +56,7 @@ impl ClassicGroup {
         let settings = &fx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));
-        } else if !self.is_of_consumers() {
+        } else if !self.has_consumer_protocol_type() {
             return Err(self.cannot_upgrade("the group does not use the consumer embedded protocol"));
         } else if self.members.len() > settings.members_max {
             return Err(self.cannot_upgrade("the group size exceeds the consumer group maximum size"));
@@ -77,7 +77,7 @@ impl ClassicGroup {
                 member.previous_epoch = epoch;
             }
             state.targets.insert(id.clone(), Arc::new(assigned.clone()));
-            state.hold(id, assigned, PartitionSet::new());
+            state.set_assignment(id, assigned, PartitionSet::new());
         }
         Ok(state)
     }
@@ -92,7 +92,7 @@ impl ClassicGroup {
         let malformed = |_| self.cannot_upgrade("the embedded consumer protocol is malformed");
         let protocol = member.protocols.iter().find(|p| Some(&p.name) == self.protocol()).or(member.protocols.first());
         let subscription = subscription(protocol.map_or(&[][..], |p| &p.metadata)).map_err(malformed)?;
-        let mut held = ids_of(&subscription.owned_partitions, image);
+        let mut owned = ids_of(&subscription.owned_partitions, image);
         if !member.assignment.is_empty() {
             let assignment = assignment(&member.assignment).map_err(malformed)?;
             let is_known = protocol.is_some_and(|p| CLIENT_ASSIGNORS.contains(&&*p.name));
@@ -101,7 +101,7 @@ impl ClassicGroup {
 "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                      assignor before re-attempting the upgrade"));
             }
-            held = ids_of(&assignment.assigned_partitions, image);
+            owned = ids_of(&assignment.assigned_partitions, image);
         }
         let facts = Facts {
             instance: member.instance.clone(),
@@ -117,26 +117,32 @@ impl ClassicGroup {
                 protocols: member.protocols.clone().into(),
             }),
         };
-        Ok((facts, held))
+        Ok((facts, owned))
     }
 }
 
 impl Group {
     /// Writes what a member's going left; the group becomes a classic one again if nobody else speaks the new protocol.
-    pub(crate) fn store_and_settle(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, mut held: Option<Held>) {
+    pub(crate) fn store_and_maybe_downgrade(
+        &mut self,
+        fx: &mut Effects,
+        mut records: Vec<GroupRecord>,
+        mut deferred: Option<DeferredReply>,
+    ) {
         let members_max = fx.settings.members_max;
-        let falls_back = fx.settings.consumer.migration.downgrades
+        let should_downgrade = fx.settings.consumer.migration.downgrades
             && self.consumer().is_some_and(|state| state.is_all_classic() && state.members.len() <= members_max);
-        if !falls_back {
-            return self.store(fx, records, held);
+        if !should_downgrade {
+            return self.store(fx, records, deferred);
         }
         records.extend(self.downgrade(fx));
         // The SyncGroup that follows this JoinGroup is validated against the classic group.
-        if let (Some(Held { reply: Reply::Join(joined), .. }), Some(classic)) = (&mut held, self.classic()) {
+        if let (Some(DeferredReply { reply: Reply::Join(joined), .. }), Some(classic)) = (&mut deferred, self.classic())
+        {
             joined.generation = classic.generation;
             joined.protocol = classic.protocol().cloned();
         }
-        self.store(fx, records, held);
+        self.store(fx, records, deferred);
         if let Some(classic) = self.classic_mut() {
             classic.prepare_rebalance(fx, "the last member that uses the consumer protocol has left");
         }
@@ -152,14 +158,14 @@ impl Group {
         classic.generation = state.epoch;
         for (id, member) in &state.members {
             cancel_timers(fx, &self.id, id);
-            if let Some(spoken) = &member.facts.classic {
-                let mut member = classic_member(member, spoken, &fx.image);
+            if let Some(classic_metadata) = &member.facts.classic {
+                let mut member = classic_member(member, classic_metadata, &fx.image);
                 member.charge_to(id, &fx.memory);
                 classic.add(id.clone(), member, &CONSUMER.into());
             }
         }
-        let protocol = classic.elect_protocol().unwrap_or_else(|| "".into());
-        classic.enter(State::Stable(Formed { protocol, unsynced: BTreeSet::new() }), fx.now.wall_ms);
+        let protocol = classic.select_protocol().unwrap_or_else(|| "".into());
+        classic.enter(State::Stable(Generation { protocol, pending_sync: BTreeSet::new() }), fx.now.wall_ms);
         classic.members.keys().for_each(|id| classic.restart_session(fx, id));
         records.push(group_metadata(&classic, &classic.assignments()));
         self.kind = GroupKind::Classic(Box::new(classic));

@@ -20,7 +20,7 @@ impl OffsetRules for ConsumerGroup {
         })
     }
 
-    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
         match self.members.get(member) {
             None => Err(ErrorCode::UnknownMemberId),
             Some(member) if member.epoch == epoch => Ok(()),

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_explode_elsewhere_do_not() {
+    fn matching_does_not_backtrack() {
         let name = format!("{}!", "a".repeat(248));
         let begun = Instant::now();
         for pattern in ["(a+)+$", "(a|aa)+", "(a|a?)+", "(.*a){20}", "([a-z]+)*x"] {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
-    order.sort_unstable_by_key(|index| (place(&spec.members[*index]), *index));
+    order.sort_unstable_by_key(|index| (sort_key(&spec.members[*index]), *index));
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for index in order {
         for topic in spec.members[index].topics.iter() {
@@ -19,17 +19,19 @@ pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     let mut all = vec![PartitionSet::new(); spec.members.len()];
     for (topic, subscribers) in subscribers {
         let count = spec.topics.get(&topic).copied().unwrap_or(0);
-        cut(count, subscribers.len(), |at, partition| partitions::insert(&mut all[subscribers[at]], topic, partition));
+        split_into_ranges(count, subscribers.len(), |at, partition| {
+            partitions::insert(&mut all[subscribers[at]], topic, partition)
+        });
     }
     all
 }
 
 /// Static members first.
-fn place(member: &SpecMember) -> (bool, &str) {
+fn sort_key(member: &SpecMember) -> (bool, &str) {
     (!member.is_static, &member.name)
 }
 
-fn cut(count: i32, parts: usize, mut give: impl FnMut(usize, i32)) {
+fn split_into_ranges(count: i32, parts: usize, mut give: impl FnMut(usize, i32)) {
     let count = usize::try_from(count).unwrap_or(0);
     let mut next = 0;
     for at in 0..parts {

@@ -3,7 +3,7 @@
 
 use super::member::ConsumerMember;
 use super::partitions::{self, PartitionSet};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use protocol::Uuid;
 
 /// A member's next state.
@@ -12,7 +12,7 @@ pub(crate) struct Next {
     /// Its epoch.
     pub(crate) epoch: i32,
     /// How far it is.
-    pub(crate) progress: Progress,
+    pub(crate) state: MemberState,
     /// What it may use.
     pub(crate) assigned: PartitionSet,
     /// What it must give up.
@@ -28,17 +28,17 @@ pub(crate) fn next(
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
 ) -> Option<Next> {
-    let epoch = match member.progress {
-        Progress::Stable if member.epoch == target_epoch => return None,
-        Progress::Unrevoked if still_uses(owned, &member.revoking) => return None,
+    let epoch = match member.state {
+        MemberState::Stable if member.epoch == target_epoch => return None,
+        MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
         // It gave up what it was asked to, which is a step of its own even if more is asked of it next. After `unsubscribe` it may
         // have the target's epoch already.
-        Progress::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
-        Progress::Unrevoked | Progress::Stable | Progress::Unreleased => member.epoch,
+        MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
+        MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
     let next = towards(member, epoch, target_epoch, target, owned, is_free);
     let is_same = next.epoch == member.epoch
-        && next.progress == member.progress
+        && next.state == member.state
         && next.assigned == member.assigned
         && next.revoking == member.revoking;
     (!is_same).then_some(next)
@@ -59,9 +59,9 @@ pub(crate) fn unsubscribe(
     for topic in topics {
         revoking.entry(*topic).or_default().extend(assigned.remove(topic).unwrap_or_default());
     }
-    Some(match still_uses(owned, &revoking) {
-        true => Next { epoch: member.epoch, progress: Progress::Unrevoked, assigned, revoking },
-        false => Next { epoch: member.epoch, progress: member.progress, assigned, revoking: PartitionSet::new() },
+    Some(match still_owns(owned, &revoking) {
+        true => Next { epoch: member.epoch, state: MemberState::Unrevoked, assigned, revoking },
+        false => Next { epoch: member.epoch, state: member.state, assigned, revoking: PartitionSet::new() },
     })
 }
 
@@ -79,8 +79,8 @@ fn towards(
         let stays = partitions::contains(target, topic, partition);
         partitions::insert(if stays { &mut assigned } else { &mut revoking }, topic, partition);
     }
-    if !revoking.is_empty() && still_uses(owned, &revoking) {
-        return Next { epoch, progress: Progress::Unrevoked, assigned, revoking };
+    if !revoking.is_empty() && still_owns(owned, &revoking) {
+        return Next { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }
     let mut waits = false;
     for (topic, partition) in partitions::iter(target) {
@@ -93,12 +93,12 @@ fn towards(
             waits = true;
         }
     }
-    let progress = if waits { Progress::Unreleased } else { Progress::Stable };
-    Next { epoch: target_epoch, progress, assigned, revoking: PartitionSet::new() }
+    let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
+    Next { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
 }
 
 /// Whether the member may still be using some of these: it does unless it says otherwise.
-fn still_uses(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
+fn still_owns(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
     if marks::planted!("broker: treat a partition as revoked before its owner confirms") {
         return false;
     }
@@ -115,17 +115,17 @@ mod tests {
         partitions::collect(partitions.iter().map(|partition| (TOPIC, *partition)))
     }
 
-    fn member(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {
-        ConsumerMember { epoch, progress, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
+    fn member(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {
+        ConsumerMember { epoch, state, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
     }
 
-    fn state(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> Option<Next> {
-        Some(Next { epoch, progress, assigned: set(assigned), revoking: set(revoking) })
+    fn state(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> Option<Next> {
+        Some(Next { epoch, state, assigned: set(assigned), revoking: set(revoking) })
     }
 
     #[test]
     fn every_step_of_a_member() {
-        use Progress::{Stable, Unreleased, Unrevoked};
+        use MemberState::{Stable, Unreleased, Unrevoked};
         let nothing: Option<&[i32]> = None;
         // Before; target epoch and partitions; what the member says it owns; partitions that others hold; after.
         let table = [

@@ -90,7 +90,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, state: &ConsumerGroup) -> 
     let value = ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: member.epoch,
         previous_member_epoch: member.previous_epoch,
-        state: member.progress as i8,
+        state: member.state as i8,
         assigned_partitions: with_epochs(&member.assigned, &state.owners),
         partitions_pending_revocation: with_epochs(&member.revoking, &state.owners),
     };

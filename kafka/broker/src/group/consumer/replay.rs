@@ -6,7 +6,7 @@ use super::state::{ConsumerGroup, Owner};
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::records::ModernRecord;
-use crate::group::modern::{Progress, Replay};
+use crate::group::modern::{MemberState, Replay};
 use crate::group::records::versioned;
 use crate::group::timers::Timer;
 use protocol::messages::consumer_group_records::*;
@@ -36,7 +36,7 @@ impl Replay for ConsumerGroup {
             CURRENT if marks::planted!("broker: forget assignments at startup") => {}
             CURRENT => match versioned(value, ConsumerGroupCurrentMemberAssignmentValue::decode)? {
                 Some(value) => self.replay_current(&id, &value),
-                None => self.hold(&id, PartitionSet::new(), PartitionSet::new()),
+                None => self.set_assignment(&id, PartitionSet::new(), PartitionSet::new()),
             },
             PATTERN => {
                 let text = Arc::<str>::from(&*key.string(false)?);
@@ -64,7 +64,7 @@ impl Replay for ConsumerGroup {
         self.topics_seen = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(fx, group, id);
-            if member.progress == Progress::Unrevoked && !member.is_classic() {
+            if member.state == MemberState::Unrevoked && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
                 fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
             }
@@ -76,7 +76,7 @@ impl ConsumerGroup {
     fn replay_current(&mut self, id: &MemberId, value: &ConsumerGroupCurrentMemberAssignmentValue) {
         let assigned = records::decode_held(&value.assigned_partitions, value.member_epoch);
         let revoking = records::decode_held(&value.partitions_pending_revocation, value.member_epoch);
-        self.hold(id, PartitionSet::new(), PartitionSet::new());
+        self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
         for &(at, since) in assigned.iter().chain(&revoking) {
             self.replay_held(id, at, since);
         }
@@ -84,7 +84,7 @@ impl ConsumerGroup {
         let member = self.members.entry(id.clone()).or_default();
         member.epoch = value.member_epoch;
         member.previous_epoch = value.previous_member_epoch;
-        member.progress = Progress::from(value.state);
+        member.state = MemberState::from(value.state);
         member.assigned = partitions::collect(assigned.into_iter().map(|(at, _)| at));
         member.revoking = partitions::collect(revoking.into_iter().map(|(at, _)| at));
     }

@@ -9,7 +9,7 @@ use super::records;
 use super::subscriptions::Resolved;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{self, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Refused, Turn};
+use crate::group::modern::{self, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Refused, Step};
 use crate::group::records::GroupRecord;
 use protocol::Uuid;
 use std::collections::{BTreeMap, HashMap};
@@ -38,7 +38,7 @@ pub(crate) struct ConsumerGroup {
     /// By id.
     pub(crate) members: BTreeMap<MemberId, ConsumerMember>,
     /// Invariant: exactly the members with an instance, by it.
-    pub(crate) statics: HashMap<InstanceId, MemberId>,
+    pub(crate) static_members: HashMap<InstanceId, MemberId>,
     /// What each member is to have; absent is nothing. Invariant: keys are members.
     pub(crate) targets: HashMap<MemberId, Arc<PartitionSet>>,
     /// Invariant: exactly what the members hold, assigned or being revoked. So no partition has two holders.
@@ -72,7 +72,7 @@ impl ConsumerGroup {
     pub(crate) fn put_facts(&mut self, id: &MemberId, facts: Facts) {
         self.forget_facts(id);
         if let Some(instance) = &facts.instance {
-            self.statics.insert(instance.clone(), id.clone());
+            self.static_members.insert(instance.clone(), id.clone());
         }
         for name in facts.names.iter() {
             *self.names.entry(name.clone()).or_default() += 1;
@@ -83,9 +83,9 @@ impl ConsumerGroup {
     fn forget_facts(&mut self, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
         if let Some(instance) = &member.facts.instance
-            && self.statics.get(instance) == Some(id)
+            && self.static_members.get(instance) == Some(id)
         {
-            self.statics.remove(instance);
+            self.static_members.remove(instance);
         }
         for name in member.facts.names.iter() {
             if let Some(count) = self.names.get_mut(name) {
@@ -113,7 +113,7 @@ impl ConsumerGroup {
     }
 
     /// Changes what a member has, and who holds what with it. What is new to it, it has since its new epoch.
-    pub(crate) fn hold(&mut self, id: &MemberId, assigned: PartitionSet, revoking: PartitionSet) {
+    pub(crate) fn set_assignment(&mut self, id: &MemberId, assigned: PartitionSet, revoking: PartitionSet) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before: Vec<(Uuid, i32)> = member.held().collect();
         member.assigned = assigned;
@@ -136,7 +136,7 @@ impl ConsumerGroup {
 
     /// The member with this instance id, or else this member id: the one whose metadata a request would replace.
     pub(super) fn member_for(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&ConsumerMember> {
-        self.members.get(instance.and_then(|i| self.statics.get(i)).unwrap_or(id))
+        self.members.get(instance.and_then(|i| self.static_members.get(i)).unwrap_or(id))
     }
 
     /// The member that a request names, by instance where it names one.
@@ -146,7 +146,7 @@ impl ConsumerGroup {
         id: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<&ConsumerMember, Refused> {
-        modern::find_member(group, &self.members, &self.statics, id, instance)
+        modern::find_member(group, &self.members, &self.static_members, id, instance)
     }
 }
 
@@ -184,12 +184,12 @@ impl ModernGroup for ConsumerGroup {
         self.reserve_assigned(memory);
     }
 
-    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        ConsumerGroup::fence(self, turn, id);
+    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
+        ConsumerGroup::fence(self, step, id);
     }
 
-    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
-        ConsumerGroup::assign_if_due(self, turn);
+    fn assign_if_due(&mut self, step: &mut Step<'_>) {
+        ConsumerGroup::assign_if_due(self, step);
     }
 
     fn journal(&mut self) -> &mut Journal {

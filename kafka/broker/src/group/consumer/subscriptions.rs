@@ -8,7 +8,7 @@ use super::state::ConsumerGroup;
 use crate::Client;
 use crate::access::Access;
 use crate::group::limits::{MATCHED_TOPIC_BYTES, PATTERN_REFRESH_MS_MIN};
-use crate::group::modern::{Turn, hash_topics};
+use crate::group::modern::{Step, hash_topics};
 use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
@@ -45,71 +45,77 @@ pub(super) fn matching_topics(
 
 impl ConsumerGroup {
     /// Looks at patterns and topics again where something may have changed. Whether the topics that the group reads did.
-    pub(super) fn look_at_topics(&mut self, turn: &mut Turn<'_>, subscription_changed: bool) -> bool {
-        let moved = self.topics_seen != turn.fx.topics_changes;
-        let since_ms = turn.fx.now.mono_ms.saturating_sub(self.matched_ms);
-        let is_old = since_ms >= turn.fx.settings.consumer.regex_refresh_interval_ms;
-        let matches_again = !self.patterns.is_empty() && (is_old || (moved && since_ms >= PATTERN_REFRESH_MS_MIN));
-        if !(subscription_changed || moved || matches_again) {
+    pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
+        let topics_changed = self.topics_seen != step.fx.topics_changes;
+        let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
+        let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
+        let should_rematch =
+            !self.patterns.is_empty() && (is_old || (topics_changed && since_ms >= PATTERN_REFRESH_MS_MIN));
+        if !(subscription_changed || topics_changed || should_rematch) {
             return false;
         }
         // The hash alone misses a pattern that now matches a topic which another member already reads.
-        let matches_changed = matches_again && self.match_all(turn);
-        if self.patterns.is_empty() || matches_again {
-            self.topics_seen = turn.fx.topics_changes;
+        let matches_changed = should_rematch && self.match_all(step);
+        if self.patterns.is_empty() || should_rematch {
+            self.topics_seen = step.fx.topics_changes;
         }
-        let hash = hash_topics(&turn.fx.image, self.topic_names());
+        let hash = hash_topics(&step.fx.image, self.topic_names());
         std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
     }
 
     /// Returns whether any pattern matches other topics than before.
-    fn match_all(&mut self, turn: &mut Turn<'_>) -> bool {
-        let written = turn.records.len();
-        self.matched_ms = turn.fx.now.mono_ms;
+    fn match_all(&mut self, step: &mut Step<'_>) -> bool {
+        let written = step.records.len();
+        self.matched_ms = step.fx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
-            self.match_one(turn, &text);
+            self.match_one(step, &text);
         }
-        turn.records.len() > written
+        step.records.len() > written
     }
 
     /// Matches one pattern against all topics, and writes down what is new.
-    fn match_one(&mut self, turn: &mut Turn<'_>, text: &Arc<str>) {
+    fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
             // Patterns are checked before they are taken; Kafka's log may hold one that we do not take.
-            tracing::warn!(group = %turn.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
+            tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let Some(topics) = matching_topics(&turn.fx.image, &pattern, self.viewer.as_deref()) else { return };
+        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.viewer.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !turn.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
+        if !step.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
-            return turn.fx.memory.pool.warn(turn.fx.now.mono_ms, MemoryLimit::Members, consequence);
+            return step.fx.memory.pool.warn(step.fx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (turn.fx.image.version(), turn.fx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.fx.image.version(), step.fx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
-            turn.records.push(records::pattern(turn.group, text, &resolved));
+            step.records.push(records::pattern(step.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.recharge(&turn.fx.memory);
+            self.recharge(&step.fx.memory);
         }
     }
 
     /// Keeps the patterns to those that members have: a new one is matched at once, one without members goes.
-    pub(super) fn follow_patterns(&mut self, turn: &mut Turn<'_>, gone: Option<Arc<str>>, come: Option<Arc<str>>) {
-        if gone == come {
+    pub(super) fn update_patterns(
+        &mut self,
+        step: &mut Step<'_>,
+        old_pattern: Option<Arc<str>>,
+        new_pattern: Option<Arc<str>>,
+    ) {
+        if old_pattern == new_pattern {
             return;
         }
-        if let Some(text) = gone {
+        if let Some(text) = old_pattern {
             let has = |member: &ConsumerMember| member.facts.pattern() == Some(&text);
             if !self.members.values().any(has) && self.patterns.remove(&text).is_some() {
-                turn.records.push(records::pattern_tombstone(turn.group, &text));
+                step.records.push(records::pattern_tombstone(step.group, &text));
             }
         }
-        if let Some(text) = come.filter(|text| !self.patterns.contains_key(text)) {
+        if let Some(text) = new_pattern.filter(|text| !self.patterns.contains_key(text)) {
             self.patterns.insert(text.clone(), Resolved::default());
-            self.match_one(turn, &text);
+            self.match_one(step, &text);
         }
     }
 

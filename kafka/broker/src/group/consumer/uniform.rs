@@ -86,7 +86,7 @@ fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
     // Every move makes the sum of the squares of the loads smaller, so that this ends.
     loop {
         let mut moved = false;
-        topics.iter_mut().for_each(|topic| moved |= level(topic, &mut loads));
+        topics.iter_mut().for_each(|topic| moved |= balance(topic, &mut loads));
         if !moved {
             break;
         }
@@ -132,7 +132,7 @@ fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
 }
 
 /// Moves partitions of the topic between its subscribers as long as one that has some is two ahead of another. Whether any moved.
-fn level(topic: &mut Topic, loads: &mut [usize]) -> bool {
+fn balance(topic: &mut Topic, loads: &mut [usize]) -> bool {
     let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
     let mut givers: BTreeSet<(usize, usize)> = topic
         .shares

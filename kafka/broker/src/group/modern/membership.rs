@@ -17,19 +17,19 @@ use std::sync::Arc;
 pub(crate) const INITIAL_EPOCH: i32 = 1;
 
 /// Epoch of a member that joins.
-pub(crate) const JOINS: i32 = 0;
+pub(crate) const JOIN_EPOCH: i32 = 0;
 /// Epoch of a member that leaves.
-pub(crate) const LEAVES: i32 = -1;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 
 /// Member epoch of a static member that said it would be back (KIP-848).
-pub(crate) const LEFT_FOR_NOW: i32 = -2;
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// First version of OffsetCommit that knows STALE_MEMBER_EPOCH.
 const EPOCHS_SINCE: i16 = 9;
 
 /// How far a member is. The numbers are those of Kafka's record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum MemberState {
     /// It has all of its target.
     #[default]
     Stable = 0,
@@ -39,13 +39,13 @@ pub(crate) enum Progress {
     Unreleased = 2,
 }
 
-impl From<i8> for Progress {
+impl From<i8> for MemberState {
     /// A state that Kafka may have later counts as one in which everything is compared with the target again.
     fn from(code: i8) -> Self {
         match code {
-            0 => Progress::Stable,
-            1 => Progress::Unrevoked,
-            _ => Progress::Unreleased,
+            0 => MemberState::Stable,
+            1 => MemberState::Unrevoked,
+            _ => MemberState::Unreleased,
         }
     }
 }
@@ -96,12 +96,12 @@ impl From<ErrorCode> for Refused {
 pub(crate) fn find_member<'a, M>(
     group: &GroupId,
     members: &'a BTreeMap<MemberId, M>,
-    statics: &HashMap<InstanceId, MemberId>,
+    static_members: &HashMap<InstanceId, MemberId>,
     id: &MemberId,
     instance: Option<&InstanceId>,
 ) -> Result<&'a M, Refused> {
     if let Some(instance) = instance {
-        match statics.get(instance) {
+        match static_members.get(instance) {
             None => {
                 return Err(Refused::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")));
             }
@@ -213,10 +213,10 @@ pub(crate) fn cancel_timers(fx: &mut Effects, group: &GroupId, id: &MemberId) {
 }
 
 /// A text, or what was there before where nothing came.
-pub(crate) fn newer(said: Option<&str>, before: &Option<Arc<str>>) -> Option<Arc<str>> {
-    match said {
-        Some(said) if before.as_deref() == Some(said) => before.clone(),
-        Some(said) => Some(said.into()),
+pub(crate) fn reported_or_previous(reported: Option<&str>, before: &Option<Arc<str>>) -> Option<Arc<str>> {
+    match reported {
+        Some(reported) if before.as_deref() == Some(reported) => before.clone(),
+        Some(reported) => Some(reported.into()),
         None => before.clone(),
     }
 }

@@ -7,15 +7,16 @@
 mod lookup;
 mod membership;
 pub(super) mod records;
+mod step;
 mod store;
-mod turn;
 
 pub(crate) use membership::{
-    INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, cancel_timers, check_commit_epoch, check_epoch,
-    check_id_lengths, check_member_record, check_not_blank, check_size, find_member, newer, unreleased_instance,
+    INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, Refused, STATIC_LEAVE_EPOCH, cancel_timers,
+    check_commit_epoch, check_epoch, check_id_lengths, check_member_record, check_not_blank, check_size, find_member,
+    reported_or_previous, unreleased_instance,
 };
-pub(crate) use store::{Held, Journal};
-pub(crate) use turn::{NO_TOPICS_HASH, Turn, hash_topics, partition_count};
+pub(crate) use step::{NO_TOPICS_HASH, Step, hash_topics, partition_count};
+pub(crate) use store::{DeferredReply, Journal};
 
 use super::commit::CommitRequest;
 use super::effects::Effects;
@@ -48,10 +49,10 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     fn reads(&self, topic: &str) -> bool;
 
     /// Removes a member and raises the group epoch.
-    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId);
+    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId);
 
     /// Computes the target assignment if it is stale and may be computed now. Called when `Timer::Assign` fires.
-    fn assign_if_due(&mut self, turn: &mut Turn<'_>);
+    fn assign_if_due(&mut self, step: &mut Step<'_>);
 
     fn journal(&mut self) -> &mut Journal;
 
@@ -91,5 +92,5 @@ pub(crate) trait OffsetRules {
     fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode>;
 
     /// Validates an OffsetFetch that names a member.
-    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode>;
+    fn check_fetch(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode>;
 }

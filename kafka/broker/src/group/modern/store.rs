@@ -4,10 +4,10 @@
 //! What was refused is not undone in memory: members heard nothing of it, and may repeat themselves. Instead the next step writes the
 //! whole group again.
 
-use super::{ModernGroup, Turn};
+use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
 use crate::group::classic::sync::SyncReply;
-use crate::group::effects::{Effects, Reply, Then, append_error};
+use crate::group::effects::{Continuation, Effects, Reply, append_error};
 use crate::group::ids::{AppendToken, GroupId, MemberId, RequestTicket};
 use crate::group::records::{GroupRecord, batches};
 use crate::group::state::{Group, GroupKind};
@@ -16,16 +16,16 @@ use std::collections::BTreeSet;
 
 /// An answer that waits for records.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct DeferredReply {
     /// The request.
     pub(crate) to: RequestTicket,
     /// The answer if they become durable.
     pub(crate) reply: Reply,
 }
 
-impl Held {
+impl DeferredReply {
     /// Answers.
-    pub(crate) fn settle(self, fx: &mut Effects, result: Result<(), ErrorCode>) {
+    pub(crate) fn complete(self, fx: &mut Effects, result: Result<(), ErrorCode>) {
         let reply = match result {
             Ok(()) => self.reply,
             Err(error) => failed(self.reply, append_error(error, ErrorCode::UnknownServerError)),
@@ -51,16 +51,16 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     /// An append failed: the next step writes the whole group.
-    unsaved: bool,
+    needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
-    gone: BTreeSet<MemberId>,
+    removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
 }
 
 impl Journal {
     /// A member was removed. Its tombstones are written again if an append fails.
     pub(crate) fn note_removed(&mut self, id: &MemberId) {
-        self.gone.insert(id.clone());
+        self.removed_members.insert(id.clone());
     }
 
     /// Records are durable, or were refused.
@@ -68,9 +68,9 @@ impl Journal {
         match result {
             Err(error) => {
                 tracing::warn!(%group, ?error, "a change of a group was not stored");
-                self.unsaved = true;
+                self.needs_snapshot = true;
             }
-            Ok(()) if self.last_append == Some(token) && !self.unsaved => self.gone.clear(),
+            Ok(()) if self.last_append == Some(token) && !self.needs_snapshot => self.removed_members.clear(),
             Ok(()) => {}
         }
     }
@@ -79,13 +79,17 @@ impl Journal {
 impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such members.
     fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let gone = self.journal().gone.clone();
-        gone.iter().filter(|id| !self.has_member(id)).flat_map(|id| self.member_tombstones(group, id)).collect()
+        let removed_members = self.journal().removed_members.clone();
+        removed_members
+            .iter()
+            .filter(|id| !self.has_member(id))
+            .flat_map(|id| self.member_tombstones(group, id))
+            .collect()
     }
 
     /// Every tombstone that deleting or converting the group takes.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.journal().unsaved { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records = if self.journal().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -93,56 +97,60 @@ impl dyn ModernGroup {
 
 impl Group {
     /// A member's session or rebalance timeout has passed.
-    pub(crate) fn on_member_overdue(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
+    pub(crate) fn on_member_timeout(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
         if !state.has_member(id) {
             return;
         }
 
         tracing::info!(group = %self.id, member = %id, why, "member fenced");
-        let mut turn = Turn::new(fx, &self.id);
-        state.fence(&mut turn, id);
-        let records = turn.records;
-        self.store_and_settle(fx, records, None);
+        let mut step = Step::new(fx, &self.id);
+        state.fence(&mut step, id);
+        let records = step.records;
+        self.store_and_maybe_downgrade(fx, records, None);
     }
 
     /// `Timer::Assign` has fired.
     pub(crate) fn on_assignment_due(&mut self, fx: &mut Effects) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
-        let mut turn = Turn::new(fx, &self.id);
-        state.assign_if_due(&mut turn);
-        let records = turn.records;
+        let mut step = Step::new(fx, &self.id);
+        state.assign_if_due(&mut step);
+        let records = step.records;
         self.store(fx, records, None);
     }
 
     /// Appends records of the group; the answer follows once they are durable, and without records once those before are.
-    pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, held: Option<Held>) {
-        let GroupKind::Modern(state) = &mut self.kind else { return self.append_last(fx, records, held) };
-        if std::mem::take(&mut state.journal().unsaved) {
+    pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
+        let GroupKind::Modern(state) = &mut self.kind else { return self.append_last(fx, records, deferred) };
+        if std::mem::take(&mut state.journal().needs_snapshot) {
             records.retain(|record| record.value.is_none());
             records.extend(state.missed_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
         let last = state.journal().last_append;
-        match held {
-            Some(held) if records.is_empty() => match last.and_then(|token| fx.held_by(token)) {
-                Some(others) => others.push(held),
-                None => held.settle(fx, Ok(())),
+        match deferred {
+            Some(deferred) if records.is_empty() => match last.and_then(|token| fx.deferred_replies(token)) {
+                Some(others) => others.push(deferred),
+                None => deferred.complete(fx, Ok(())),
             },
-            held => self.append_last(fx, records, held),
+            deferred => self.append_last(fx, records, deferred),
         }
     }
 
     /// Appends in as many batches as it takes; the last one carries the answer.
-    fn append_last(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, held: Option<Held>) {
+    fn append_last(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
         let mut batches = batches(records, fx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else {
-            return held.into_iter().for_each(|held| held.settle(fx, Ok(())));
+            return deferred.into_iter().for_each(|deferred| deferred.complete(fx, Ok(())));
         };
         for batch in batches {
-            fx.append(self.partition, batch, self.pending(Then::Modern { held: Vec::new() }));
+            fx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
         }
-        let token = fx.append(self.partition, last, self.pending(Then::Modern { held: held.into_iter().collect() }));
+        let token = fx.append(
+            self.partition,
+            last,
+            self.pending(Continuation::Modern { deferred: deferred.into_iter().collect() }),
+        );
         if let GroupKind::Modern(state) = &mut self.kind {
             state.journal().last_append = Some(token);
         }

@@ -101,8 +101,8 @@ impl Coordinator {
                 Some(Refused::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."));
         }
         let wanted = topics.iter().filter(|it| it.error.is_none()).map(|it| it.id).collect_set();
-        self.begin_change(id, Cause::Offsets(to, topics), None, |state, turn| {
-            state.plan_deletion(turn, &|id| wanted.contains(&id))
+        self.begin_change(id, Cause::Offsets(to, topics), None, |state, step| {
+            state.plan_deletion(step, &|id| wanted.contains(&id))
         });
     }
 
@@ -110,7 +110,7 @@ impl Coordinator {
     pub(in crate::group) fn delete_share_group(&mut self, to: RequestTicket, id: &GroupId) {
         match self.find_idle_share_group(id) {
             Ok(_) => {
-                self.begin_change(id, Cause::DeleteGroup(to), None, |state, turn| state.plan_deletion(turn, &|_| true))
+                self.begin_change(id, Cause::DeleteGroup(to), None, |state, step| state.plan_deletion(step, &|_| true))
             }
             Err(refused) => self.fx.reply(to, Reply::Deleted(refused.error)),
         }

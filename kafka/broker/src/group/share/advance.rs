@@ -5,7 +5,7 @@ use super::assignor::{self, Topic};
 use super::records;
 use super::state::{Assignment, ShareGroup};
 use crate::group::ids::MemberId;
-use crate::group::modern::{ModernGroup, Turn, hash_topics, partition_count};
+use crate::group::modern::{ModernGroup, Step, hash_topics, partition_count};
 use crate::io::PartitionKey;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
@@ -13,19 +13,19 @@ use std::collections::BTreeSet;
 
 impl ShareGroup {
     /// Returns whether the member's partitions have changed.
-    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, id: &MemberId, subscription_changed: bool) -> bool {
+    pub(super) fn advance(&mut self, step: &mut Step<'_>, id: &MemberId, subscription_changed: bool) -> bool {
         let mut is_stale = subscription_changed;
-        if self.topics_seen.replace(turn.fx.topics_changes) != Some(turn.fx.topics_changes) || is_stale {
-            let lacks_state = !self.uninitialized(&turn.fx.image).is_empty();
+        if self.topics_seen.replace(step.fx.topics_changes) != Some(step.fx.topics_changes) || is_stale {
+            let lacks_state = !self.uninitialized(&step.fx.image).is_empty();
             self.initialize_ms = lacks_state.then_some(self.initialize_ms.unwrap_or(0));
             is_stale = is_stale
-                || hash_topics(&turn.fx.image, self.subscribed()) != self.topics_hash
-                || (self.epoch == self.assignment_epoch && self.has_unassigned(&turn.fx.image));
+                || hash_topics(&step.fx.image, self.subscribed()) != self.topics_hash
+                || (self.epoch == self.assignment_epoch && self.has_unassigned(&step.fx.image));
         }
         if is_stale {
-            self.bump_epoch(turn);
+            self.bump_epoch(step);
         }
-        self.assign_if_due(turn);
+        self.assign_if_due(step);
 
         let epoch = self.assignment_epoch;
         let Some(member) = self.members.get_mut(id).filter(|it| is_stale || it.current.epoch != epoch) else {
@@ -35,36 +35,36 @@ impl ShareGroup {
         // The target may be older than the subscription.
         let mut partitions = member.target.clone();
         partitions
-            .retain(|id, _| turn.fx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
+            .retain(|id, _| step.fx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
         let has_changed = partitions != member.current.partitions;
 
         let previous_epoch =
             if member.current.epoch == epoch { member.current.previous_epoch } else { member.current.epoch };
         member.current = Assignment { epoch, previous_epoch, partitions };
-        turn.records.push(records::current(turn.group, id, &member.current));
+        step.records.push(records::current(step.group, id, &member.current));
         has_changed
     }
 
-    pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        self.topics_hash = hash_topics(&turn.fx.image, self.subscribed());
-        turn.records.push(records::group_epoch(turn.group, self));
+        self.topics_hash = hash_topics(&step.fx.image, self.subscribed());
+        step.records.push(records::group_epoch(step.group, self));
 
         // No heartbeat will compute the empty assignment (KAFKA-20442).
         if self.members.is_empty() {
             self.assignment_epoch = self.epoch;
-            turn.records.push(records::assignment_epoch(turn.group, self));
+            step.records.push(records::assignment_epoch(step.group, self));
         }
     }
 
-    pub(super) fn try_assign(&mut self, turn: &mut Turn<'_>) {
-        let interval_ms = turn.fx.group_number(turn.group, "share.assignment.interval.ms");
-        if !turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+    pub(super) fn try_assign(&mut self, step: &mut Step<'_>) {
+        let interval_ms = step.fx.group_number(step.group, "share.assignment.interval.ms");
+        if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return;
         }
 
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
-        let targets = assignor::assign(&self.assignable(&turn.fx.image), &before);
+        let targets = assignor::assign(&self.assignable(&step.fx.image), &before);
 
         // An assignment that changes nothing would make the partitions that are being initialized wait another interval.
         if interval_ms > 0 && self.change.is_some() && targets.iter().eq(before) {
@@ -73,14 +73,14 @@ impl ShareGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {
-                turn.records.push(records::target(turn.group, id, &target));
+                step.records.push(records::target(step.group, id, &target));
                 member.target = target;
             }
         }
 
-        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, turn.fx.now.wall_ms);
-        turn.records.push(records::assignment_epoch(turn.group, self));
-        tracing::info!(group = %turn.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
+        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, step.fx.now.wall_ms);
+        step.records.push(records::assignment_epoch(step.group, self));
+        tracing::info!(group = %step.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
     }
 
     /// Subscribed partitions without state.

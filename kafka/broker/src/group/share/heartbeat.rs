@@ -11,8 +11,8 @@ use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
 use crate::group::modern::{
-    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_member_record,
-    check_not_blank, check_size, newer,
+    DeferredReply, JOIN_EPOCH, LEAVE_EPOCH, ModernGroup, Refused, Step, check_epoch, check_id_lengths,
+    check_member_record, check_not_blank, check_size, reported_or_previous,
 };
 use crate::group::state::GroupKind;
 use crate::io::PartitionKey;
@@ -41,9 +41,9 @@ impl ShareHeartbeat {
         check_not_blank(&[("MemberId", Some(member)), ("GroupId", Some(group)), ("RackId", rack)])?;
 
         let topics = self.topics.as_deref().unwrap_or_default();
-        if self.epoch < LEAVES {
+        if self.epoch < LEAVE_EPOCH {
             return Err(Refused::invalid("MemberEpoch is invalid."));
-        } else if self.epoch == JOINS && topics.is_empty() {
+        } else if self.epoch == JOIN_EPOCH && topics.is_empty() {
             return Err(Refused::invalid("SubscribedTopicNames must be set in first request."));
         }
         check_id_lengths(topics.iter().map(|name| &**name))?;
@@ -52,7 +52,7 @@ impl ShareHeartbeat {
 
     fn metadata(&self, before: &MemberMetadata) -> MemberMetadata {
         MemberMetadata {
-            rack: newer(self.rack.as_deref(), &before.rack),
+            rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: Arc::clone(&self.client_id),
             client_host: Arc::clone(&self.client_host),
             topics: Arc::clone(self.topics.as_ref().unwrap_or(&before.topics)),
@@ -69,14 +69,14 @@ impl Coordinator {
             Err(refused) => return self.fx.reply(to, Reply::ShareHeartbeat(Err(refused))),
         };
 
-        self.share_step(&request.group, |state, turn| {
-            let reply = if request.epoch == LEAVES {
-                state.fence(turn, &request.member);
-                HeartbeatReply { member: request.member.clone(), epoch: LEAVES, interval_ms: 0, assignment: None }
+        self.share_step(&request.group, |state, step| {
+            let reply = if request.epoch == LEAVE_EPOCH {
+                state.fence(step, &request.member);
+                HeartbeatReply { member: request.member.clone(), epoch: LEAVE_EPOCH, interval_ms: 0, assignment: None }
             } else {
-                state.heartbeat(turn, &request, metadata)
+                state.heartbeat(step, &request, metadata)
             };
-            Some(Held { to, reply: Reply::ShareHeartbeat(Ok(reply)) })
+            Some(DeferredReply { to, reply: Reply::ShareHeartbeat(Ok(reply)) })
         });
         self.initialize_share_state(&request.group);
     }
@@ -85,7 +85,7 @@ impl Coordinator {
     fn check_share_heartbeat(&mut self, request: &ShareHeartbeat) -> Result<MemberMetadata, Refused> {
         let ShareHeartbeat { group, member: id, epoch, .. } = request;
         request.validate()?;
-        if self.find_share_group(group)?.is_none() && *epoch != JOINS {
+        if self.find_share_group(group)?.is_none() && *epoch != JOIN_EPOCH {
             return Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Share group {group} not found.")));
         }
 
@@ -93,11 +93,11 @@ impl Coordinator {
         let member = state.and_then(|state| state.members.get(id));
         match (member, *epoch) {
             // A member that was fenced may rejoin under its id (KAFKA-19233).
-            (Some(_), JOINS | LEAVES) => {}
+            (Some(_), JOIN_EPOCH | LEAVE_EPOCH) => {}
             (Some(member), _) => {
                 check_epoch(TYPE, *epoch, member.current.epoch, member.current.previous_epoch, || true)?
             }
-            (None, JOINS) => {
+            (None, JOIN_EPOCH) => {
                 if state.is_some_and(|state| self.share_changes.needs_empty(state)) {
                     return Err(Refused::new(
                         ErrorCode::CoordinatorLoadInProgress,
@@ -111,7 +111,7 @@ impl Coordinator {
         }
 
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
-        if *epoch != LEAVES {
+        if *epoch != LEAVE_EPOCH {
             if member.is_none_or(|member| member.metadata != metadata) {
                 check_member_record(&self.fx, &records::member(group, id, &metadata))?;
             }
@@ -136,7 +136,7 @@ impl Coordinator {
     pub(super) fn share_step(
         &mut self,
         id: &GroupId,
-        step: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Option<Held>,
+        apply: impl FnOnce(&mut ShareGroup, &mut Step<'_>) -> Option<DeferredReply>,
     ) {
         let mut group = self.take_or_new(id);
         if matches!(group.kind, GroupKind::OffsetsOnly) {
@@ -145,35 +145,35 @@ impl Coordinator {
         let Some(state) = group.kind.of_mut() else { unreachable!("the caller has checked the group's type") };
 
         // The members' timers share the group's own copy of its id.
-        let mut turn = Turn::new(&mut self.fx, &group.id);
-        let held = step(state, &mut turn);
-        let records = turn.records;
+        let mut step = Step::new(&mut self.fx, &group.id);
+        let deferred = apply(state, &mut step);
+        let records = step.records;
         if !records.is_empty() {
             state.recharge(&self.fx, id);
         }
-        group.store(&mut self.fx, records, held);
+        group.store(&mut self.fx, records, deferred);
         self.groups.insert(group.id.clone(), group);
     }
 }
 
 impl ShareGroup {
-    fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &ShareHeartbeat, metadata: MemberMetadata) -> HeartbeatReply {
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &ShareHeartbeat, metadata: MemberMetadata) -> HeartbeatReply {
         let id = &request.member;
         let member = self.members.entry(id.clone()).or_default();
         let missed_response = request.epoch != member.current.epoch;
         let subscription_changed = member.metadata.topics != metadata.topics;
         if member.metadata != metadata {
-            turn.records.push(records::member(turn.group, id, &metadata));
-            member.charge = turn.fx.memory.charge(metadata.bytes());
+            step.records.push(records::member(step.group, id, &metadata));
+            member.charge = step.fx.memory.charge(metadata.bytes());
             member.metadata = metadata;
         }
-        restart_session(turn.fx, turn.group, id);
-        let has_changed = self.advance(turn, id, subscription_changed);
+        restart_session(step.fx, step.group, id);
+        let has_changed = self.advance(step, id, subscription_changed);
 
         // Otherwise a new group would wait a whole interval for its first partitions.
-        let mut interval_ms = turn.fx.group_number(turn.group, "share.heartbeat.interval.ms");
+        let mut interval_ms = step.fx.group_number(step.group, "share.heartbeat.interval.ms");
         if self.epoch > self.assignment_epoch || self.initialize_ms.is_some() {
-            interval_ms = interval_ms.min(turn.fx.settings.consumer.reconciliation_interval_ms);
+            interval_ms = interval_ms.min(step.fx.settings.consumer.reconciliation_interval_ms);
         }
 
         let current = &self.members[id].current;

@@ -11,7 +11,7 @@ use super::state::{Assignment, MemberMetadata, ShareGroup, StateTopic};
 use crate::group::consumer::member::sorted_names;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
 use crate::group::records::GroupRecord;
 use protocol::Uuid;
@@ -80,7 +80,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, current: &Assignment) -> G
     let value = ShareGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
-        state: Progress::Stable as i8,
+        state: MemberState::Stable as i8,
         assigned_partitions: topics.collect(),
     };
     record(member_key(CURRENT, group, id), |w| value.encode(w, VERSION))

@@ -6,7 +6,7 @@ use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Turn};
+use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Step};
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use protocol::Uuid;
@@ -125,21 +125,21 @@ impl ModernGroup for ShareGroup {
         self.members.values().any(|member| member.metadata.subscribes_to(topic))
     }
 
-    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        turn.fx.timers.cancel(Timer::Session(turn.group.clone(), id.clone()));
+    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
+        step.fx.timers.cancel(Timer::Session(step.group.clone(), id.clone()));
         self.members.remove(id);
         if self.members.is_empty() {
             // An empty map keeps its first node.
             self.members = BTreeMap::new();
         }
         self.journal.note_removed(id);
-        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
-        self.bump_epoch(turn);
+        step.records.extend(records::TYPES.member_tombstones(step.group, id));
+        self.bump_epoch(step);
     }
 
-    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+    fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch > self.assignment_epoch {
-            self.try_assign(turn);
+            self.try_assign(step);
         }
     }
 

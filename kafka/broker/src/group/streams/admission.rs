@@ -10,7 +10,7 @@ use super::{TYPE, records};
 use crate::config::value::words_of;
 use crate::group::effects::Effects;
 use crate::group::ids::MemberId;
-use crate::group::modern::{self, JOINS, LEFT_FOR_NOW, Refused, hash_topics};
+use crate::group::modern::{self, JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, hash_topics};
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl StreamsGroup {
     pub(super) fn admit(&self, fx: &mut Effects, request: &StreamsHeartbeat<'_>) -> Result<Admitted, Refused> {
         let group = &request.group;
         let replaces = match request.body.member_epoch {
-            JOINS => self.check_join(fx, request)?,
+            JOIN_EPOCH => self.check_join(fx, request)?,
             epoch => {
                 let current = &self.find(request)?.current;
                 let is_covered = || request.owned.as_ref().is_some_and(|owned| current.covers(owned));
@@ -74,14 +74,21 @@ impl StreamsGroup {
     }
 
     pub(super) fn find(&self, request: &StreamsHeartbeat<'_>) -> Result<&StreamsMember, Refused> {
-        modern::find_member(&request.group, &self.members, &self.statics, &request.member, request.instance.as_ref())
+        modern::find_member(
+            &request.group,
+            &self.members,
+            &self.static_members,
+            &request.member,
+            request.instance.as_ref(),
+        )
     }
 
     /// Returns the static member that is replaced, if any.
     fn check_join(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, Refused> {
         let id = &request.member;
         let is_member = self.members.contains_key(id);
-        let Some((instance, holder)) = request.instance.as_ref().and_then(|it| self.statics.get_key_value(it)) else {
+        let Some((instance, holder)) = request.instance.as_ref().and_then(|it| self.static_members.get_key_value(it))
+        else {
             if !is_member {
                 let members_max = fx.image.layers().broker_parsed("group.streams.max.size").unwrap_or(usize::MAX);
                 modern::check_size(TYPE, self.members.len(), members_max)?;
@@ -91,7 +98,7 @@ impl StreamsGroup {
 
         if holder == id {
             Ok(None)
-        } else if self.members[holder].current.epoch != LEFT_FOR_NOW {
+        } else if self.members[holder].current.epoch != STATIC_LEAVE_EPOCH {
             Err(modern::unreleased_instance(id, instance, holder))
         } else if is_member {
             Err(Refused::invalid(format!(

@@ -8,18 +8,18 @@ use super::tasks::{Role, Task, Tasks};
 use super::{reconcile, records};
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::{Progress, Turn};
+use crate::group::modern::{MemberState, Step};
 use crate::group::timers::Timer;
 use std::sync::Arc;
 
 impl StreamsGroup {
-    pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.metadata.epoch = self.metadata.epoch.saturating_add(1);
-        turn.records.push(records::group_metadata(turn.group, &self.metadata));
+        step.records.push(records::group_metadata(step.group, &self.metadata));
     }
 
     /// Computes the targets if they are stale. If that has to wait, sets a timer and returns the reason.
-    pub(super) fn update_targets(&mut self, turn: &mut Turn<'_>) -> Option<Status> {
+    pub(super) fn update_targets(&mut self, step: &mut Step<'_>) -> Option<Status> {
         if self.assignment_epoch == self.metadata.epoch || self.members.is_empty() {
             return None;
         }
@@ -27,20 +27,20 @@ impl StreamsGroup {
         let delayed = |cause| {
             Some(StatusCode::AssignmentDelayed.with(format!("Assignment delayed due to the configured {cause}.")))
         };
-        if turn.fx.now.mono_ms < self.delayed_until_ms {
-            turn.fx.timers.set(Timer::Assign(turn.group.clone()), self.delayed_until_ms);
+        if step.fx.now.mono_ms < self.delayed_until_ms {
+            step.fx.timers.set(Timer::Assign(step.group.clone()), self.delayed_until_ms);
             return delayed("initial rebalance delay");
         }
-        let interval_ms = turn.fx.group_number(turn.group, "streams.assignment.interval.ms");
-        if !turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+        let interval_ms = step.fx.group_number(step.group, "streams.assignment.interval.ms");
+        if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return delayed("assignment interval");
         }
 
-        self.assign(turn);
+        self.assign(step);
         None
     }
 
-    fn assign(&mut self, turn: &mut Turn<'_>) {
+    fn assign(&mut self, step: &mut Step<'_>) {
         let tasks = self.tasks();
         let candidates = self.members.values().map(|member| Candidate {
             process: &member.metadata.process,
@@ -51,16 +51,16 @@ impl StreamsGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if *member.target != target {
-                turn.records.push(records::target(turn.group, id, &target));
+                step.records.push(records::target(step.group, id, &target));
                 member.target = Arc::new(target);
             }
         }
 
         self.assignment_epoch = self.metadata.epoch;
-        self.assigned_wall_ms = turn.fx.now.wall_ms;
-        turn.records.push(records::assignment_epoch(turn.group, self));
+        self.assigned_wall_ms = step.fx.now.wall_ms;
+        step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(
-            group = %turn.group, epoch = self.assignment_epoch, members = self.members.len(), tasks = tasks.len(), "tasks assigned"
+            group = %step.group, epoch = self.assignment_epoch, members = self.members.len(), tasks = tasks.len(), "tasks assigned"
         );
     }
 
@@ -81,7 +81,7 @@ impl StreamsGroup {
     /// Moves a member towards its target as far as possible. Returns whether its assigned tasks changed.
     pub(super) fn reconcile(
         &mut self,
-        turn: &mut Turn<'_>,
+        step: &mut Step<'_>,
         id: &MemberId,
         owned: Option<&Tasks>,
         promotion: Promotion,
@@ -101,18 +101,18 @@ impl StreamsGroup {
         };
 
         let has_changed = next.assigned != member.current.assigned;
-        turn.records.push(records::current(turn.group, id, &next));
+        step.records.push(records::current(step.group, id, &next));
         self.put_current(id, next);
-        self.watch_revocation(turn.fx, turn.group, id);
+        self.watch_revocation(step.fx, step.group, id);
         has_changed
     }
 
     /// Starts the rebalance timeout of a member that must revoke tasks, and cancels that of any other.
     pub(super) fn watch_revocation(&self, fx: &mut Effects, group: &GroupId, id: &MemberId) {
         let (member, timer) = (&self.members[id], Timer::Rebalance(group.clone(), id.clone()));
-        match member.current.progress {
-            Progress::Unrevoked => fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
-            Progress::Stable | Progress::Unreleased => fx.timers.cancel(timer),
+        match member.current.state {
+            MemberState::Unrevoked => fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
+            MemberState::Stable | MemberState::Unreleased => fx.timers.cancel(timer),
         }
     }
 }

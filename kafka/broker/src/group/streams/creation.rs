@@ -6,7 +6,7 @@ use super::status::{Status, summarize};
 use crate::group::coordinator::Coordinator;
 use crate::group::ids::GroupId;
 use crate::group::limits::CREATION_ERROR_BYTES_MAX;
-use crate::group::modern::Turn;
+use crate::group::modern::Step;
 use protocol::btree::CollectBTree;
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
@@ -23,7 +23,7 @@ impl StreamsGroup {
     /// The status of a group whose topics do not fit, and the topics to be created now.
     pub(super) fn review_topics(
         &mut self,
-        turn: &Turn<'_>,
+        step: &Step<'_>,
         may_create: &dyn Fn(&str) -> bool,
     ) -> Option<(Status, Vec<CreatableTopic<'static>>)> {
         let (topology, layout) = self.topology.as_ref().zip(self.layout.as_ref())?;
@@ -39,11 +39,11 @@ impl StreamsGroup {
         }
 
         // As in Kafka, attempts are two heartbeat intervals apart however many members there are.
-        let now_ms = turn.fx.now.mono_ms;
+        let now_ms = step.fx.now.mono_ms;
         if now_ms < self.creation.retry_at_ms {
             return Some((status, Vec::new()));
         }
-        self.creation.retry_at_ms = now_ms + 2 * turn.fx.group_number(turn.group, "streams.heartbeat.interval.ms");
+        self.creation.retry_at_ms = now_ms + 2 * step.fx.group_number(step.group, "streams.heartbeat.interval.ms");
 
         let config = |(name, value): (&String, &String)| CreatableTopicConfig {
             name: name.clone().into(),

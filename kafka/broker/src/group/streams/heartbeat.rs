@@ -15,7 +15,7 @@ use crate::config::value::words_of;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{MemberId, RequestTicket};
-use crate::group::modern::{Held, JOINS, LEFT_FOR_NOW, Refused, Turn};
+use crate::group::modern::{DeferredReply, JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, Step};
 use crate::group::state::Group;
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
@@ -75,21 +75,21 @@ impl Coordinator {
     ) -> Result<Creatable, Refused> {
         let (id, epoch) = (&request.group, request.body.member_epoch);
         self.check_active(id)?;
-        if epoch == JOINS {
+        if epoch == JOIN_EPOCH {
             self.check_room_for_group(id)?;
         }
 
         let not_found = |message| Err(Refused::new(ErrorCode::GroupIdNotFound, message));
         let group = self.groups.get(id);
         let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
-            Some(state) if epoch < JOINS => (state.find(request).map(|_| None)?, Vec::new()),
+            Some(state) if epoch < JOIN_EPOCH => (state.find(request).map(|_| None)?, Vec::new()),
             Some(state) => (Some(state.admit(&mut self.fx, request)?), Vec::new()),
-            None if epoch == JOINS && group.is_none_or(Group::is_vacant) => {
+            None if epoch == JOIN_EPOCH && group.is_none_or(Group::is_convertible) => {
                 let state = StreamsGroup::initial();
                 (Some(state.admit(&mut self.fx, request)?), self.convert(id, Box::new(state)))
             }
             None if group.is_some() => return Err(Refused::other_type(id, TYPE)),
-            None if epoch < JOINS => return not_found(format!("Group {id} not found.")),
+            None if epoch < JOIN_EPOCH => return not_found(format!("Group {id} not found.")),
             None => return not_found(format!("Streams group {id} not found.")),
         };
 
@@ -100,55 +100,55 @@ impl Coordinator {
         }
 
         // The members' timers share the group's own copy of its id.
-        let mut turn = Turn { fx: &mut self.fx, group: &group.id, records };
+        let mut step = Step { fx: &mut self.fx, group: &group.id, records };
         let (reply, creatable) = match admitted {
-            Some(admitted) => state.heartbeat(&mut turn, request, admitted, may_create),
-            None => (state.leave(&mut turn, &request.member, epoch), Vec::new()),
+            Some(admitted) => state.heartbeat(&mut step, request, admitted, may_create),
+            None => (state.leave(&mut step, &request.member, epoch), Vec::new()),
         };
-        let records = turn.records;
-        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
+        let records = step.records;
+        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
         Ok(creatable)
     }
 }
 
 impl StreamsGroup {
-    fn leave(&mut self, turn: &mut Turn<'_>, id: &MemberId, epoch: i32) -> StreamsReply {
-        if epoch == LEFT_FOR_NOW {
-            self.leave_for_now(turn, id);
+    fn leave(&mut self, step: &mut Step<'_>, id: &MemberId, epoch: i32) -> StreamsReply {
+        if epoch == STATIC_LEAVE_EPOCH {
+            self.leave_static(step, id);
         } else {
-            self.remove_member(turn, id);
+            self.remove_member(step, id);
         }
         StreamsReply { member: id.to_string(), epoch, ..StreamsReply::default() }
     }
 
     fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        step: &mut Step<'_>,
         request: &StreamsHeartbeat<'_>,
         admitted: Admitted,
         may_create: &dyn Fn(&str) -> bool,
     ) -> (StreamsReply, Creatable) {
-        let (id, now_ms) = (&request.member, turn.fx.now.mono_ms);
+        let (id, now_ms) = (&request.member, step.fx.now.mono_ms);
         if self.members.is_empty() && self.delayed_until_ms <= now_ms {
-            self.delayed_until_ms = now_ms + turn.fx.group_number(turn.group, "streams.initial.rebalance.delay.ms");
+            self.delayed_until_ms = now_ms + step.fx.group_number(step.group, "streams.initial.rebalance.delay.ms");
         }
 
-        let member_changed = self.update_member(turn, id, &admitted);
-        let inputs_changed = self.update_inputs(turn, admitted);
+        let member_changed = self.update_member(step, id, &admitted);
+        let inputs_changed = self.update_inputs(step, admitted);
         if member_changed || inputs_changed {
-            self.bump_epoch(turn);
-            self.recharge(&turn.fx.memory);
+            self.bump_epoch(step);
+            self.recharge(&step.fx.memory);
         }
-        let delayed = self.update_targets(turn);
-        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref(), Promotion::of(request.sender.version));
-        restart_session(turn.fx, turn.group, id);
+        let delayed = self.update_targets(step);
+        let tasks_changed = self.reconcile(step, id, request.owned.as_ref(), Promotion::of(request.sender.version));
+        restart_session(step.fx, step.group, id);
 
-        let (obstacle, creatable) = self.review_topics(turn, may_create).unzip();
+        let (obstacle, creatable) = self.review_topics(step, may_create).unzip();
         let statuses = [self.stale_topology(id), delayed, obstacle, self.shutdown(), self.missing_tags(request)];
-        let directory = self.directory(&turn.fx.image);
+        let directory = self.directory(&step.fx.image);
 
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
-        member.charge_to(id, &turn.fx.memory);
+        member.charge_to(id, &step.fx.memory);
 
         let has_epoch = request.body.member_epoch == member.current.epoch;
         if tasks_changed {
@@ -159,7 +159,7 @@ impl StreamsGroup {
         let assigned = &member.current.assigned;
         let may_be_lost =
             !(has_epoch && member.epoch_confirms_tasks) && request.owned.as_ref().is_some_and(|it| it != assigned);
-        let lacks_tasks = tasks_changed || request.body.member_epoch == JOINS || may_be_lost;
+        let lacks_tasks = tasks_changed || request.body.member_epoch == JOIN_EPOCH || may_be_lost;
         let lacks_directory = std::mem::take(&mut member.has_foreign_endpoints)
             || request.body.endpoint_information_epoch != self.endpoints.epoch;
 
@@ -167,9 +167,9 @@ impl StreamsGroup {
             member: id.to_string(),
             epoch: member.current.epoch,
             config: Some(ClientConfig {
-                heartbeat_interval_ms: turn.fx.group_number(turn.group, "streams.heartbeat.interval.ms"),
-                task_offset_interval_ms: turn.fx.group_number(turn.group, "streams.task.offset.interval.ms"),
-                acceptable_recovery_lag: turn.fx.group_number(turn.group, "streams.acceptable.recovery.lag"),
+                heartbeat_interval_ms: step.fx.group_number(step.group, "streams.heartbeat.interval.ms"),
+                task_offset_interval_ms: step.fx.group_number(step.group, "streams.task.offset.interval.ms"),
+                acceptable_recovery_lag: step.fx.group_number(step.group, "streams.acceptable.recovery.lag"),
             }),
             statuses: statuses.into_iter().flatten().collect(),
             tasks: lacks_tasks.then(|| assigned.clone()),
@@ -180,15 +180,15 @@ impl StreamsGroup {
     }
 
     /// Adds or updates the member. Returns whether that takes a new assignment.
-    fn update_member(&mut self, turn: &mut Turn<'_>, id: &MemberId, admitted: &Admitted) -> bool {
+    fn update_member(&mut self, step: &mut Step<'_>, id: &MemberId, admitted: &Admitted) -> bool {
         if let Some(old) = &admitted.replaces {
-            self.replace(turn, old, id);
+            self.replace(step, old, id);
         }
 
         let reported = &admitted.member;
         let before = self.members.get(id).map(|member| member.metadata.clone());
         if before.as_ref() != Some(&reported.metadata) {
-            turn.records.push(records::member(turn.group, id, &reported.metadata));
+            step.records.push(records::member(step.group, id, &reported.metadata));
             self.put_metadata(id, reported.metadata.clone());
         }
         if let Some(member) = self.members.get_mut(id) {
@@ -198,9 +198,9 @@ impl StreamsGroup {
     }
 
     /// Adopts the topology, its layout and the group configs. Returns whether that takes a new assignment.
-    fn update_inputs(&mut self, turn: &mut Turn<'_>, Admitted { topology, layout, config, .. }: Admitted) -> bool {
+    fn update_inputs(&mut self, step: &mut Step<'_>, Admitted { topology, layout, config, .. }: Admitted) -> bool {
         if self.topology.is_none() {
-            turn.records.push(records::topology(turn.group, &topology));
+            step.records.push(records::topology(step.group, &topology));
         }
         if layout.topics_hash != self.metadata.topics_hash {
             self.creation = Creation::default();
@@ -212,7 +212,7 @@ impl StreamsGroup {
             GroupMetadata { topics_hash: layout.topics_hash, validated_topology_epoch, config, ..self.metadata };
         self.topology = Some(topology);
         self.layout = Some(layout);
-        self.topics_seen = Some(turn.fx.topics_changes);
+        self.topics_seen = Some(step.fx.topics_changes);
         std::mem::replace(&mut self.metadata, metadata) != self.metadata
     }
 

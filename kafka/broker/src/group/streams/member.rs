@@ -4,7 +4,7 @@ use super::tasks::{Role, Task, Tasks};
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::{MEMBER_ID_COPIES, STREAMS_TASK_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ pub(crate) struct Endpoint {
 pub(crate) struct Current {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
-    pub(crate) progress: Progress,
+    pub(crate) state: MemberState,
     pub(crate) assigned: Tasks,
     /// What it must revoke and may still be running. A demoted task is active here and a standby in `assigned`.
     pub(crate) revoking: Tasks,
@@ -100,7 +100,7 @@ impl Metadata {
 
 impl Current {
     pub(super) fn has_reached(&self, epoch: i32) -> bool {
-        self.progress == Progress::Stable && self.epoch == epoch
+        self.state == MemberState::Stable && self.epoch == epoch
     }
 
     /// Every task that the member may be running.

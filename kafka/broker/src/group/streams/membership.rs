@@ -5,53 +5,54 @@ use super::records;
 use super::state::StreamsGroup;
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::{JOINS, LEFT_FOR_NOW, Progress, Turn, cancel_timers};
+use crate::group::modern::{JOIN_EPOCH, MemberState, STATIC_LEAVE_EPOCH, Step, cancel_timers};
 use crate::group::timers::Timer;
 
 impl StreamsGroup {
     /// A member is gone for good, and its tasks are free.
-    pub(super) fn remove_member(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        if self.erase(turn, id).is_none() {
+    pub(super) fn remove_member(&mut self, step: &mut Step<'_>, id: &MemberId) {
+        if self.erase(step, id).is_none() {
             return;
         }
-        self.bump_epoch(turn);
+        self.bump_epoch(step);
 
         if self.members.is_empty() {
             self.shutdown_requester = None;
-            self.recharge(&turn.fx.memory);
+            self.recharge(&step.fx.memory);
 
             // No heartbeat is left to compute the empty assignment.
             self.assignment_epoch = self.metadata.epoch;
             self.assigned_wall_ms = 0;
-            turn.records.push(records::assignment_epoch(turn.group, self));
+            step.records.push(records::assignment_epoch(step.group, self));
         }
     }
 
     /// A static member shuts down. It keeps its assigned tasks until its session times out.
-    pub(super) fn leave_for_now(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    pub(super) fn leave_static(&mut self, step: &mut Step<'_>, id: &MemberId) {
         let assigned = self.members[id].current.assigned.clone();
-        let mut away = Current { epoch: LEFT_FOR_NOW, progress: Progress::Stable, assigned, ..Current::default() };
+        let mut away =
+            Current { epoch: STATIC_LEAVE_EPOCH, state: MemberState::Stable, assigned, ..Current::default() };
         // Its successor starts again at epoch 0.
-        away.active_since = away.actives().map(|task| (task.clone(), JOINS)).collect();
+        away.active_since = away.actives().map(|task| (task.clone(), JOIN_EPOCH)).collect();
 
-        turn.fx.timers.cancel(Timer::Rebalance(turn.group.clone(), id.clone()));
-        turn.records.push(records::current(turn.group, id, &away));
+        step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+        step.records.push(records::current(step.group, id, &away));
         self.put_current(id, away);
     }
 
     /// A static member comes back, usually under a new id, and inherits its tasks.
-    pub(super) fn replace(&mut self, turn: &mut Turn<'_>, old: &MemberId, new: &MemberId) {
-        let Some(StreamsMember { metadata, current, target, .. }) = self.erase(turn, old) else { return };
+    pub(super) fn replace(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
+        let Some(StreamsMember { metadata, current, target, .. }) = self.erase(step, old) else { return };
         self.members.insert(new.clone(), StreamsMember { target, ..StreamsMember::default() });
         self.put_metadata(new, metadata);
-        self.put_current(new, Current { epoch: JOINS, previous_epoch: JOINS, ..(*current).clone() });
-        turn.records.extend(records::whole_member(turn.group, new, &self.members[new]));
+        self.put_current(new, Current { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..(*current).clone() });
+        step.records.extend(records::whole_member(step.group, new, &self.members[new]));
     }
 
-    fn erase(&mut self, turn: &mut Turn<'_>, id: &MemberId) -> Option<StreamsMember> {
+    fn erase(&mut self, step: &mut Step<'_>, id: &MemberId) -> Option<StreamsMember> {
         let member = self.take(id)?;
-        cancel_timers(turn.fx, turn.group, id);
-        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
+        cancel_timers(step.fx, step.group, id);
+        step.records.extend(records::TYPES.member_tombstones(step.group, id));
         Some(member)
     }
 }

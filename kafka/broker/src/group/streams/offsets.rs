@@ -23,7 +23,7 @@ impl OffsetRules for StreamsGroup {
         if request.topics.iter().any(has_moved) { Err(ErrorCode::StaleMemberEpoch) } else { Ok(()) }
     }
 
-    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
         let current = &self.members.get(member).ok_or(ErrorCode::UnknownMemberId)?.current;
         if current.epoch == epoch { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }

@@ -5,7 +5,7 @@
 
 use super::member::Current;
 use super::tasks::{Role, Task, Tasks};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 
 /// How a member's standby task becomes active. Each client gets the behavior of the Kafka release that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,15 +32,15 @@ pub(super) fn next(
     promotion: Promotion,
     is_free: impl Fn(&Task, Role) -> bool,
 ) -> Option<Current> {
-    let revocation_epoch = match current.progress {
-        Progress::Stable if current.epoch == target_epoch => return None,
-        Progress::Unrevoked if is_revoking(current, owned) => return None,
+    let revocation_epoch = match current.state {
+        MemberState::Stable if current.epoch == target_epoch => return None,
+        MemberState::Unrevoked if is_revoking(current, owned) => return None,
         // A completed revocation is a step of its own, even if another follows.
-        Progress::Unrevoked => current.epoch.saturating_add(1),
-        Progress::Stable | Progress::Unreleased => current.epoch,
+        MemberState::Unrevoked => current.epoch.saturating_add(1),
+        MemberState::Stable | MemberState::Unreleased => current.epoch,
     };
 
-    let mut next = Current { epoch: revocation_epoch, progress: Progress::Unrevoked, ..Current::default() };
+    let mut next = Current { epoch: revocation_epoch, state: MemberState::Unrevoked, ..Current::default() };
     for (task, &role) in &current.assigned {
         let kept = match target.get(task).copied() {
             Some(Role::Active) if role != Role::Active => (promotion == Promotion::InPlace).then_some(role),
@@ -60,7 +60,7 @@ pub(super) fn next(
             if next.assigned.get(task) == Some(&role) || (!must_wait && is_free(task, role)) {
                 next.assigned.insert(task.clone(), role);
             } else {
-                next.progress = Progress::Unreleased;
+                next.state = MemberState::Unreleased;
             }
         }
     }

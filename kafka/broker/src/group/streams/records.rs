@@ -12,7 +12,7 @@ use super::state::{AssignmentConfig, GroupMetadata, StreamsGroup};
 use super::tasks::{self, Task, Tasks};
 use super::topology::Topology;
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
 use crate::group::records::GroupRecord;
 use protocol::btree::CollectBTree;
@@ -104,7 +104,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, current: &Current) -> Grou
     let value = CurrentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
-        state: current.progress as i8 + FIRST_STATE,
+        state: current.state as i8 + FIRST_STATE,
         active_tasks,
         standby_tasks,
         warmup_tasks,
@@ -200,7 +200,7 @@ pub(super) fn decode_current(value: &CurrentValue<'_>) -> Current {
     Current {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
-        progress: Progress::from(value.state.wrapping_sub(FIRST_STATE)),
+        state: MemberState::from(value.state.wrapping_sub(FIRST_STATE)),
         assigned: tasks::from_lists(assigned, |it| (&it.subtopology_id, &it.partitions)),
         revoking: tasks::from_lists(revoking, |it| (&it.subtopology_id, &it.partitions)),
         active_since: active_since.collect(),

@@ -10,7 +10,9 @@ use crate::group::limits::{
     CLIENT_TAGS_BYTES_MAX, RECORD_TEXT_BYTES_MAX, STREAMS_TASKS_MAX, SUBTOPOLOGIES_MAX, SUBTOPOLOGY_ID_BYTES_MAX,
     TOPOLOGY_ENTRIES_MAX,
 };
-use crate::group::modern::{JOINS, LEFT_FOR_NOW, Refused, check_id_lengths, check_not_blank, newer};
+use crate::group::modern::{
+    JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, check_id_lengths, check_not_blank, reported_or_previous,
+};
 use crate::metadata::INTERNAL_TOPICS;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
@@ -73,7 +75,7 @@ impl<'a> StreamsHeartbeat<'a> {
             body.client_tags.as_ref().map(|tags| tags.iter().map(|it| (it.key.to_string(), it.value.to_string())));
         let metadata = Metadata {
             instance: self.instance.clone().or_else(|| known.instance.clone()),
-            rack: newer(body.rack_id.as_deref(), &known.rack),
+            rack: reported_or_previous(body.rack_id.as_deref(), &known.rack),
             client_id: self.sender.client_id.clone(),
             client_host: self.sender.client_host.clone(),
             rebalance_timeout_ms: if body.rebalance_timeout_ms == -1 {
@@ -84,7 +86,7 @@ impl<'a> StreamsHeartbeat<'a> {
             topology_epoch: self.topology.as_ref().map_or(known.topology_epoch, |it| it.epoch),
             process: body.process_id.as_deref().map_or_else(|| known.process.clone(), Arc::from),
             // A static member may restart without its endpoint.
-            endpoint: endpoint.or_else(|| known.endpoint.clone().filter(|_| body.member_epoch != JOINS)),
+            endpoint: endpoint.or_else(|| known.endpoint.clone().filter(|_| body.member_epoch != JOIN_EPOCH)),
             tags: tags.map_or_else(|| known.tags.clone(), |tags| Arc::new(tags.collect_map())),
         };
 
@@ -139,14 +141,14 @@ fn check_fields(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> 
     let has_regex = body.topology.iter().flat_map(|it| &it.subtopologies).any(|it| !it.source_topic_regex.is_empty());
     Err(Refused::invalid(match body.member_epoch {
         _ if has_regex => "Regular expressions for source topics are not supported yet.",
-        JOINS if body.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
-        JOINS if !is_empty(&body.active_tasks) => "ActiveTasks must be empty when (re-)joining.",
-        JOINS if !is_empty(&body.standby_tasks) => "StandbyTasks must be empty when (re-)joining.",
-        JOINS if !is_empty(&body.warmup_tasks) => "WarmupTasks must be empty when (re-)joining.",
-        JOINS if body.topology.is_none() => "Topology must be non-null when (re-)joining.",
-        JOINS => return Ok(()),
-        LEFT_FOR_NOW if body.instance_id.is_none() => "InstanceId can't be null.",
-        epoch @ ..LEFT_FOR_NOW => {
+        JOIN_EPOCH if body.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
+        JOIN_EPOCH if !is_empty(&body.active_tasks) => "ActiveTasks must be empty when (re-)joining.",
+        JOIN_EPOCH if !is_empty(&body.standby_tasks) => "StandbyTasks must be empty when (re-)joining.",
+        JOIN_EPOCH if !is_empty(&body.warmup_tasks) => "WarmupTasks must be empty when (re-)joining.",
+        JOIN_EPOCH if body.topology.is_none() => "Topology must be non-null when (re-)joining.",
+        JOIN_EPOCH => return Ok(()),
+        STATIC_LEAVE_EPOCH if body.instance_id.is_none() => "InstanceId can't be null.",
+        epoch @ ..STATIC_LEAVE_EPOCH => {
             return Err(Refused::invalid(format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.")));
         }
         _ if body.topology.is_some() => "Topology can only be provided when (re-)joining.",

@@ -10,7 +10,7 @@ use super::{TYPE, records};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::{STREAMS_TASK_BYTES, TASK_PARTITION_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, OffsetRules, Turn};
+use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, OffsetRules, Step};
 use crate::group::records::GroupRecord;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(crate) struct StreamsGroup {
     pub(super) topics_seen: Option<u64>,
     pub(super) members: BTreeMap<MemberId, StreamsMember>,
     /// Invariant: exactly the members with an instance id.
-    pub(super) statics: HashMap<InstanceId, MemberId>,
+    pub(super) static_members: HashMap<InstanceId, MemberId>,
     /// Invariant: exactly what the members hold, assigned or being revoked. At most one holder of a task is active.
     holders: HashMap<Task, Vec<(MemberId, Role)>>,
     /// The first member that requested a shutdown of the application. As in Kafka it is not persisted.
@@ -92,10 +92,10 @@ impl StreamsGroup {
     /// Adds a member or replaces its metadata.
     pub(super) fn put_metadata(&mut self, id: &MemberId, metadata: Arc<Metadata>) {
         let before = std::mem::replace(&mut self.members.entry(id.clone()).or_default().metadata, metadata.clone());
-        if let Some(instance) = before.instance.as_ref().filter(|it| self.statics.get(*it) == Some(id)) {
-            self.statics.remove(instance);
+        if let Some(instance) = before.instance.as_ref().filter(|it| self.static_members.get(*it) == Some(id)) {
+            self.static_members.remove(instance);
         }
-        self.statics.extend(metadata.instance.clone().map(|instance| (instance, id.clone())));
+        self.static_members.extend(metadata.instance.clone().map(|instance| (instance, id.clone())));
 
         if before.endpoint != metadata.endpoint {
             self.endpoints.invalidate();
@@ -185,7 +185,7 @@ impl ModernGroup for StreamsGroup {
     }
 
     fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
-        self.members.get(instance.and_then(|it| self.statics.get(it)).unwrap_or(id)).map(|member| &member.charge)
+        self.members.get(instance.and_then(|it| self.static_members.get(it)).unwrap_or(id)).map(|member| &member.charge)
     }
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
@@ -197,12 +197,12 @@ impl ModernGroup for StreamsGroup {
         !self.members.is_empty() && self.topology.as_ref().is_some_and(|it| it.readers.contains_key(topic))
     }
 
-    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        self.remove_member(turn, id);
+    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
+        self.remove_member(step, id);
     }
 
-    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
-        self.update_targets(turn);
+    fn assign_if_due(&mut self, step: &mut Step<'_>) {
+        self.update_targets(step);
     }
 
     fn journal(&mut self) -> &mut Journal {

@@ -287,7 +287,7 @@ pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     let mut old = commit_request("a", 3, &[("t", 0, 5)]);
     old.version = 8;
     assert_eq!(ask(&mut s, &old), ErrorCode::UnsupportedVersion);
-    let reader = |epoch| s.coordinator.check_reader(&"g".into(), Some(("a".into(), epoch)));
+    let reader = |epoch| s.coordinator.check_fetch(&"g".into(), Some(("a".into(), epoch)));
     assert_eq!((reader(3), reader(2)), (Ok(()), Err(ErrorCode::StaleMemberEpoch)));
 }
 

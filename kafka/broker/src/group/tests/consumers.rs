@@ -173,7 +173,7 @@ impl Scene {
     pub(super) fn change_topics(&mut self, records: &[MetadataRecord]) {
         let image: &MetadataImage = &self.coordinator.fx.image;
         let image = image.with(records, image.version() + 1).unwrap();
-        self.coordinator.follow(Arc::new(image));
+        self.coordinator.set_image(Arc::new(image));
     }
 
     pub(super) fn beat(&mut self, beat: Beat) -> RequestTicket {

@@ -303,7 +303,7 @@ fn a_classic_member_in_a_consumer_group_is_sent_to_join_at_once() {
 fn nobody_waits_unless_it_is_asked_for() {
     let settings = BrokerSettings::new(1, Vec::new(), Default::default());
     let mut s = Scene::new();
-    s.coordinator.follow(Arc::new(MetadataImage::new(Arc::new(settings))));
+    s.coordinator.set_image(Arc::new(MetadataImage::new(Arc::new(settings))));
     let ids = s.stable(1);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both), Err(ErrorCode::None));
 }

@@ -141,7 +141,7 @@ impl Scene {
         let mut coordinator = Coordinator::new(settings, 42, now);
         let statics = [("group.heartbeat.hold.ms".to_owned(), "5000".to_owned())].into();
         let broker = BrokerSettings::new(1, Vec::new(), statics);
-        coordinator.follow(Arc::new(MetadataImage::new(Arc::new(broker))));
+        coordinator.set_image(Arc::new(MetadataImage::new(Arc::new(broker))));
         coordinator.set_partition_count(1);
         coordinator.begin_load(0);
         coordinator.finish_load(now, 0);
@@ -166,7 +166,7 @@ impl Scene {
         let settings = self.coordinator.fx.settings.clone();
         let image = Arc::clone(&self.coordinator.fx.image);
         self.coordinator = Coordinator::new(settings, 43 + records as u128, self.now);
-        self.coordinator.follow(image);
+        self.coordinator.set_image(image);
         self.coordinator.set_partition_count(1);
         self.coordinator.begin_load(0);
         self.log.truncate(records);

@@ -236,9 +236,9 @@ impl Model {
         self.generation = group.generation;
         assert_eq!(group.members.is_empty(), group.leader.is_none());
         assert!(group.leader.as_ref().is_none_or(|leader| group.members.contains_key(leader)));
-        let statics = group.members.values().filter(|m| m.instance.is_some()).count();
-        assert_eq!(statics, group.statics.len());
-        assert!(group.expected.keys().all(|id| !group.members.contains_key(id)));
+        let static_members = group.members.values().filter(|m| m.instance.is_some()).count();
+        assert_eq!(static_members, group.static_members.len());
+        assert!(group.pending_members.keys().all(|id| !group.members.contains_key(id)));
         if let State::Stable(_) = group.state {
             self.stable += 1;
             for (id, member) in &group.members {

@@ -31,7 +31,7 @@ fn an_old_epoch_commits_only_tasks_that_were_held_since() {
     for (member, epoch, partition, expected) in table {
         assert_eq!(commit(&mut scene, member, epoch, partition), expected, "{member} {epoch} {partition}");
     }
-    assert_eq!(scene.coordinator.check_reader(&"g".into(), Some(("a".into(), 3))), Err(ErrorCode::StaleMemberEpoch));
+    assert_eq!(scene.coordinator.check_fetch(&"g".into(), Some(("a".into(), 3))), Err(ErrorCode::StaleMemberEpoch));
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 
 /// One step of a group: what it may touch, and what it has to write down.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct Step<'a> {
     /// Timers, settings, topics, the time.
     pub(crate) fx: &'a mut Effects,
     /// The group's name.
@@ -20,10 +20,10 @@ pub(crate) struct Turn<'a> {
     pub(crate) records: Vec<GroupRecord>,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> Step<'a> {
     /// A step that has written nothing yet.
     pub(crate) fn new(fx: &'a mut Effects, group: &'a GroupId) -> Self {
-        Turn { fx, group, records: Vec::new() }
+        Step { fx, group, records: Vec::new() }
     }
 
     /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for the rest.

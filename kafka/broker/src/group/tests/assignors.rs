@@ -1,7 +1,7 @@
 //! Properties of both assignors over random members, subscriptions and histories: everything is assigned, to one member each, to one
 //! that subscribes; `uniform` is even and moves no more than it must, `range` is what Kafka's formula says.
 
-use super::model::Dice;
+use super::model::Rng;
 use crate::group::consumer::assignor::{Assignor, Spec, SpecMember};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use protocol::Uuid;
@@ -27,11 +27,11 @@ fn member(name: u64, topics: &[Uuid], before: PartitionSet) -> SpecMember {
 }
 
 /// Some topics, some members; each subscribes to all of them, or to some.
-fn draw(dice: &mut Dice, is_same: bool) -> Spec {
-    let topics: BTreeMap<Uuid, i32> = (0..1 + dice.below(5)).map(|t| (topic(t), 1 + dice.below(12) as i32)).collect();
+fn draw(rng: &mut Rng, is_same: bool) -> Spec {
+    let topics: BTreeMap<Uuid, i32> = (0..1 + rng.below(5)).map(|t| (topic(t), 1 + rng.below(12) as i32)).collect();
     let all: Vec<Uuid> = topics.keys().copied().collect();
-    let members = (0..1 + dice.below(8)).map(|name| {
-        let some: Vec<Uuid> = all.iter().copied().filter(|_| is_same || dice.below(3) > 0).collect();
+    let members = (0..1 + rng.below(8)).map(|name| {
+        let some: Vec<Uuid> = all.iter().copied().filter(|_| is_same || rng.below(3) > 0).collect();
         member(name, &some, PartitionSet::new())
     });
     of_read_topics(members.collect(), topics)
@@ -47,10 +47,10 @@ fn of_read_topics(mut members: Vec<SpecMember>, mut topics: BTreeMap<Uuid, i32>)
 }
 
 /// The same a while later: members went and came, topics grew, went and came.
-fn change(dice: &mut Dice, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bool) -> Spec {
+fn change(rng: &mut Rng, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bool) -> Spec {
     let mut topics = spec.topics.clone();
-    match dice.below(4) {
-        0 => topics.values_mut().for_each(|count| *count += dice.below(3) as i32),
+    match rng.below(4) {
+        0 => topics.values_mut().for_each(|count| *count += rng.below(3) as i32),
         1 => _ = topics.insert(topic(5), 4),
         2 if topics.len() > 1 => _ = topics.pop_first(),
         _ => {}
@@ -59,13 +59,13 @@ fn change(dice: &mut Dice, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bo
     let mut members = Vec::new();
     for (old, before) in spec.members.iter().zip(assigned) {
         let wants: Vec<Uuid> = if is_same { all.clone() } else { old.topics.to_vec() };
-        if dice.below(5) > 0 {
+        if rng.below(5) > 0 {
             members.push(SpecMember { before: Arc::new(before), ..member(0, &wants, PartitionSet::new()) });
             members.last_mut().unwrap().name = old.name.clone();
         }
     }
-    for name in 100..100 + dice.below(3) {
-        let wants: Vec<Uuid> = all.iter().copied().filter(|_| is_same || dice.below(2) > 0).collect();
+    for name in 100..100 + rng.below(3) {
+        let wants: Vec<Uuid> = all.iter().copied().filter(|_| is_same || rng.below(2) > 0).collect();
         members.push(member(name, &wants, PartitionSet::new()));
     }
     of_read_topics(members, topics)
@@ -128,8 +128,8 @@ fn check_sticky(spec: &Spec, assigned: &[PartitionSet]) {
 fn uniform_over_random_histories() {
     for seed in 0..SEEDS {
         for is_same in [true, false] {
-            let mut dice = Dice::of(seed);
-            let mut spec = draw(&mut dice, is_same);
+            let mut rng = Rng::of(seed);
+            let mut spec = draw(&mut rng, is_same);
             for _ in 0..6 {
                 let assigned = Assignor::Uniform.assign(&spec);
                 check_complete(&spec, &assigned);
@@ -141,7 +141,7 @@ fn uniform_over_random_histories() {
                 let again = again.map(|(m, own)| SpecMember { before: Arc::new(own.clone()), ..m.clone() }).collect();
                 let again = Spec { members: again, topics: spec.topics.clone() };
                 assert_eq!(Assignor::Uniform.assign(&again), assigned, "nothing changed and something moved");
-                spec = change(&mut dice, &spec, assigned, is_same);
+                spec = change(&mut rng, &spec, assigned, is_same);
             }
         }
     }
@@ -151,8 +151,8 @@ fn uniform_over_random_histories() {
 fn range_over_random_histories() {
     for seed in 0..SEEDS {
         for is_same in [true, false] {
-            let mut dice = Dice::of(seed);
-            let spec = draw(&mut dice, is_same);
+            let mut rng = Rng::of(seed);
+            let spec = draw(&mut rng, is_same);
             let assigned = Assignor::Range.assign(&spec);
             check_complete(&spec, &assigned);
             for (topic, count) in &spec.topics {
@@ -172,7 +172,7 @@ fn range_over_random_histories() {
 }
 
 #[test]
-fn range_joins_topics_of_one_size_up_and_static_members_keep_their_place() {
+fn range_co_partitions_topics_and_orders_static_members_first() {
     let topics = BTreeMap::from([(topic(0), 5), (topic(1), 5)]);
     let both = [topic(0), topic(1)];
     let mut members = vec![member(1, &both, PartitionSet::new()), member(2, &both, PartitionSet::new())];
@@ -185,7 +185,7 @@ fn range_joins_topics_of_one_size_up_and_static_members_keep_their_place() {
 }
 
 #[test]
-fn a_claim_of_two_is_given_to_one() {
+fn a_partition_claimed_by_two_members_goes_to_one() {
     let mine = PartitionSet::from([(topic(0), BTreeSet::from([0, 1]))]);
     let members = vec![member(1, &[topic(0)], mine.clone()), member(2, &[topic(0)], mine)];
     let spec = Spec { members, topics: BTreeMap::from([(topic(0), 2)]) };

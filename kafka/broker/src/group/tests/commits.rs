@@ -24,17 +24,17 @@ fn a_commit_that_cannot_be_stored_leaves_the_old_offset() {
         (ErrorCode::UnknownTopicOrPartition, ErrorCode::CoordinatorNotAvailable),
         (ErrorCode::MessageTooLarge, ErrorCode::InvalidCommitOffsetSize),
     ];
-    for (disk, told) in table {
+    for (disk, expected) in table {
         let mut s = Scene::new();
         s.commit("", -1, 10);
         s.disk(Disk::Failing(disk));
-        assert_eq!(s.commit_now("", -1, 20), told);
+        assert_eq!(s.commit_now("", -1, 20), expected);
         assert_eq!(s.committed(0), Some(10));
     }
 }
 
 #[test]
-fn who_manages_partitions_itself_may_commit_to_an_empty_group_only() {
+fn a_manually_assigned_consumer_may_commit_only_to_an_empty_group() {
     let mut s = Scene::new();
     assert_eq!(s.commit_now("", -1, 7), ErrorCode::None);
     assert_eq!(s.state(), "Empty");
@@ -44,7 +44,7 @@ fn who_manages_partitions_itself_may_commit_to_an_empty_group_only() {
 }
 
 #[test]
-fn what_a_commit_is_refused_for() {
+fn commits_with_a_wrong_member_or_generation_are_refused() {
     let mut s = Scene::new();
     assert_eq!(s.commit_now("a", 3, 1), ErrorCode::IllegalGeneration);
     let mut modern = commit_request("a", 3, &[("t", 0, 1)]);
@@ -62,7 +62,7 @@ fn what_a_commit_is_refused_for() {
 }
 
 #[test]
-fn in_a_rebalance_commits_are_taken_until_the_next_generation_is_formed() {
+fn commits_are_accepted_in_the_join_phase_but_not_in_the_sync_phase() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let leader = s.join(Join::new().member(&ids[0]));
@@ -73,7 +73,7 @@ fn in_a_rebalance_commits_are_taken_until_the_next_generation_is_formed() {
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life() {
+fn a_commit_restarts_the_session() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     for offset in 0..3 {
@@ -99,7 +99,7 @@ fn each_partition_has_its_own_outcome() {
 
 /// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
 #[test]
-fn texts_that_no_record_can_carry_are_refused() {
+fn strings_too_long_for_a_record_are_refused() {
     let long = "x".repeat(32_768);
     let mut s = Scene::with(|settings| settings.offset_metadata_units_max = 100_000);
     let mut request = commit_request("", -1, &[("t", 0, 1)]);
@@ -114,7 +114,7 @@ fn texts_that_no_record_can_carry_are_refused() {
 }
 
 #[test]
-fn a_commit_larger_than_a_batch_may_be_is_refused() {
+fn a_commit_above_the_maximum_batch_size_is_refused() {
     let mut s = Scene::with(|settings| settings.batch_bytes_max = 500);
     let offsets: Vec<_> = (0..100).map(|p| ("t", p, 1)).collect();
     assert_eq!(s.commit_with_now(commit_request("", -1, &offsets)), ErrorCode::InvalidCommitOffsetSize);

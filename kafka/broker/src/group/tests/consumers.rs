@@ -108,7 +108,7 @@ impl Client {
     }
 
     /// Takes an answer in: it stops using what it has not, and begins to use what is new. Whether anything was.
-    pub(super) fn hear(&mut self, reply: &HeartbeatReply) -> bool {
+    pub(super) fn apply(&mut self, reply: &HeartbeatReply) -> bool {
         let before = (self.epoch, self.owned.clone());
         self.epoch = reply.epoch;
         self.missed = false;
@@ -119,8 +119,8 @@ impl Client {
     }
 
     pub(super) fn cycle(&mut self, scene: &mut Scene) -> bool {
-        let reply = scene.ask(self.beat()).expect("a member is welcome");
-        self.hear(&reply)
+        let reply = scene.beat_now(self.beat()).expect("a member is welcome");
+        self.apply(&reply)
     }
 
     pub(super) fn count(&self) -> usize {
@@ -181,7 +181,7 @@ impl Scene {
     }
 
     #[track_caller]
-    pub(super) fn beaten(&mut self, ticket: RequestTicket) -> Result<HeartbeatReply, ErrorCode> {
+    pub(super) fn beat_reply(&mut self, ticket: RequestTicket) -> Result<HeartbeatReply, ErrorCode> {
         match self.replies.remove(&ticket) {
             Some(Reply::ConsumerHeartbeat(reply)) => reply.map_err(|refused| refused.error),
             other => panic!("no answer to ConsumerGroupHeartbeat but {other:?}"),
@@ -189,9 +189,9 @@ impl Scene {
     }
 
     #[track_caller]
-    pub(super) fn ask(&mut self, beat: Beat) -> Result<HeartbeatReply, ErrorCode> {
+    pub(super) fn beat_now(&mut self, beat: Beat) -> Result<HeartbeatReply, ErrorCode> {
         let ticket = self.beat(beat);
-        self.beaten(ticket)
+        self.beat_reply(ticket)
     }
 
     /// Heartbeats of all in turn until nothing changes; at no time does a partition have two owners.

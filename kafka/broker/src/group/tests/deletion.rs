@@ -38,7 +38,7 @@ impl Scene {
 }
 
 #[test]
-fn an_empty_group_is_deleted_with_its_offsets_for_good() {
+fn an_empty_group_is_deleted_durably_with_its_offsets() {
     let mut s = Scene::new();
     s.commit("", -1, 5);
     assert_eq!((s.delete_now(), s.state()), (ErrorCode::None, "Dead"));
@@ -81,7 +81,7 @@ fn a_deletion_also_covers_offsets_that_are_being_written() {
 }
 
 #[test]
-fn offsets_of_topics_that_nobody_reads_can_be_deleted() {
+fn offsets_of_unsubscribed_topics_can_be_deleted() {
     let mut s = Scene::new();
     s.commit_with(commit_request("", -1, &[("t", 0, 1), ("u", 0, 2)]));
     s.stable(1);
@@ -93,7 +93,7 @@ fn offsets_of_topics_that_nobody_reads_can_be_deleted() {
 }
 
 #[test]
-fn offset_delete_needs_a_group_whose_reading_is_known() {
+fn offset_delete_needs_a_group_with_known_subscriptions() {
     let mut s = Scene::new();
     assert_eq!(s.delete_offset("t", 0).error, ErrorCode::GroupIdNotFound);
     s.enter(Join::new().protocol_type("connect"));
@@ -101,7 +101,7 @@ fn offset_delete_needs_a_group_whose_reading_is_known() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_offsets() {
     let mut s = Scene::new();
     s.commit_with(commit_request("", -1, &[("t", 0, 1), ("t", 1, 1), ("u", 0, 2)]));
     s.coordinator.on_topic_deleted(s.now, "t");
@@ -111,7 +111,7 @@ fn a_deleted_topic_takes_its_offsets_along() {
 }
 
 #[test]
-fn offsets_of_a_simple_group_end_a_week_after_the_last_commit() {
+fn offsets_of_a_simple_group_expire_a_week_after_the_last_commit() {
     let mut s = Scene::new();
     s.commit("", -1, 1);
     s.wait(WEEK_MS - DAY_MS);
@@ -125,7 +125,7 @@ fn offsets_of_a_simple_group_end_a_week_after_the_last_commit() {
 }
 
 #[test]
-fn offsets_of_a_group_end_a_week_after_its_last_member_left() {
+fn offsets_of_a_group_expire_a_week_after_its_last_member_left() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     s.commit(&ids[0], 1, 1);
@@ -155,7 +155,7 @@ fn a_stable_consumer_group_loses_old_offsets_of_topics_it_no_longer_reads() {
 }
 
 #[test]
-fn a_retention_that_the_client_asked_for_counts() {
+fn a_commit_can_override_the_retention() {
     let mut s = Scene::new();
     let mut request = commit_request("", -1, &[("t", 0, 1)]);
     request.retention_ms = Some(DAY_MS as i64);
@@ -168,7 +168,7 @@ fn a_retention_that_the_client_asked_for_counts() {
 }
 
 #[test]
-fn a_group_that_nobody_used_disappears() {
+fn an_unused_group_expires() {
     let mut s = Scene::new();
     s.join(Join::new());
     assert_eq!(s.state(), "Empty");
@@ -188,7 +188,7 @@ fn commit_many(s: &mut Scene, topic: &str, count: i32) {
 }
 
 #[test]
-fn a_group_of_more_offsets_than_a_batch_holds_is_deleted_all_the_same() {
+fn a_group_deletion_can_span_several_batches() {
     let mut s = small_batches();
     commit_many(&mut s, "t", 100);
     assert_eq!(s.delete_now(), ErrorCode::None);
@@ -197,7 +197,7 @@ fn a_group_of_more_offsets_than_a_batch_holds_is_deleted_all_the_same() {
 }
 
 #[test]
-fn what_a_half_stored_deletion_left_is_there_again() {
+fn a_partly_failed_deletion_restores_the_remaining_offsets() {
     let mut s = small_batches();
     commit_many(&mut s, "t", 100);
     s.disk(Disk::Stalled);
@@ -215,7 +215,7 @@ fn what_a_half_stored_deletion_left_is_there_again() {
 }
 
 #[test]
-fn a_deleted_topic_of_many_partitions_takes_all_its_offsets_along() {
+fn the_tombstones_of_a_deleted_topic_can_span_several_batches() {
     let mut s = small_batches();
     commit_many(&mut s, "t", 100);
     commit_many(&mut s, "u", 1);
@@ -226,7 +226,7 @@ fn a_deleted_topic_of_many_partitions_takes_all_its_offsets_along() {
 }
 
 #[test]
-fn many_offsets_expire_like_few() {
+fn expiry_can_span_several_batches() {
     let mut s = small_batches();
     commit_many(&mut s, "t", 100);
     s.wait(WEEK_MS - DAY_MS);

@@ -9,7 +9,7 @@ fn shown(s: &Scene) -> (&'static str, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn members_are_shown_with_what_they_still_work_on() {
+fn members_keep_their_last_assignment_during_a_rebalance() {
     let mut s = Scene::new();
     let id = s.stable(1).remove(0);
     let (state, before) = shown(&s);

@@ -23,11 +23,11 @@ impl Scene {
             None => self.coordinator.fx.reply(ticket, Reply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None))),
         }
         self.pump();
-        if self.is_waiting(ticket) { Ok(ticket) } else { Err(self.heard(ticket)) }
+        if self.is_waiting(ticket) { Ok(ticket) } else { Err(self.heartbeat_reply(ticket)) }
     }
 
     #[track_caller]
-    fn heard(&mut self, ticket: RequestTicket) -> ErrorCode {
+    fn heartbeat_reply(&mut self, ticket: RequestTicket) -> ErrorCode {
         match self.replies.remove(&ticket) {
             Some(Reply::Heartbeat(error)) => error,
             other => panic!("no answer to Heartbeat but {other:?}"),
@@ -40,24 +40,24 @@ impl Scene {
     }
 }
 
-fn patient(beat: Beat) -> Beat {
+fn holdable(beat: Beat) -> Beat {
     Beat(ConsumerHeartbeat { heartbeat_wait: HeartbeatWait::Both, ..beat.0 })
 }
 
 /// Members of the consumer protocol that have everything, each with a heartbeat that waits.
 fn waiting_clients(s: &mut Scene, ids: &[&str]) -> (Vec<Client>, Vec<RequestTicket>) {
     let clients = s.settled(ids);
-    let tickets: Vec<RequestTicket> = clients.iter().map(|client| s.beat(patient(client.beat()))).collect();
+    let tickets: Vec<RequestTicket> = clients.iter().map(|client| s.beat(holdable(client.beat()))).collect();
     assert!(tickets.iter().all(|ticket| s.is_waiting(*ticket)));
     (clients, tickets)
 }
 
-fn told(s: &mut Scene, ticket: RequestTicket) -> Option<HeartbeatReply> {
-    (!s.is_waiting(ticket)).then(|| s.beaten(ticket).unwrap())
+fn take_reply(s: &mut Scene, ticket: RequestTicket) -> Option<HeartbeatReply> {
+    (!s.is_waiting(ticket)).then(|| s.beat_reply(ticket).unwrap())
 }
 
 #[test]
-pub(super) fn everybody_who_waits_hears_of_a_rebalance_when_it_begins() {
+pub(super) fn held_heartbeats_report_a_rebalance_when_it_begins() {
     let mut s = Scene::new();
     let ids = s.stable(3);
     let waiting: Vec<RequestTicket> =
@@ -66,12 +66,12 @@ pub(super) fn everybody_who_waits_hears_of_a_rebalance_when_it_begins() {
     assert!(waiting.iter().all(|ticket| s.is_waiting(*ticket)), "there is nothing to tell");
     s.enter(Join::new());
     for ticket in waiting {
-        assert_eq!(s.heard(ticket), ErrorCode::RebalanceInProgress);
+        assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress);
     }
 }
 
 #[test]
-fn what_else_ends_a_generation_is_told_too() {
+fn held_heartbeats_report_every_cause_of_a_rebalance() {
     type Act = fn(&mut Scene, &[String]);
     let acts: [(&str, Act); 3] = [
         ("a member leaves", |s, ids| _ = s.leave(&[(&ids[1], None)]).unwrap()),
@@ -86,23 +86,23 @@ fn what_else_ends_a_generation_is_told_too() {
         s.heartbeat(&ids[2], 1).unwrap();
         let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
         act(&mut s, &ids);
-        assert_eq!(s.heard(ticket), ErrorCode::RebalanceInProgress, "{what}");
+        assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress, "{what}");
     }
 }
 
 #[test]
-fn who_is_taken_out_is_told_so() {
+fn a_held_heartbeat_reports_the_removal_of_its_member() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let ticket = s.waiting_heartbeat(&ids[1], 1, HeartbeatWait::Both).unwrap();
     s.leave(&[(&ids[1], None)]).unwrap();
-    assert_eq!(s.heard(ticket), ErrorCode::UnknownMemberId);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::UnknownMemberId);
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both);
     assert_eq!(ticket, Err(ErrorCode::RebalanceInProgress), "while the group is prepared nobody waits");
 }
 
 #[test]
-fn a_wait_ends_without_news() {
+fn a_hold_can_end_without_a_group_change() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let hold = |s: &mut Scene| s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
@@ -111,19 +111,19 @@ fn a_wait_ends_without_news() {
     s.wait(SESSION_MS as u64 / 3 - 1);
     assert!(s.is_waiting(ticket));
     s.wait(1);
-    assert_eq!(s.heard(ticket), ErrorCode::None);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
     // The client sent something else.
     let ticket = hold(&mut s);
     s.end(ticket, Ending::NextRequest);
-    assert_eq!(s.heard(ticket), ErrorCode::None);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
     // The member sent its next one on another connection.
     let ticket = hold(&mut s);
     let next = hold(&mut s);
-    assert_eq!(s.heard(ticket), ErrorCode::None);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
     // The process stops: nobody waits any more.
     s.coordinator.end_all_holds(s.now);
     s.pump();
-    assert_eq!(s.heard(next), ErrorCode::None);
+    assert_eq!(s.heartbeat_reply(next), ErrorCode::None);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both), Err(ErrorCode::None));
     // Its group is not served here any more.
     let mut s = Scene::new();
@@ -131,18 +131,18 @@ fn a_wait_ends_without_news() {
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
     s.coordinator.unload(s.now, 0);
     s.pump();
-    assert_eq!(s.heard(ticket), ErrorCode::NotCoordinator);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::NotCoordinator);
 }
 
 #[test]
-fn who_does_not_wait() {
+fn some_clients_are_never_held() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::None), Err(ErrorCode::None), "an unknown client");
     // One whose connection ended while it waited may be one that waits for a shorter time only.
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
     s.end(ticket, Ending::Closed);
-    s.heard(ticket);
+    s.heartbeat_reply(ticket);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both), Err(ErrorCode::None));
     for (join, what) in [
         (Join::new().instance("i"), "a static member"),
@@ -160,7 +160,7 @@ fn who_does_not_wait() {
 }
 
 #[test]
-fn a_client_that_cannot_leave_meanwhile_waits_in_the_classic_protocol_only() {
+fn a_client_that_cannot_leave_during_a_hold_is_held_only_in_the_classic_protocol() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     assert!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Classic).is_ok());
@@ -168,7 +168,7 @@ fn a_client_that_cannot_leave_meanwhile_waits_in_the_classic_protocol_only() {
     let (clients, _) = waiting_clients(&mut s, &["a"]);
     let beat = Beat(ConsumerHeartbeat { heartbeat_wait: HeartbeatWait::Classic, ..clients[0].beat().0 });
     let ticket = s.beat(beat);
-    assert_eq!(told(&mut s, ticket).expect("answered at once").epoch, clients[0].epoch);
+    assert_eq!(take_reply(&mut s, ticket).expect("answered at once").epoch, clients[0].epoch);
 }
 
 #[test]
@@ -183,13 +183,13 @@ fn a_heartbeat_with_long_ids_is_not_held() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let clients = s.settled(&["a"]);
     for _ in 0..2 {
-        let ticket = s.beat(patient(Beat(ConsumerHeartbeat { client_id: long.clone(), ..clients[0].beat().0 })));
+        let ticket = s.beat(holdable(Beat(ConsumerHeartbeat { client_id: long.clone(), ..clients[0].beat().0 })));
         assert!(!s.is_waiting(ticket));
     }
 }
 
 #[test]
-fn a_wait_does_not_lengthen_a_session() {
+fn a_hold_does_not_extend_a_session() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
@@ -201,106 +201,106 @@ fn a_wait_does_not_lengthen_a_session() {
 }
 
 #[test]
-fn a_member_of_the_consumer_protocol_hears_at_once_what_to_give_up_and_what_is_its_own() {
+fn held_heartbeats_report_revocations_and_assignments_at_once() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let (mut clients, tickets) = waiting_clients(&mut s, &["a"]);
     let mut second = Client::new("b");
     second.cycle(&mut s);
     assert_eq!(second.count(), 0);
-    let reply = told(&mut s, tickets[0]).expect("there is something to give up");
-    clients[0].hear(&reply);
+    let reply = take_reply(&mut s, tickets[0]).expect("there is something to give up");
+    clients[0].apply(&reply);
     assert_eq!(clients[0].count(), 2);
     // The second says that it has nothing, and waits for the first to give up.
-    let waiting = s.beat(patient(second.beat()));
+    let waiting = s.beat(holdable(second.beat()));
     assert!(s.is_waiting(waiting));
     // While the first is about to give up it is answered at once: its next words must not wait.
-    let reply = s.ask(patient(Beat::at("a", clients[0].epoch))).unwrap();
+    let reply = s.beat_now(holdable(Beat::at("a", clients[0].epoch))).unwrap();
     assert_eq!(reply.assignment, None);
     clients[0].cycle(&mut s);
-    second.hear(&told(&mut s, waiting).expect("partitions are free"));
+    second.apply(&take_reply(&mut s, waiting).expect("partitions are free"));
     assert_eq!(second.count(), 2);
     assert_eq!(s.consumer_state(), "Stable");
 }
 
 #[test]
-fn a_member_that_awaits_others_is_heard_of_again_soon_and_then_as_ever() {
+fn the_heartbeat_interval_is_short_while_partitions_are_unreleased() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let (mut clients, tickets) = waiting_clients(&mut s, &["a"]);
-    let joined = s.ask(Client::new("b").beat()).unwrap();
+    let joined = s.beat_now(Client::new("b").beat()).unwrap();
     assert_eq!((joined.assignment.is_none_or(|all| all.is_empty()), joined.interval_ms), (true, 500));
-    clients[0].hear(&told(&mut s, tickets[0]).expect("there is something to give up"));
-    let waiting = s.beat(patient(Beat::at("b", joined.epoch)));
+    clients[0].apply(&take_reply(&mut s, tickets[0]).expect("there is something to give up"));
+    let waiting = s.beat(holdable(Beat::at("b", joined.epoch)));
     assert!(s.is_waiting(waiting));
     clients[0].cycle(&mut s);
-    assert_eq!(told(&mut s, waiting).expect("partitions are free").interval_ms, 5_000);
+    assert_eq!(take_reply(&mut s, waiting).expect("partitions are free").interval_ms, 5_000);
 }
 
 #[test]
-fn who_leaves_the_consumer_protocol_is_noticed_by_all_who_wait() {
+fn a_leave_completes_all_held_consumer_heartbeats() {
     let mut s = Scene::with_topics(&[("t", 6)]);
     let (mut clients, tickets) = waiting_clients(&mut s, &["a", "b", "c"]);
-    s.ask(Beat::at("c", -1)).unwrap();
+    s.beat_now(Beat::at("c", -1)).unwrap();
     let written = s.log.len();
     for (client, ticket) in clients.iter_mut().zip(&tickets).take(2) {
-        client.hear(&told(&mut s, *ticket).expect("there is a share more"));
+        client.apply(&take_reply(&mut s, *ticket).expect("there is a share more"));
     }
     assert_eq!(clients[0].count() + clients[1].count(), 6);
-    assert_eq!(s.beaten(tickets[2]), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(s.beat_reply(tickets[2]), Err(ErrorCode::UnknownMemberId));
     assert_eq!(s.log.len(), written, "what they were told was written before");
 }
 
 #[test]
-fn what_is_told_late_is_durable_too() {
+fn a_held_response_waits_until_its_records_are_durable() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let (_, tickets) = waiting_clients(&mut s, &["a", "b"]);
     s.disk(Disk::Stalled);
     let leave = s.beat(Beat::at("b", -1));
     assert!(s.is_waiting(leave) && s.is_waiting(tickets[0]), "the disk is stalled");
     s.disk(Disk::Fine);
-    assert_eq!(told(&mut s, tickets[0]).unwrap().assignment.map(|all| all[&id_of("t")].len()), Some(2));
+    assert_eq!(take_reply(&mut s, tickets[0]).unwrap().assignment.map(|all| all[&id_of("t")].len()), Some(2));
 }
 
 #[test]
-fn a_member_of_the_consumer_protocol_waits_less_than_its_interval() {
+fn a_consumer_heartbeat_is_held_for_less_than_its_interval() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let (clients, tickets) = waiting_clients(&mut s, &["a"]);
     s.wait(4_499);
     assert!(s.is_waiting(tickets[0]));
     s.wait(1);
-    let reply = told(&mut s, tickets[0]).unwrap();
+    let reply = take_reply(&mut s, tickets[0]).unwrap();
     assert_eq!((reply.epoch, reply.interval_ms, reply.assignment), (clients[0].epoch, 5_000, None));
     // Its session began with the heartbeat.
-    let ticket = s.beat(patient(clients[0].beat()));
+    let ticket = s.beat(holdable(clients[0].beat()));
     s.wait(SESSION - 1);
-    told(&mut s, ticket).unwrap();
+    take_reply(&mut s, ticket).unwrap();
     assert_eq!(s.consumer_state(), "Stable");
     s.wait(1);
     assert_eq!(s.consumer_state(), "Empty");
 }
 
 #[test]
-fn new_partitions_are_told_with_the_first_heartbeat_that_comes() {
+fn the_first_heartbeat_after_new_partitions_completes_the_held_ones() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let (mut clients, tickets) = waiting_clients(&mut s, &["a", "b"]);
     s.change_topics(&[2, 3].map(|p| super::consumers::partition_record("t", p)));
     clients[0].cycle(&mut s);
     assert_eq!(clients[0].count(), 2);
-    clients[1].hear(&told(&mut s, tickets[1]).expect("its share has grown"));
+    clients[1].apply(&take_reply(&mut s, tickets[1]).expect("its share has grown"));
     assert_eq!(clients[1].count(), 2);
 }
 
 #[test]
-fn a_classic_member_in_a_consumer_group_is_sent_to_join_at_once() {
+fn an_upgrade_completes_the_held_heartbeat_of_a_classic_member() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let id = super::migration::classic(&mut s);
     let ticket = s.waiting_heartbeat(&id, 1, HeartbeatWait::Both).unwrap();
     let mut modern = Client::new("b");
     modern.cycle(&mut s);
-    assert_eq!(s.heard(ticket), ErrorCode::RebalanceInProgress);
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
-fn nobody_waits_unless_it_is_asked_for() {
+fn heartbeats_are_not_held_by_default() {
     let settings = BrokerSettings::new(1, Vec::new(), Default::default());
     let mut s = Scene::new();
     s.coordinator.set_image(Arc::new(MetadataImage::new(Arc::new(settings))));
@@ -309,10 +309,10 @@ fn nobody_waits_unless_it_is_asked_for() {
 }
 
 #[test]
-fn nothing_is_kept_of_who_is_gone() {
+fn no_hold_state_remains_after_members_leave() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let (_, tickets) = waiting_clients(&mut s, &["a", "b"]);
-    ["a", "b"].iter().for_each(|id| drop(s.ask(Beat::at(id, -1)).unwrap()));
+    ["a", "b"].iter().for_each(|id| drop(s.beat_now(Beat::at(id, -1)).unwrap()));
     tickets.iter().for_each(|ticket| assert!(!s.is_waiting(*ticket)));
     assert!(s.coordinator.holds.is_empty());
 }

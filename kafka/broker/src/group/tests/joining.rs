@@ -4,26 +4,26 @@
 use super::*;
 
 #[test]
-fn a_dynamic_member_is_first_told_its_id_and_then_waits_for_company() {
+fn a_dynamic_member_first_gets_its_id_and_then_waits_for_the_initial_delay() {
     let mut s = Scene::new();
-    let told = s.join_now(Join::new());
-    assert_eq!((told.error, told.generation), (ErrorCode::MemberIdRequired, -1));
-    assert!(told.member.starts_with("client-"));
-    let ticket = s.join(Join::new().member(&told.member));
+    let pending = s.join_now(Join::new());
+    assert_eq!((pending.error, pending.generation), (ErrorCode::MemberIdRequired, -1));
+    assert!(pending.member.starts_with("client-"));
+    let ticket = s.join(Join::new().member(&pending.member));
     s.wait(DELAY_MS - 1);
     assert!(s.is_waiting(ticket));
     assert_eq!(s.state(), "PreparingRebalance");
     s.wait(1);
     let reply = s.joined(ticket);
     assert_eq!((reply.error, reply.generation), (ErrorCode::None, 1));
-    assert_eq!((reply.leader.as_str(), reply.member.as_str()), (&*told.member, &*told.member));
+    assert_eq!((reply.leader.as_str(), reply.member.as_str()), (&*pending.member, &*pending.member));
     assert_eq!((reply.protocol_type.as_deref(), reply.protocol.as_deref()), (Some("consumer"), Some("range")));
     assert_eq!(reply.members.len(), 1);
     assert_eq!(s.state(), "CompletingRebalance");
 }
 
 #[test]
-fn version_3_is_let_in_at_once() {
+fn version_3_joins_without_member_id_required() {
     let mut s = Scene::new();
     let ticket = s.join(Join::new().version(3));
     s.wait(DELAY_MS);
@@ -47,7 +47,7 @@ fn the_initial_delay_is_extended_while_members_arrive_but_not_beyond_the_rebalan
 }
 
 #[test]
-fn only_the_leader_is_told_the_members() {
+fn only_the_leader_gets_the_member_list() {
     let mut s = Scene::new();
     let entered: Vec<_> = (0..3).map(|_| s.enter(Join::new())).collect();
     s.wait(2 * DELAY_MS);
@@ -69,7 +69,7 @@ fn check_refused(table: Vec<(Join, ErrorCode)>) {
 }
 
 #[test]
-fn what_a_join_is_refused_for() {
+fn invalid_joins_are_refused() {
     check_refused(vec![
         (Join::new().session_ms(5_999), ErrorCode::InvalidSessionTimeout),
         (Join::new().session_ms(1_800_001), ErrorCode::InvalidSessionTimeout),
@@ -83,7 +83,7 @@ fn what_a_join_is_refused_for() {
 
 /// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
 #[test]
-fn texts_that_no_record_can_carry_are_refused() {
+fn strings_too_long_for_a_record_are_refused() {
     let long = "x".repeat(32_768);
     check_refused(vec![
         (Join::new().protocols(&[(&long, b"")]), ErrorCode::InvalidRequest),
@@ -98,7 +98,7 @@ fn texts_that_no_record_can_carry_are_refused() {
 
 /// The longest texts that are let in do fit, all the way to the record of the formed group.
 #[test]
-fn the_longest_texts_that_are_let_in_fit_the_record() {
+fn the_longest_accepted_strings_fit_the_record() {
     let name = "n".repeat(32_730);
     let text = "t".repeat(32_767);
     let mut s = Scene::new();
@@ -111,7 +111,7 @@ fn the_longest_texts_that_are_let_in_fit_the_record() {
 }
 
 #[test]
-fn a_member_that_does_not_fit_the_group_is_refused() {
+fn a_member_with_an_inconsistent_protocol_is_refused() {
     let mut s = Scene::new();
     s.stable(2);
     for join in [Join::new().protocols(&[("sticky", b"")]), Join::new().protocol_type("connect")] {
@@ -152,7 +152,7 @@ fn group_max_size_keeps_newcomers_out() {
 }
 
 #[test]
-fn a_newcomer_makes_everybody_rejoin() {
+fn a_new_member_makes_all_members_rejoin() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let (third, ticket) = s.enter(Join::new());
@@ -165,7 +165,7 @@ fn a_newcomer_makes_everybody_rejoin() {
 }
 
 #[test]
-fn who_does_not_rejoin_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let mut s = Scene::new();
     let ids = s.stable(3);
     let ticket = s.join(Join::new().member(&ids[0]));
@@ -188,7 +188,7 @@ fn a_leader_that_does_not_rejoin_is_replaced() {
 }
 
 #[test]
-fn a_follower_that_rejoins_unchanged_disturbs_nobody_and_the_leader_does() {
+fn an_unchanged_rejoin_causes_a_rebalance_only_for_the_leader() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let reply = s.join_now(Join::new().member(&ids[1]));
@@ -200,7 +200,7 @@ fn a_follower_that_rejoins_unchanged_disturbs_nobody_and_the_leader_does() {
 }
 
 #[test]
-fn in_completing_rebalance_an_unchanged_member_gets_the_same_answer_again() {
+fn in_completing_rebalance_an_unchanged_member_gets_the_same_response_again() {
     let mut s = Scene::new();
     let first = s.join_alone(Join::new());
     let id = first.member.clone();
@@ -209,7 +209,7 @@ fn in_completing_rebalance_an_unchanged_member_gets_the_same_answer_again() {
 }
 
 #[test]
-fn a_join_sent_twice_is_answered_twice() {
+fn a_repeated_join_fails_the_earlier_one() {
     let mut s = Scene::new();
     let (id, first) = s.enter(Join::new());
     let second = s.join(Join::new().member(&id));
@@ -219,7 +219,7 @@ fn a_join_sent_twice_is_answered_twice() {
 }
 
 #[test]
-fn silence_for_the_session_timeout_ends_a_membership() {
+fn a_member_is_removed_after_its_session_timeout() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     s.wait(SESSION_MS as u64 - 1);
@@ -232,21 +232,21 @@ fn silence_for_the_session_timeout_ends_a_membership() {
 }
 
 #[test]
-fn an_id_that_was_handed_out_expires() {
+fn a_pending_member_expires() {
     let mut s = Scene::new();
-    let told = s.join_now(Join::new()).member;
+    let pending = s.join_now(Join::new()).member;
     s.wait(SESSION_MS as u64);
-    assert_eq!(s.join_now(Join::new().member(&told)).error, ErrorCode::UnknownMemberId);
+    assert_eq!(s.join_now(Join::new().member(&pending)).error, ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn a_rebalance_waits_for_members_that_were_only_told_their_id() {
+fn a_rebalance_waits_for_pending_members() {
     let mut s = Scene::new();
     let ids = s.stable(1);
-    let told = s.join_now(Join::new()).member;
+    let pending = s.join_now(Join::new()).member;
     let leader = s.join(Join::new().member(&ids[0]));
     assert!(s.is_waiting(leader));
-    let newcomer = s.join(Join::new().member(&told));
+    let newcomer = s.join(Join::new().member(&pending));
     assert_eq!(s.joined(leader).members.len(), 2);
     assert_eq!(s.joined(newcomer).generation, 2);
 }
@@ -267,7 +267,7 @@ fn a_new_members_join_does_not_wait_forever() {
 }
 
 #[test]
-fn heartbeats_tell_what_is_wrong() {
+fn heartbeats_with_a_wrong_member_or_generation_are_refused() {
     let mut s = Scene::new();
     assert_eq!(s.heartbeat("a", 0), Err(ErrorCode::UnknownMemberId));
     let ids = s.stable(1);
@@ -290,7 +290,7 @@ fn leaving_rebalances_the_rest_and_empties_the_group_in_the_end() {
 }
 
 #[test]
-fn leaving_answers_the_join_that_waits() {
+fn leaving_fails_the_waiting_join() {
     let mut s = Scene::new();
     let (id, ticket) = s.enter(Join::new());
     s.leave(&[(&id, None)]).unwrap().remove(0).unwrap();
@@ -300,7 +300,7 @@ fn leaving_answers_the_join_that_waits() {
 }
 
 #[test]
-fn leaving_a_group_that_is_not_there() {
+fn leaving_an_unknown_group_fails_for_each_member() {
     let mut s = Scene::new();
     assert_eq!(s.leave(&[("a", None), ("b", None)]), Ok(vec![Err(ErrorCode::UnknownMemberId); 2]));
 }

@@ -27,7 +27,7 @@ fn an_emptied_group_survives_a_restart_with_its_generation() {
 
 /// A log may say any generation: the next one counts on from it, and is never one that stands for none.
 #[test]
-fn a_generation_past_the_largest_is_the_first() {
+fn the_generation_wraps_around_to_1() {
     for (stored, next) in [(i32::MAX, 1), (i32::MIN, 1), (-1, 1), (5, 6)] {
         let mut s = Scene::new();
         s.coordinator.begin_load(0);
@@ -43,7 +43,7 @@ fn a_generation_past_the_largest_is_the_first() {
 
 /// Version 4 of a group's value has texts of any length; a group with one that version 3 cannot carry is passed over.
 #[test]
-fn texts_that_could_not_be_written_again_are_not_read() {
+fn strings_that_could_not_be_rewritten_are_not_loaded() {
     let value = |len: usize| {
         let compact = len + 1;
         let varint = [compact as u8 | 0x80, (compact >> 7) as u8 | 0x80, (compact >> 14) as u8];
@@ -60,7 +60,7 @@ fn texts_that_could_not_be_written_again_are_not_read() {
 }
 
 #[test]
-fn while_records_are_read_clients_are_told_to_wait() {
+fn clients_must_retry_while_a_partition_loads() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     s.coordinator.begin_load(0);
@@ -74,7 +74,7 @@ fn while_records_are_read_clients_are_told_to_wait() {
 }
 
 #[test]
-fn a_partition_that_is_elsewhere() {
+fn an_unloaded_partition_returns_not_coordinator() {
     let mut s = Scene::new();
     let (_, waiting) = s.enter(Join::new());
     s.coordinator.unload(s.now, 0);
@@ -87,7 +87,7 @@ fn a_partition_that_is_elsewhere() {
 }
 
 #[test]
-fn records_that_are_none_of_ours_do_no_harm() {
+fn unknown_and_malformed_records_change_nothing() {
     let mut s = Scene::new();
     s.coordinator.replay(0, b"\0\x7f\0\x01g", Some(b"\0\0")).unwrap();
     s.coordinator.replay(0, b"\0\x02\0\x01x", None).unwrap();
@@ -128,7 +128,7 @@ fn lists_can_be_filtered() {
 }
 
 #[test]
-fn a_description_tells_what_was_sent_while_the_group_is_stable_only() {
+fn member_metadata_is_described_only_while_the_group_is_stable() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let group = s.coordinator.describe(&"g".into()).unwrap().unwrap();
@@ -143,7 +143,7 @@ fn a_description_tells_what_was_sent_while_the_group_is_stable_only() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_is_deleted_while_they_are_read_go_too() {
+fn a_topic_deleted_during_a_load_loses_its_offsets() {
     let mut s = Scene::new();
     s.commit_with(commit_request("", -1, &[("t", 0, 1), ("u", 0, 2)]));
     s.coordinator = Coordinator::new(s.coordinator.fx.settings.clone(), 44, s.now);

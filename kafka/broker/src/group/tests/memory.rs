@@ -19,17 +19,17 @@ fn used(scene: &Scene) -> usize {
 }
 
 /// A member of a group of its own that has so much to say, of a version that joins in one step.
-fn talker(group: usize, bytes: usize) -> Join {
+fn large_join(group: usize, bytes: usize) -> Join {
     let join = Join::new().version(3).group(&format!("g{group}"));
     join.protocols(&[("range", &vec![b'x'; bytes])]).protocol_type("connect")
 }
 
 #[test]
-fn ten_thousand_members_with_large_metadata_are_held_to_the_bound() {
+fn ten_thousand_members_with_large_metadata_stay_within_the_limit() {
     let mut s = small();
     let mut refused = 0;
     for n in 0..10_000 {
-        let ticket = s.join(talker(n % 100, 20_000));
+        let ticket = s.join(large_join(n % 100, 20_000));
         if !s.is_waiting(ticket) {
             assert_eq!(s.joined(ticket).error, ErrorCode::GroupMaxSizeReached);
             refused += 1;
@@ -42,14 +42,14 @@ fn ten_thousand_members_with_large_metadata_are_held_to_the_bound() {
     // They time out, as nobody sends SyncGroup, and all of it is given back.
     s.wait(3_600_000);
     assert_eq!(used(&s), 0);
-    assert_eq!(s.join_alone(talker(1, 20_000)).error, ErrorCode::None, "there is room again");
+    assert_eq!(s.join_alone(large_join(1, 20_000)).error, ErrorCode::None, "there is room again");
 }
 
 #[test]
-fn members_that_are_in_stay_and_may_not_grow() {
+fn at_the_limit_existing_members_stay_but_may_not_grow() {
     let mut s = small();
     let ids = s.stable(2);
-    let filler = s.join(talker(1, MAX - 10 * MEMBER_OVERHEAD_BYTES));
+    let filler = s.join(large_join(1, MAX - 10 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
     let larger = Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])]);
     assert_eq!(s.join_now(larger).error, ErrorCode::GroupMaxSizeReached);
@@ -79,7 +79,7 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut admitted = 0;
     for n in 0..20 {
-        match s.ask(Beat::join(&format!("m{n}")).names(&names)) {
+        match s.beat_now(Beat::join(&format!("m{n}")).names(&names)) {
             Ok(_) => admitted += 1,
             Err(error) => assert_eq!(error, ErrorCode::GroupMaxSizeReached),
         }
@@ -90,9 +90,9 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     s.restart();
     assert_eq!(used(&s), before);
     // Heartbeats that say nothing new are not held up.
-    assert_ne!(s.ask(Beat::at("m0", 2)), Err(ErrorCode::GroupMaxSizeReached));
+    assert_ne!(s.beat_now(Beat::at("m0", 2)), Err(ErrorCode::GroupMaxSizeReached));
     for n in 0..7 {
-        drop(s.ask(Beat::at(&format!("m{n}"), -1)));
+        drop(s.beat_now(Beat::at(&format!("m{n}"), -1)));
     }
     assert_eq!(used(&s), 0);
 }
@@ -115,7 +115,7 @@ fn members_of_the_consumer_protocol_are_charged_for_their_ids() {
         let refused = (0..100).find_map(|n| {
             let mut beat = Beat::join(&format!("m{n}"));
             set(&mut beat.0, long(n));
-            s.ask(beat).err()
+            s.beat_now(beat).err()
         });
         assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached), "row {row}");
 
@@ -129,7 +129,7 @@ fn members_of_the_consumer_protocol_are_charged_for_their_ids() {
 #[test]
 fn classic_members_of_a_consumer_group_are_charged_for_their_ids() {
     let mut s = small();
-    s.ask(Beat::join("a")).unwrap();
+    s.beat_now(Beat::join("a")).unwrap();
 
     // A version 0 subscription to no topics.
     let join = |n| Join::new().protocols(&[("range", &[0; 10])]).member(&long(n));
@@ -141,17 +141,17 @@ fn classic_members_of_a_consumer_group_are_charged_for_their_ids() {
 #[test]
 fn a_consumer_is_charged_for_ids_that_it_sends_after_joining() {
     let mut s = small();
-    s.ask(Beat::join("a").instance("i")).unwrap();
-    s.ask(Beat::at("a", -2).instance("i")).unwrap();
-    let epoch = s.ask(Beat::join(&long(0)).instance("i")).unwrap().epoch;
+    s.beat_now(Beat::join("a").instance("i")).unwrap();
+    s.beat_now(Beat::at("a", -2).instance("i")).unwrap();
+    let epoch = s.beat_now(Beat::join(&long(0)).instance("i")).unwrap().epoch;
     assert!(used(&s) > 30_000, "the static member has a new id");
 
-    let filler = s.join(talker(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
+    let filler = s.join(large_join(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
     let with_rack = |member: &str| Beat(ConsumerHeartbeat { rack: Some(long(1).into()), ..Beat::at(member, epoch).0 });
-    assert_eq!(s.ask(with_rack(&long(0))), Err(ErrorCode::GroupMaxSizeReached));
-    assert_eq!(s.ask(with_rack("stranger")), Err(ErrorCode::UnknownMemberId));
-    assert!(s.ask(Beat::at(&long(0), epoch)).is_ok());
+    assert_eq!(s.beat_now(with_rack(&long(0))), Err(ErrorCode::GroupMaxSizeReached));
+    assert_eq!(s.beat_now(with_rack("stranger")), Err(ErrorCode::UnknownMemberId));
+    assert!(s.beat_now(Beat::at(&long(0), epoch)).is_ok());
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn classic_members_and_pending_members_are_charged_for_their_ids() {
 fn a_classic_member_cannot_trade_a_client_id_that_is_kept_for_metadata() {
     let mut s = small();
     let id = s.join_alone(Join::new().client_id(&long(0))).member;
-    let filler = s.join(talker(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
+    let filler = s.join(large_join(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
 
     let larger = Join::new().member(&id).protocols(&[("range", &[b'x'; 20_000])]);
@@ -209,7 +209,7 @@ fn long_group_ids_have_a_memory_limit_that_short_ones_ignore() {
 fn long_protocol_types_have_a_memory_limit_that_short_ones_ignore() {
     let mut s = Scene::with(|settings| settings.shards = 64);
     let refused = (0..100).find_map(|n| {
-        let ticket = s.join(talker(n, 0).protocol_type(&long(n)));
+        let ticket = s.join(large_join(n, 0).protocol_type(&long(n)));
         (!s.is_waiting(ticket)).then(|| s.joined(ticket).error)
     });
     assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached));
@@ -220,5 +220,5 @@ fn long_protocol_types_have_a_memory_limit_that_short_ones_ignore() {
 fn a_topic_name_that_kafka_could_not_load_is_refused() {
     let mut s = small();
     let name = "t".repeat(RECORD_TEXT_BYTES_MAX + 1);
-    assert_eq!(s.ask(Beat::join("a").names(&[name.as_str()])), Err(ErrorCode::InvalidRequest));
+    assert_eq!(s.beat_now(Beat::join("a").names(&[name.as_str()])), Err(ErrorCode::InvalidRequest));
 }

@@ -58,20 +58,20 @@ fn rejoin(s: &mut Scene, id: &str, generation: i32, owned: &[i32]) -> (i32, Vec<
 }
 
 #[test]
-fn up_and_down_again() {
+fn a_group_is_upgraded_and_downgraded_online() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let old = classic(&mut s);
     // A consumer of the new protocol joins: the group changes, and the classic member keeps what it has until it says otherwise.
     let mut new = Client::new("n");
     new.cycle(&mut s);
     assert_eq!((s.consumer_state(), s.state(), new.count()), ("Reconciling", "Dead", 0));
-    let (generation, share) = rejoin(&mut s, &old, 1, &[0, 1, 2, 3]);
-    assert_eq!(share.len(), 2, "it is told what it may keep");
+    let (generation, assigned) = rejoin(&mut s, &old, 1, &[0, 1, 2, 3]);
+    assert_eq!(assigned.len(), 2, "it is told what it may keep");
     new.cycle(&mut s);
     assert_eq!(new.count(), 0, "it has not said that it gave the others up");
     s.restart();
-    let (generation, share) = rejoin(&mut s, &old, generation, &share);
-    assert_eq!(share.len(), 2);
+    let (generation, assigned) = rejoin(&mut s, &old, generation, &assigned);
+    assert_eq!(assigned.len(), 2);
     new.cycle(&mut s);
     assert_eq!(new.count(), 2);
     assert_eq!(s.heartbeat(&old, generation), Ok(()));
@@ -79,13 +79,13 @@ fn up_and_down_again() {
     assert_eq!(s.commit_now(&old, generation, 7), ErrorCode::None);
 
     // The last consumer of the new protocol goes: the group is a classic one, with its offsets, and rebalances.
-    s.ask(Beat::at("n", -1)).unwrap();
+    s.beat_now(Beat::at("n", -1)).unwrap();
     assert_eq!((s.consumer_state(), s.state()), ("none", "PreparingRebalance"));
     assert_eq!(s.committed(0), Some(7));
     let described = s.coordinator.describe(&"g".into()).unwrap().unwrap();
     assert_eq!(described.members.len(), 1);
     let generation = generation.max(3) + 1;
-    let joined = s.join_now(join(&share).member(&old));
+    let joined = s.join_now(join(&assigned).member(&old));
     assert!(joined.generation >= generation - 1, "generations go on");
     assert_eq!(joined.leader, old);
     s.restart();
@@ -94,28 +94,28 @@ fn up_and_down_again() {
 }
 
 #[test]
-fn a_classic_member_joins_a_group_of_the_new_protocol() {
+fn a_classic_member_joins_a_consumer_group() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let mut new = Client::new("n");
     new.cycle(&mut s);
-    let told = s.join_now(join(&[]));
-    assert_eq!(told.error, ErrorCode::MemberIdRequired);
-    let joined = s.join_now(join(&[]).member(&told.member));
+    let pending = s.join_now(join(&[]));
+    assert_eq!(pending.error, ErrorCode::MemberIdRequired);
+    let joined = s.join_now(join(&[]).member(&pending.member));
     assert_eq!(joined.error, ErrorCode::None);
-    assert!(read(&s.sync_now(&told.member, joined.generation, &[]).assignment).is_empty());
-    assert_eq!(s.heartbeat(&told.member, joined.generation), Ok(()), "there is nothing for it yet");
+    assert!(read(&s.sync_now(&pending.member, joined.generation, &[]).assignment).is_empty());
+    assert_eq!(s.heartbeat(&pending.member, joined.generation), Ok(()), "there is nothing for it yet");
     new.cycle(&mut s);
     new.cycle(&mut s);
-    let (_, share) = rejoin(&mut s, &told.member, joined.generation, &[]);
-    assert_eq!(share.len(), 2);
-    assert_eq!(s.leave(&[(&told.member, None)]), Ok(vec![Ok(())]));
+    let (_, assigned) = rejoin(&mut s, &pending.member, joined.generation, &[]);
+    assert_eq!(assigned.len(), 2);
+    assert_eq!(s.leave(&[(&pending.member, None)]), Ok(vec![Ok(())]));
     new.cycle(&mut s);
     assert_eq!(new.count(), 4);
     assert_eq!(s.leave(&[("n", None)]), Ok(vec![Ok(())]), "LeaveGroup removes members of either protocol");
 }
 
 #[test]
-fn a_classic_member_that_does_not_come_is_fenced() {
+fn a_classic_member_that_does_not_rejoin_is_fenced() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let old = classic(&mut s);
     let mut new = Client::new("n");
@@ -134,53 +134,53 @@ fn a_classic_member_that_does_not_come_is_fenced() {
 fn a_member_that_upgrades_the_group_under_its_classic_id_has_a_session() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let id = classic(&mut s);
-    s.ask(Beat::join(&id)).unwrap();
+    s.beat_now(Beat::join(&id)).unwrap();
     s.wait(SESSION);
     assert_eq!(s.consumer_state(), "Empty");
 }
 
 #[test]
-fn a_waiting_join_is_answered_when_the_group_changes() {
+fn an_upgrade_fails_a_waiting_join() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     classic(&mut s);
     let (_, waits) = s.enter(join(&[]));
     assert!(s.is_waiting(waits));
-    s.ask(Beat::join("n")).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
     assert_eq!(s.joined(waits).error, ErrorCode::RebalanceInProgress);
 }
 
 #[test]
-fn policies_and_foreign_groups_keep_a_group_as_it_is() {
+fn the_policy_and_unsupported_protocols_prevent_a_migration() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     s.coordinator.fx.settings.consumer.migration.upgrades = false;
     classic(&mut s);
-    assert_eq!(s.ask(Beat::join("n")), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(s.beat_now(Beat::join("n")), Err(ErrorCode::GroupIdNotFound));
     assert_eq!(s.state(), "Stable");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
     assert_eq!(s.join_alone(Join::new().protocol_type("connect")).error, ErrorCode::None);
-    assert_eq!(s.ask(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "not a group of consumers");
+    assert_eq!(s.beat_now(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "not a group of consumers");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
     assert_eq!(s.join_alone(Join::new().protocols(&[("range", b"\0\x01\x7f")])).error, ErrorCode::None);
-    assert_eq!(s.ask(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "its subscriptions cannot be read");
+    assert_eq!(s.beat_now(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "its subscriptions cannot be read");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
     s.coordinator.fx.settings.consumer.migration.downgrades = false;
     let old = classic(&mut s);
-    s.ask(Beat::join("n")).unwrap();
-    s.ask(Beat::at("n", -1)).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
+    s.beat_now(Beat::at("n", -1)).unwrap();
     assert_ne!(s.consumer_state(), "none");
     assert_eq!(s.heartbeat(&old, 1), Err(ErrorCode::RebalanceInProgress), "it goes on in the new protocol");
 }
 
 #[test]
-fn an_empty_group_takes_the_protocol_of_who_comes() {
+fn an_empty_group_takes_the_protocol_of_its_next_member() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     assert_eq!(s.commit_now("", -1, 5), ErrorCode::None);
-    s.ask(Beat::join("n")).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
     assert_eq!((s.consumer_state(), s.committed(0)), ("Stable", Some(5)));
-    s.ask(Beat::at("n", -1)).unwrap();
+    s.beat_now(Beat::at("n", -1)).unwrap();
     assert_eq!(s.join_alone(join(&[])).error, ErrorCode::None);
     assert_eq!((s.consumer_state(), s.committed(0)), ("none", Some(5)));
     s.restart();
@@ -188,14 +188,14 @@ fn an_empty_group_takes_the_protocol_of_who_comes() {
 }
 
 #[test]
-fn a_static_member_changes_its_protocol_and_keeps_its_share() {
+fn a_static_member_changes_its_protocol_and_keeps_its_assignment() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let joined = s.join_alone(join(&[]).instance("i"));
     let id = joined.member.clone();
     let sync = s.sync_as(&id, Some("i"), joined.generation, &[(&id, &assignment(&[0, 1, 2, 3]))]);
     s.synced(sync);
     // Up: restarted as a consumer of the new protocol, it takes its own place.
-    let back = s.ask(Beat::join("n").instance("i")).unwrap();
+    let back = s.beat_now(Beat::join("n").instance("i")).unwrap();
     assert_eq!(back.assignment, Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0, 1, 2, 3]))])));
     assert_eq!(s.heartbeat_as(&id, Some("i"), joined.generation), Err(ErrorCode::FencedInstanceId));
     // Down again: it is the last of the new protocol, and the group is classic.
@@ -210,7 +210,7 @@ fn with_migration_disabled_no_classic_member_joins() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let policy = &mut s.coordinator.fx.settings.consumer.migration;
     (policy.upgrades, policy.downgrades) = (false, false);
-    s.ask(Beat::join("n").instance("i")).unwrap();
+    s.beat_now(Beat::join("n").instance("i")).unwrap();
 
     for request in [join(&[]), join(&[]).member("m"), join(&[]).instance("i"), join(&[]).instance("other")] {
         let refused = s.join_now(request);
@@ -223,7 +223,7 @@ fn with_migration_disabled_no_classic_member_joins() {
 fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     s.set_assignment_interval(1_000);
-    s.ask(Beat::join("n")).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
     let (id, ticket) = s.enter(join(&[]));
     assert_eq!((s.joined(ticket).generation, s.consumer_state()), (2, "Assigning"));
     assert_eq!(s.sync_now(&id, 2, &[]).error, ErrorCode::None);
@@ -233,7 +233,7 @@ fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
 fn a_classic_member_rejoins_only_after_a_deferred_assignment() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     s.set_assignment_interval(1_000);
-    s.ask(Beat::join("n")).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
     let (id, _) = s.enter(join(&[]));
     s.sync(&id, 2, &[]);
 
@@ -248,20 +248,20 @@ fn a_consumer_group_of_only_classic_members_rebalances_after_a_member_leaves() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     s.coordinator.fx.settings.consumer.migration.downgrades = false;
     let id = classic(&mut s);
-    s.ask(Beat::join("n")).unwrap();
-    let (generation, share) = rejoin(&mut s, &id, 1, &[0, 1, 2, 3]);
-    let (generation, share) = rejoin(&mut s, &id, generation, &share);
-    assert_eq!((s.heartbeat(&id, generation), share.len()), (Ok(()), 2));
+    s.beat_now(Beat::join("n")).unwrap();
+    let (generation, assigned) = rejoin(&mut s, &id, 1, &[0, 1, 2, 3]);
+    let (generation, assigned) = rejoin(&mut s, &id, generation, &assigned);
+    assert_eq!((s.heartbeat(&id, generation), assigned.len()), (Ok(()), 2));
 
-    s.ask(Beat::at("n", -1)).unwrap();
-    assert_eq!(rejoin(&mut s, &id, generation, &share).1, [0, 1, 2, 3]);
+    s.beat_now(Beat::at("n", -1)).unwrap();
+    assert_eq!(rejoin(&mut s, &id, generation, &assigned).1, [0, 1, 2, 3]);
 }
 
 #[test]
 fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     classic(&mut s);
-    s.ask(Beat::join("n").instance("i")).unwrap();
+    s.beat_now(Beat::join("n").instance("i")).unwrap();
 
     // Its preferred assignor is not the one that the classic group can agree on.
     let metadata = subscription(&[]);
@@ -275,7 +275,7 @@ fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
 #[test]
 fn a_member_id_that_fits_no_record_is_refused() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.ask(Beat::join("n")).unwrap();
+    s.beat_now(Beat::join("n")).unwrap();
     for (bytes, error) in [(32_768, ErrorCode::InvalidRequest), (32_767, ErrorCode::None)] {
         assert_eq!(s.join_now(join(&[]).member(&"x".repeat(bytes))).error, error);
     }

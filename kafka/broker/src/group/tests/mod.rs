@@ -2,8 +2,8 @@
 //! what they sent and what they were told.
 
 mod assignors;
-mod beating;
 mod commits;
+mod consumer_heartbeats;
 mod consumers;
 mod deletion;
 mod describing;
@@ -382,10 +382,10 @@ impl Scene {
 
     /// Joins with the two steps of KIP-394; the second is not answered yet.
     fn enter(&mut self, join: Join) -> (String, RequestTicket) {
-        let told = self.join_now(join.clone());
-        assert_eq!(told.error, ErrorCode::MemberIdRequired);
-        let ticket = self.join(join.member(&told.member));
-        (told.member, ticket)
+        let pending = self.join_now(join.clone());
+        assert_eq!(pending.error, ErrorCode::MemberIdRequired);
+        let ticket = self.join(join.member(&pending.member));
+        (pending.member, ticket)
     }
 
     /// Joins a group that nobody else is joining, and waits out the initial delay.

@@ -8,14 +8,14 @@ use crate::group::state::Group;
 
 const STEPS: usize = 300;
 /// A request may wait for two join phases and the sync phase between them, or for a new member's five minutes.
-const PATIENCE_MS: u64 = 3 * REBALANCE_MS as u64 + 300_000;
+const RESPONSE_MS_MAX: u64 = 3 * REBALANCE_MS as u64 + 300_000;
 
 /// xorshift64*: reproducible, and good enough to pick from a few choices.
-pub(super) struct Dice(u64);
+pub(super) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(super) fn of(seed: u64) -> Self {
-        Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+        Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
     pub(super) fn below(&mut self, n: u64) -> u64 {
@@ -40,7 +40,7 @@ struct Actor {
 
 struct Model {
     scene: Scene,
-    dice: Dice,
+    rng: Rng,
     actors: Vec<Actor>,
     joins: Vec<(RequestTicket, Option<&'static str>)>,
     /// Requests that are not answered, and when they were sent.
@@ -58,7 +58,7 @@ impl Model {
     fn new(seed: u64) -> Self {
         Model {
             scene: Scene::with(|settings| settings.members_max = 5),
-            dice: Dice::of(seed),
+            rng: Rng::of(seed),
             actors: Vec::new(),
             joins: Vec::new(),
             open: BTreeMap::new(),
@@ -71,18 +71,18 @@ impl Model {
     }
 
     fn step(&mut self) {
-        match self.dice.below(100) {
-            0..6 => self.join_anew(),
+        match self.rng.below(100) {
+            0..6 => self.join_new_member(),
             6..34 => self.rejoin(),
             34..58 => self.sync(),
             58..68 => self.heartbeat(),
             68..72 => self.leave(),
             72..84 => self.commit(),
             84..94 => self.wait(),
-            94..99 => self.turn_the_disk(),
+            94..99 => self.change_disk(),
             _ => self.crash(),
         }
-        self.read_answers();
+        self.read_replies();
         self.check();
     }
 
@@ -90,21 +90,21 @@ impl Model {
         self.open.insert(ticket, self.scene.now.mono_ms);
     }
 
-    fn join_anew(&mut self) {
-        let instance = *self.dice.pick(&[None, None, Some("one"), Some("two")]).unwrap();
-        let version = *self.dice.pick(&[3, 8, 9]).unwrap();
+    fn join_new_member(&mut self) {
+        let instance = *self.rng.pick(&[None, None, Some("one"), Some("two")]).unwrap();
+        let version = *self.rng.pick(&[3, 8, 9]).unwrap();
         let join = self.some_protocols(Join::new().version(version));
         self.send_join(join, instance);
     }
 
     fn rejoin(&mut self) {
-        let Some(actor) = self.dice.pick(&self.actors).cloned() else { return };
+        let Some(actor) = self.rng.pick(&self.actors).cloned() else { return };
         let join = self.some_protocols(Join::new().member(&actor.id));
         self.send_join(join, actor.instance);
     }
 
     fn some_protocols(&mut self, join: Join) -> Join {
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 => join.protocols(&[("range", b"a"), ("sticky", b"b")]),
             1 => join.protocols(&[("sticky", b"b"), ("range", b"a")]),
             _ => join,
@@ -120,8 +120,8 @@ impl Model {
 
     /// One client syncs, or all do.
     fn sync(&mut self) {
-        let actors = match self.dice.below(2) {
-            0 => self.dice.pick(&self.actors).cloned().into_iter().collect(),
+        let actors = match self.rng.below(2) {
+            0 => self.rng.pick(&self.actors).cloned().into_iter().collect(),
             _ => self.actors.clone(),
         };
         actors.iter().for_each(|actor| self.sync_one(actor));
@@ -137,19 +137,19 @@ impl Model {
     }
 
     fn heartbeat(&mut self) {
-        let Some(actor) = self.dice.pick(&self.actors).cloned() else { return };
+        let Some(actor) = self.rng.pick(&self.actors).cloned() else { return };
         _ = self.scene.heartbeat_as(&actor.id, actor.instance, actor.last.generation);
     }
 
     fn leave(&mut self) {
-        let Some(actor) = self.dice.pick(&self.actors).cloned() else { return };
+        let Some(actor) = self.rng.pick(&self.actors).cloned() else { return };
         _ = self.scene.leave(&[(&actor.id, actor.instance)]);
         self.actors.retain(|a| a.id != actor.id);
     }
 
     fn commit(&mut self) {
         self.next_offset += 1;
-        let actor = self.dice.pick(&self.actors).cloned();
+        let actor = self.rng.pick(&self.actors).cloned();
         let (id, generation) = actor.as_ref().map_or(("", -1), |a| (&a.id, a.last.generation));
         let mut request = commit_request(id, generation, &[("t", 0, self.next_offset)]);
         request.instance = actor.as_ref().and_then(|a| a.instance).map(InstanceId::from);
@@ -159,14 +159,14 @@ impl Model {
     }
 
     fn wait(&mut self) {
-        let ms = *self.dice.pick(&[1, 500, 3_000, 3_000, 6_000, 9_000, 60_000]).unwrap();
+        let ms = *self.rng.pick(&[1, 500, 3_000, 3_000, 6_000, 9_000, 60_000]).unwrap();
         self.scene.wait(ms);
     }
 
-    fn turn_the_disk(&mut self) {
-        let disk = *self.dice.pick(&[Disk::Fine, Disk::Fine, Disk::Stalled, STORAGE_ERROR]).unwrap();
+    fn change_disk(&mut self) {
+        let disk = *self.rng.pick(&[Disk::Fine, Disk::Fine, Disk::Stalled, STORAGE_ERROR]).unwrap();
         self.scene.disk(disk);
-        self.read_answers();
+        self.read_replies();
     }
 
     /// The broker dies; nobody gets an answer, and clients carry on with what they know.
@@ -179,7 +179,7 @@ impl Model {
         self.generation = 0;
     }
 
-    fn read_answers(&mut self) {
+    fn read_replies(&mut self) {
         for (ticket, reply) in std::mem::take(&mut self.scene.replies) {
             assert!(self.open.remove(&ticket).is_some(), "{ticket:?} answered without a question");
             match reply {
@@ -228,7 +228,7 @@ impl Model {
     fn check(&mut self) {
         let now_ms = self.scene.now.mono_ms;
         if self.scene.disk == Disk::Fine {
-            let late = self.open.iter().find(|(_, sent)| now_ms - **sent > PATIENCE_MS);
+            let late = self.open.iter().find(|(_, sent)| now_ms - **sent > RESPONSE_MS_MAX);
             assert!(late.is_none(), "{late:?} was not answered");
         }
         let Some(group) = self.scene.coordinator.groups.get("g").and_then(Group::classic) else { return };
@@ -252,8 +252,8 @@ impl Model {
     /// Everything comes to rest, nothing is left unanswered, and no crash since an acknowledgement loses it.
     fn finish(mut self) -> (usize, usize) {
         self.scene.disk(Disk::Fine);
-        self.scene.wait(PATIENCE_MS);
-        self.read_answers();
+        self.scene.wait(RESPONSE_MS_MAX);
+        self.read_replies();
         assert!(self.open.is_empty(), "unanswered: {:?}", self.open);
         let log = self.scene.log.clone();
         let seen = (self.stable, self.acknowledged.len());
@@ -271,7 +271,7 @@ impl Model {
 const STORAGE_ERROR: Disk = Disk::Failing(ErrorCode::KafkaStorageError);
 
 #[test]
-fn whatever_happens() {
+fn classic_invariants_hold_over_random_histories() {
     let mut stable = 0;
     let mut acknowledged = 0;
     for seed in 1..=100 {

@@ -2,19 +2,19 @@
 //! broker crashes. Whatever happens no partition has two owners among those who are alive, and when peace comes all partitions have one.
 
 use super::consumers::{Beat, Client, SESSION, check_disjoint, partition_record};
-use super::model::Dice;
+use super::model::Rng;
 use super::*;
 
 const STEPS: usize = 250;
 const ALL_TOPICS: [&[&str]; 3] = [&["t"], &["t", "u"], &["u"]];
 
 /// A client, when it asked what it was answered last, and the request that is under way with when it was sent.
-type Beating = (Client, u64, Option<(RequestTicket, u64)>);
+type ClientState = (Client, u64, Option<(RequestTicket, u64)>);
 
 struct Model {
     scene: Scene,
-    dice: Dice,
-    clients: Vec<Beating>,
+    rng: Rng,
+    clients: Vec<ClientState>,
     next: u32,
     partitions: [i32; 2],
 }
@@ -22,47 +22,47 @@ struct Model {
 impl Model {
     fn new(seed: u64) -> Self {
         let mut scene = Scene::with_topics(&[("t", 3), ("u", 2)]);
-        let mut dice = Dice::of(seed);
-        scene.set_assignment_interval(dice.below(2) * 1_000);
-        Model { scene, dice, clients: Vec::new(), next: 0, partitions: [3, 2] }
+        let mut rng = Rng::of(seed);
+        scene.set_assignment_interval(rng.below(2) * 1_000);
+        Model { scene, rng, clients: Vec::new(), next: 0, partitions: [3, 2] }
     }
 
     fn step(&mut self) {
-        match self.dice.below(100) {
-            0..8 if self.clients.len() < 6 => self.come(),
-            8..12 => self.go(),
+        match self.rng.below(100) {
+            0..8 if self.clients.len() < 6 => self.add_client(),
+            8..12 => self.remove_client(),
             12..14 => self.crash(),
             14..17 => self.scene.disk(Disk::Stalled),
             17..25 => self.scene.disk(Disk::Fine),
             25..27 => self.scene.disk(Disk::Failing(ErrorCode::KafkaStorageError)),
             27..29 if self.partitions[0] < 8 => self.grow(),
-            29..31 => self.scene.wait(self.dice.below(SESSION)),
-            31..45 => self.scene.wait(self.dice.below(1_500)),
+            29..31 => self.scene.wait(self.rng.below(SESSION)),
+            31..45 => self.scene.wait(self.rng.below(1_500)),
             _ => self.beat(),
         }
-        self.hear();
+        self.read_replies();
         let now = self.scene.now.mono_ms;
         // One that was not heard of for its session has stopped by itself.
-        self.clients.retain(|(_, heard, _)| heard + SESSION > now);
+        self.clients.retain(|(_, acked_ms, _)| acked_ms + SESSION > now);
         check_disjoint(self.clients.iter().map(|(client, _, _)| client));
     }
 
-    fn come(&mut self) {
+    fn add_client(&mut self) {
         let mut client = Client::new(&format!("m{}", self.next));
         // Who is fenced because it gave nothing up in time goes on until it hears of it: that is not what this is about.
         client.rebalance_ms = 10 * REBALANCE_MS;
-        client.names = ALL_TOPICS[self.dice.below(3) as usize];
+        client.names = ALL_TOPICS[self.rng.below(3) as usize];
         self.next += 1;
         self.clients.push((client, self.scene.now.mono_ms, None));
     }
 
-    fn go(&mut self) {
+    fn remove_client(&mut self) {
         if self.clients.is_empty() {
             return;
         }
-        let (client, ..) = self.clients.swap_remove(self.dice.below(self.clients.len() as u64) as usize);
+        let (client, ..) = self.clients.swap_remove(self.rng.below(self.clients.len() as u64) as usize);
         // It may also just vanish.
-        if self.dice.below(2) == 0 {
+        if self.rng.below(2) == 0 {
             self.scene.beat(Beat::at(&client.id, -1));
         }
     }
@@ -86,7 +86,7 @@ impl Model {
         if self.clients.is_empty() {
             return;
         }
-        let at = self.dice.below(self.clients.len() as u64) as usize;
+        let at = self.rng.below(self.clients.len() as u64) as usize;
         if self.clients[at].2.is_none() {
             let ticket = self.scene.beat(self.clients[at].0.beat());
             self.clients[at].2 = Some((ticket, self.scene.now.mono_ms));
@@ -94,21 +94,23 @@ impl Model {
     }
 
     /// Everybody takes in what it was answered.
-    fn hear(&mut self) {
-        for (client, heard, ticket) in &mut self.clients {
-            let Some((asked, sent)) = ticket.filter(|(asked, _)| !self.scene.is_waiting(*asked)) else { continue };
+    fn read_replies(&mut self) {
+        for (client, acked_ms, ticket) in &mut self.clients {
+            let Some((pending, sent)) = ticket.filter(|(pending, _)| !self.scene.is_waiting(*pending)) else {
+                continue;
+            };
             *ticket = None;
-            match self.scene.beaten(asked) {
+            match self.scene.beat_reply(pending) {
                 Ok(reply) => {
-                    client.hear(&reply);
-                    *heard = sent;
+                    client.apply(&reply);
+                    *acked_ms = sent;
                 }
                 // It stops using everything and begins anew.
                 Err(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound) => {
                     client.epoch = 0;
                     client.owned = Default::default();
                     client.id = format!("{}+", client.id);
-                    *heard = sent;
+                    *acked_ms = sent;
                 }
                 Err(ErrorCode::NotCoordinator) => client.missed = true,
                 Err(other) => panic!("{} was told {other:?}", client.id),
@@ -126,7 +128,7 @@ impl Model {
                     let ticket = self.scene.beat(self.clients[at].0.beat());
                     self.clients[at].2 = Some((ticket, self.scene.now.mono_ms));
                 }
-                self.hear();
+                self.read_replies();
                 check_disjoint(self.clients.iter().map(|(client, _, _)| client));
             }
         }
@@ -148,7 +150,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn no_partition_has_two_owners_and_none_is_left_alone() {
+fn no_partition_has_two_owners_and_all_are_eventually_assigned() {
     for seed in 0..150 {
         let outcome = std::panic::catch_unwind(|| run(seed));
         assert!(outcome.is_ok(), "seed {seed}");
@@ -160,9 +162,9 @@ fn no_partition_has_two_owners_and_none_is_left_alone() {
 #[test]
 fn planted_bugs_are_caught() {
     let model = || (0..150).for_each(run);
-    let epochs = super::beating::epochs_are_fenced;
-    let commits = super::beating::commits_need_the_epoch_in_which_the_partition_was_assigned;
-    let waits = super::holding::everybody_who_waits_hears_of_a_rebalance_when_it_begins;
+    let epochs = super::consumer_heartbeats::epochs_are_fenced;
+    let commits = super::consumer_heartbeats::commits_need_the_epoch_in_which_the_partition_was_assigned;
+    let waits = super::holding::held_heartbeats_report_a_rebalance_when_it_begins;
     let checks: [(&'static str, &dyn Fn()); 6] = [
         ("broker: treat a partition as revoked before its owner confirms", &model),
         ("broker: assign a partition that another member holds", &model),

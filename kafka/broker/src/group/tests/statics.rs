@@ -40,7 +40,7 @@ fn a_restarted_follower_takes_its_place_again_without_a_rebalance() {
 }
 
 #[test]
-fn a_restarted_leader_is_told_to_skip_the_assignment() {
+fn a_restarted_leader_skips_the_assignment() {
     let (mut s, ids) = stable();
     let reply = s.join_now(Join::new().instance(ids[0].1));
     assert!(reply.skip_assignment);
@@ -48,14 +48,14 @@ fn a_restarted_leader_is_told_to_skip_the_assignment() {
 }
 
 #[test]
-fn an_old_client_that_leads_is_told_the_old_leader_so_that_it_does_not_assign() {
+fn a_restarted_leader_before_version_9_gets_its_old_id_as_the_leader() {
     let (mut s, ids) = stable();
     let reply = s.join_now(Join::new().version(8).instance(ids[0].1));
     assert_eq!((reply.leader.as_str(), reply.members.len(), reply.skip_assignment), (&*ids[0].0, 0, false));
 }
 
 #[test]
-fn the_new_id_is_told_once_it_is_durable() {
+fn the_new_id_is_returned_once_it_is_durable() {
     let (mut s, ids) = stable();
     s.disk(Disk::Stalled);
     let ticket = s.join(Join::new().instance(ids[1].1));
@@ -123,7 +123,7 @@ fn a_static_member_that_does_not_rejoin_keeps_its_place_until_its_session_ends()
 }
 
 #[test]
-fn a_fenced_member_is_told_so_by_every_request() {
+fn every_request_of_a_fenced_member_fails() {
     let (mut s, ids) = stable();
     let (old, instance) = ids[1].clone();
     s.join_now(Join::new().instance(instance));

@@ -6,7 +6,7 @@ use crate::config::resource::ResourceType;
 use crate::metadata::record;
 
 #[test]
-fn nobody_is_told_an_assignment_that_is_not_durable() {
+fn an_assignment_is_sent_only_once_it_is_durable() {
     let mut s = Scene::new();
     let ids = s.formed(2);
     s.disk(Disk::Stalled);
@@ -23,7 +23,7 @@ fn nobody_is_told_an_assignment_that_is_not_durable() {
 }
 
 #[test]
-fn a_stable_group_tells_the_assignment_again() {
+fn a_stable_group_returns_the_assignment_again() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     assert_eq!(&*s.sync_now(&ids[1], 1, &[]).assignment, [1]);
@@ -40,7 +40,7 @@ fn a_member_that_the_leader_left_out_gets_nothing() {
 }
 
 #[test]
-fn what_a_sync_is_refused_for() {
+fn invalid_syncs_are_refused() {
     let mut s = Scene::new();
     assert_eq!(s.sync_now("a", 1, &[]).error, ErrorCode::UnknownMemberId);
     let ids = s.formed(1);
@@ -93,7 +93,7 @@ fn an_assignment_that_becomes_durable_after_the_next_rebalance_began_is_dropped(
 
 #[test]
 fn an_assignment_that_cannot_be_stored_starts_over() {
-    for (disk, told) in [
+    for (disk, expected) in [
         (ErrorCode::KafkaStorageError, ErrorCode::NotCoordinator),
         (ErrorCode::NotEnoughReplicas, ErrorCode::CoordinatorNotAvailable),
     ] {
@@ -101,21 +101,21 @@ fn an_assignment_that_cannot_be_stored_starts_over() {
         let ids = s.formed(2);
         let follower = s.sync(&ids[1], 1, &[]);
         s.disk(Disk::Failing(disk));
-        assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], b"x")]).error, told);
-        assert_eq!(s.synced(follower).error, told);
+        assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], b"x")]).error, expected);
+        assert_eq!(s.synced(follower).error, expected);
         assert_eq!(s.state(), "PreparingRebalance");
     }
 }
 
 #[test]
-fn an_assignment_larger_than_a_batch_may_be_is_refused() {
+fn an_assignment_above_the_maximum_batch_size_is_refused() {
     let mut s = Scene::with(|settings| settings.batch_bytes_max = 1_000);
     let ids = s.formed(1);
     assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], &[0; 2_000])]).error, ErrorCode::UnknownServerError);
 }
 
 #[test]
-fn the_topics_own_bound_of_a_batch_counts() {
+fn max_message_bytes_of_the_offsets_topic_limits_a_batch() {
     let offsets =
         |max: Option<&str>| record::config(ResourceType::Topic, "__consumer_offsets", "max.message.bytes", max);
     let mut s = Scene::new();
@@ -132,7 +132,7 @@ fn the_topics_own_bound_of_a_batch_counts() {
 }
 
 #[test]
-fn a_leader_that_sends_its_assignment_twice_is_answered_twice_and_the_first_counts() {
+fn the_first_of_two_assignments_from_the_leader_counts() {
     let mut s = Scene::new();
     let ids = s.formed(1);
     s.disk(Disk::Stalled);
@@ -144,7 +144,7 @@ fn a_leader_that_sends_its_assignment_twice_is_answered_twice_and_the_first_coun
 }
 
 #[test]
-fn members_that_never_sync_are_taken_out_after_the_rebalance_timeout() {
+fn members_that_never_sync_are_removed_after_the_rebalance_timeout() {
     let mut s = Scene::new();
     let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);
@@ -159,7 +159,7 @@ fn members_that_never_sync_are_taken_out_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn waiting_for_the_leader_is_no_silence() {
+fn a_session_does_not_expire_while_its_sync_waits() {
     let mut s = Scene::new();
     let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::group::limits::STREAMS_TASKS_MAX;
 use crate::group::streams::sticky::{self, Candidate};
-use crate::group::tests::model::Dice;
+use crate::group::tests::model::Rng;
 
 fn reassign(threads: &mut [Thread], tasks: &[(Task, usize)]) {
     let candidates = threads.iter().map(|it| Candidate { process: &it.id[..1], before: &it.owned, offsets: &[] });
@@ -23,20 +23,20 @@ fn actives(thread: &Thread) -> BTreeSet<&Task> {
 #[test]
 fn any_history_gives_complete_balanced_and_sticky_assignments() {
     for seed in 0..200 {
-        let mut dice = Dice::of(seed);
+        let mut rng = Rng::of(seed);
         let mut tasks = Vec::new();
         for subtopology in ["0", "1", "2"] {
-            let standbys = dice.below(3) as usize;
+            let standbys = rng.below(3) as usize;
             tasks.extend(
-                (0..dice.below(9) as i32)
+                (0..rng.below(9) as i32)
                     .map(|partition| (Task { subtopology: subtopology.into(), partition }, standbys)),
             );
         }
 
         let mut threads: Vec<Thread> = Vec::new();
         for _ in 0..12 {
-            threads.retain(|_| dice.below(5) > 0);
-            (0..=dice.below(2)).for_each(|_| threads.push(Thread::new(&dice.below(4).to_string())));
+            threads.retain(|_| rng.below(5) > 0);
+            (0..=rng.below(2)).for_each(|_| threads.push(Thread::new(&rng.below(4).to_string())));
             let before = threads.clone();
             reassign(&mut threads, &tasks);
             check_assignment(seed, &before, &threads, &tasks);

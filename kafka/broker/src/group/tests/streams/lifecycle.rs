@@ -68,7 +68,7 @@ fn a_stable_group_loads_as_stable_whichever_record_is_first() {
         let mut scene = Scene::for_streams(2);
         match group_type {
             "streams" => _ = Thread::new("a").beat(&mut scene),
-            _ => _ = scene.ask(Beat::join("a")).unwrap(),
+            _ => _ = scene.beat_now(Beat::join("a")).unwrap(),
         }
         assert_eq!(commit(&mut scene, "a", 2, 0), ErrorCode::None);
 
@@ -95,7 +95,7 @@ fn only_empty_groups_convert_between_classic_and_streams() {
     assert_eq!(scene.join_now(Join::new()).error, ErrorCode::InconsistentGroupProtocol);
 
     scene.streams(a.at_epoch(-1)).unwrap();
-    assert_eq!(scene.ask(Beat::join("c")), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(scene.beat_now(Beat::join("c")), Err(ErrorCode::GroupIdNotFound));
     scene.stable(1);
     scene.restart();
     assert_eq!((listed(&scene), scene.committed(0)), (vec![("classic", "Stable")], Some(7)));

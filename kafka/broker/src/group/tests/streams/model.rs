@@ -2,7 +2,7 @@
 //! No task is ever active twice or twice in a process, and once the faults end every thread has its target.
 
 use super::*;
-use crate::group::tests::model::Dice;
+use crate::group::tests::model::Rng;
 
 fn beat(scene: &mut Scene, thread: &mut Thread) {
     match thread.send(scene) {
@@ -16,16 +16,16 @@ fn beat(scene: &mut Scene, thread: &mut Thread) {
 }
 
 fn run(seed: u64) {
-    let (mut scene, mut dice) = (Scene::for_streams(7), Dice::of(seed));
+    let (mut scene, mut rng) = (Scene::for_streams(7), Rng::of(seed));
     let mut threads = vec![Thread::new("a")];
     for step in 0..150 {
-        let at = dice.below(threads.len() as u64) as usize;
-        match dice.below(100) {
+        let at = rng.below(threads.len() as u64) as usize;
+        match rng.below(100) {
             0..8 if threads.len() < 6 => {
-                threads.push(Thread { is_legacy: step % 2 == 0, ..Thread::new(&format!("{}-{step}", dice.below(3))) });
+                threads.push(Thread { is_legacy: step % 2 == 0, ..Thread::new(&format!("{}-{step}", rng.below(3))) });
             }
             8..13 if threads.len() > 1 => _ = scene.streams(threads.remove(at).at_epoch(-1)),
-            13..16 => scene.set_streams("num.standby.replicas", &dice.below(3).to_string()),
+            13..16 => scene.set_streams("num.standby.replicas", &rng.below(3).to_string()),
             16..19 => scene.disk(Disk::Failing(ErrorCode::NotEnoughReplicas)),
             19..30 => scene.disk(Disk::Fine),
             30..33 => scene.compact_log(),

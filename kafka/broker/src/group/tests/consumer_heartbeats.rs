@@ -11,18 +11,18 @@ use std::collections::BTreeSet;
 #[test]
 fn one_member_gets_everything_at_once() {
     let mut s = Scene::with_topics(&[("t", 3)]);
-    let reply = s.ask(Beat::join("a")).unwrap();
+    let reply = s.beat_now(Beat::join("a")).unwrap();
     assert_eq!((reply.epoch, reply.interval_ms), (2, 5_000));
     assert_eq!(reply.assignment, Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0, 1, 2]))])));
-    assert_eq!(s.ask(Beat::at("a", 2)).unwrap().assignment, None, "nothing new, nothing told");
+    assert_eq!(s.beat_now(Beat::at("a", 2)).unwrap().assignment, None, "nothing new, nothing told");
     assert_eq!(s.consumer_state(), "Stable");
     let written = s.log.len();
-    (0..10).for_each(|_| _ = s.ask(Beat::at("a", 2)));
+    (0..10).for_each(|_| _ = s.beat_now(Beat::at("a", 2)));
     assert_eq!(s.log.len(), written, "a heartbeat that changes nothing writes nothing");
 }
 
 #[test]
-fn a_second_member_waits_until_the_first_gave_up() {
+fn a_second_member_waits_until_the_first_has_revoked() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let mut clients = [Client::new("a"), Client::new("b")];
     clients[0].cycle(&mut s);
@@ -41,35 +41,35 @@ fn a_second_member_waits_until_the_first_gave_up() {
 }
 
 #[test]
-fn who_leaves_gives_all_to_the_others() {
+fn a_leaving_members_partitions_go_to_the_others() {
     let mut s = Scene::with_topics(&[("t", 5)]);
     let mut clients = s.settled(&["a", "b", "c"]);
     let gone = clients.remove(1);
-    assert_eq!(s.ask(Beat::at(&gone.id, -1)).unwrap().epoch, -1);
-    assert_eq!(s.ask(Beat::at(&gone.id, gone.epoch)), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(s.beat_now(Beat::at(&gone.id, -1)).unwrap().epoch, -1);
+    assert_eq!(s.beat_now(Beat::at(&gone.id, gone.epoch)), Err(ErrorCode::UnknownMemberId));
     s.settle(&mut clients);
     assert_eq!(clients.iter().map(Client::count).sum::<usize>(), 5);
     for client in clients {
-        s.ask(Beat::at(&client.id, -1)).unwrap();
+        s.beat_now(Beat::at(&client.id, -1)).unwrap();
     }
     assert_eq!(s.consumer_state(), "Empty");
 }
 
 #[test]
-fn who_is_silent_is_fenced_after_its_session() {
+fn a_member_is_fenced_after_its_session_timeout() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut clients = s.settled(&["a", "b"]);
     s.wait(SESSION - 1);
     clients[0].cycle(&mut s);
     s.wait(1);
-    assert_eq!(s.ask(clients[1].beat()), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(s.beat_now(clients[1].beat()), Err(ErrorCode::UnknownMemberId));
     clients.pop();
     s.settle(&mut clients);
     assert_eq!(clients[0].count(), 2);
 }
 
 #[test]
-fn who_does_not_give_up_in_time_is_fenced() {
+fn a_member_that_does_not_revoke_in_time_is_fenced() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut first = Client::new("a");
     first.cycle(&mut s);
@@ -79,17 +79,17 @@ fn who_does_not_give_up_in_time_is_fenced() {
     for _ in 0..7 {
         assert_eq!(second.count(), 0);
         // It stays alive but keeps what it has.
-        _ = s.ask(Beat::at("a", first.epoch));
+        _ = s.beat_now(Beat::at("a", first.epoch));
         second.cycle(&mut s);
         s.wait(REBALANCE_MS as u64 / 6);
     }
-    assert_eq!(s.ask(Beat::at("a", first.epoch)), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(s.beat_now(Beat::at("a", first.epoch)), Err(ErrorCode::UnknownMemberId));
     second.cycle(&mut s);
     assert_eq!(second.count(), 2);
 }
 
 #[test]
-fn requests_that_make_no_sense() {
+fn invalid_heartbeats_are_refused() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let join = || Beat::join("a");
     let change = |change: fn(&mut ConsumerHeartbeat)| {
@@ -121,13 +121,13 @@ fn requests_that_make_no_sense() {
     .into_iter()
     .enumerate()
     {
-        assert_eq!(s.ask(beat), Err(error), "row {row}");
+        assert_eq!(s.beat_now(beat), Err(error), "row {row}");
     }
     assert_eq!(s.consumer_state(), "none", "none of them made a group");
     let mut old = join();
     old.0.version = 0;
     old.0.member = "".into();
-    assert_eq!(s.ask(old).unwrap().member.as_str().len(), 22, "version 0 may ask for an id");
+    assert_eq!(s.beat_now(old).unwrap().member.as_str().len(), 22, "version 0 may ask for an id");
 }
 
 #[test]
@@ -135,23 +135,23 @@ pub(super) fn epochs_are_fenced() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let clients = s.settled(&["a", "b"]);
     let current = clients[0].epoch;
-    assert_eq!(s.ask(Beat::at("a", current + 1)), Err(ErrorCode::FencedMemberEpoch));
-    assert_eq!(s.ask(Beat::at("a", current - 1)), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(s.beat_now(Beat::at("a", current + 1)), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(s.beat_now(Beat::at("a", current - 1)), Err(ErrorCode::FencedMemberEpoch));
     // It missed the answer that told it the epoch: fine as long as it uses nothing else.
-    let missed = s.ask(Beat::at("a", current - 1).owns(&clients[0].owned)).unwrap();
+    let missed = s.beat_now(Beat::at("a", current - 1).owns(&clients[0].owned)).unwrap();
     assert_eq!(missed.epoch, current);
-    assert_eq!(s.ask(Beat::at("a", current - 1).owns(&clients[1].owned)), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(s.beat_now(Beat::at("a", current - 1).owns(&clients[1].owned)), Err(ErrorCode::FencedMemberEpoch));
 }
 
 #[test]
-fn a_member_that_joins_again_gives_nothing_up_by_that() {
+fn a_rejoin_does_not_acknowledge_a_revocation() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut clients = [Client::new("a"), Client::new("b")];
     clients[0].cycle(&mut s);
     clients[1].cycle(&mut s);
     clients[0].cycle(&mut s);
     // A request of an earlier life, long under way: it says that nothing is owned.
-    s.ask(Beat::join("a")).unwrap();
+    s.beat_now(Beat::join("a")).unwrap();
     clients[1].cycle(&mut s);
     assert_eq!(clients[1].count(), 0);
     s.settle(&mut clients);
@@ -159,20 +159,20 @@ fn a_member_that_joins_again_gives_nothing_up_by_that() {
 }
 
 #[test]
-fn a_static_member_comes_back_to_its_share() {
+fn a_static_member_returns_to_its_assignment() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let mut clients = [Client::new("a"), Client::new("b")];
     clients[0].instance = Some("i");
     s.settle(&mut clients);
-    let share = clients[0].owned.clone();
-    assert_eq!(s.ask(Beat::join("a2").instance("i")), Err(ErrorCode::UnreleasedInstanceId));
-    assert_eq!(s.ask(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
+    let assigned = clients[0].owned.clone();
+    assert_eq!(s.beat_now(Beat::join("a2").instance("i")), Err(ErrorCode::UnreleasedInstanceId));
+    assert_eq!(s.beat_now(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
     s.restart();
     let epoch = clients[1].epoch;
-    let back = s.ask(Beat::join("a2").instance("i")).unwrap();
-    assert_eq!(back.assignment, Some(share));
-    assert_eq!(s.ask(Beat::at("a", 2).instance("i")), Err(ErrorCode::FencedInstanceId));
-    assert_eq!(s.ask(Beat::at("z", 2).instance("none")), Err(ErrorCode::UnknownMemberId));
+    let back = s.beat_now(Beat::join("a2").instance("i")).unwrap();
+    assert_eq!(back.assignment, Some(assigned));
+    assert_eq!(s.beat_now(Beat::at("a", 2).instance("i")), Err(ErrorCode::FencedInstanceId));
+    assert_eq!(s.beat_now(Beat::at("z", 2).instance("none")), Err(ErrorCode::UnknownMemberId));
     clients[1].cycle(&mut s);
     assert_eq!(clients[1].epoch, epoch, "nobody else noticed");
 }
@@ -183,10 +183,10 @@ fn a_static_member_may_come_back_under_its_own_id() {
     let mut clients = [Client::new("a"), Client::new("b")];
     clients[0].instance = Some("i");
     clients[0].cycle(&mut s);
-    assert_eq!(s.ask(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
+    assert_eq!(s.beat_now(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
     clients[1].cycle(&mut s);
     // It is to have less than it had, and uses nothing: there is nothing to be given up.
-    let back = s.ask(Beat::join("a").instance("i")).unwrap();
+    let back = s.beat_now(Beat::join("a").instance("i")).unwrap();
     assert_eq!((back.epoch, back.assignment.map(|all| all[&id_of("t")].len())), (3, Some(2)));
     clients[1].cycle(&mut s);
     assert_eq!(clients[1].count(), 2);
@@ -195,7 +195,7 @@ fn a_static_member_may_come_back_under_its_own_id() {
 #[test]
 fn a_group_is_listed_by_type_and_state() {
     let mut s = Scene::with_topics(&[("t", 1)]);
-    s.ask(Beat::join("a")).unwrap();
+    s.beat_now(Beat::join("a")).unwrap();
     s.restart();
     let list = |states: &[&str], types: &[&str]| {
         let listed = s.coordinator.list(states, types).unwrap();
@@ -212,33 +212,33 @@ fn a_static_member_that_does_not_come_back_is_fenced() {
     let mut clients = [Client::new("a")];
     clients[0].instance = Some("i");
     s.settle(&mut clients);
-    s.ask(Beat::at("a", -2).instance("i")).unwrap();
+    s.beat_now(Beat::at("a", -2).instance("i")).unwrap();
     s.wait(SESSION);
     assert_eq!(s.consumer_state(), "Empty");
-    assert!(s.ask(Beat::join("a2").instance("i")).is_ok());
+    assert!(s.beat_now(Beat::join("a2").instance("i")).is_ok());
 }
 
 #[test]
 fn patterns_follow_the_topics() {
     let mut s = Scene::with_topics(&[("logs-a", 1), ("other", 1)]);
-    let reply = s.ask(Beat::join("a").names(&[]).regex("logs-.*")).unwrap();
+    let reply = s.beat_now(Beat::join("a").names(&[]).regex("logs-.*")).unwrap();
     assert_eq!(reply.assignment.unwrap().keys().copied().collect::<Vec<_>>(), [id_of("logs-a")]);
     s.add_topic("logs-b", 2);
     s.wait(1_000);
-    let reply = s.ask(Beat::at("a", reply.epoch)).unwrap();
+    let reply = s.beat_now(Beat::at("a", reply.epoch)).unwrap();
     assert_eq!(reply.assignment.map(|all| all.len()), Some(2));
     s.restart();
-    let reply = s.ask(Beat::at("a", reply.epoch).regex("other")).unwrap();
-    let told = reply.clone();
-    assert_eq!(told.assignment.unwrap().len(), 0, "what it has to give up comes first");
-    let reply = s.ask(Beat::at("a", reply.epoch).owns(&PartitionSet::new())).unwrap();
+    let reply = s.beat_now(Beat::at("a", reply.epoch).regex("other")).unwrap();
+    let changed = reply.clone();
+    assert_eq!(changed.assignment.unwrap().len(), 0, "what it has to give up comes first");
+    let reply = s.beat_now(Beat::at("a", reply.epoch).owns(&PartitionSet::new())).unwrap();
     assert_eq!(reply.assignment.unwrap().keys().copied().collect::<Vec<_>>(), [id_of("other")]);
-    let reply = s.ask(Beat::at("a", reply.epoch).regex("")).unwrap();
+    let reply = s.beat_now(Beat::at("a", reply.epoch).regex("")).unwrap();
     assert_eq!(reply.assignment.map(|all| all.len()), Some(0));
 }
 
 #[test]
-fn a_topic_that_grows_or_goes_is_noticed() {
+fn an_expanded_or_deleted_topic_is_reassigned() {
     let mut s = Scene::with_topics(&[("t", 1)]);
     let mut clients = s.settled(&["a"]);
     s.change_topics(&[partition_record("t", 1)]);
@@ -257,11 +257,11 @@ fn a_topic_that_grows_or_goes_is_noticed() {
 fn the_assignor_is_voted_for() {
     let mut s = Scene::with_topics(&[("t", 4), ("u", 4)]);
     let beat = |id: &str| Beat::join(id).names(&["t", "u"]);
-    s.ask(beat("a").assignor("range")).unwrap();
+    s.beat_now(beat("a").assignor("range")).unwrap();
     let described = |s: &Scene| s.coordinator.describe_consumer(&"g".into()).unwrap().unwrap().assignor;
     assert_eq!(described(&s), "range");
-    s.ask(beat("b").assignor("uniform")).unwrap();
-    s.ask(beat("c").assignor("uniform")).unwrap();
+    s.beat_now(beat("b").assignor("uniform")).unwrap();
+    s.beat_now(beat("c").assignor("uniform")).unwrap();
     assert_eq!(described(&s), "uniform");
 }
 
@@ -271,28 +271,28 @@ pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     s.settled(&["a"]);
     let mut commit = commit_request("a", 2, &[("t", 0, 5)]);
     commit.version = 9;
-    let ask = |s: &mut Scene, commit: &CommitRequest| s.commit_with_now(commit.clone());
-    assert_eq!(ask(&mut s, &commit), ErrorCode::None);
+    let commit_error = |s: &mut Scene, commit: &CommitRequest| s.commit_with_now(commit.clone());
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::None);
     s.add_topic("u", 1);
-    s.ask(Beat::at("a", 2).names(&["t", "u"])).unwrap();
-    assert_eq!(ask(&mut s, &commit), ErrorCode::None, "it has had it since then");
+    s.beat_now(Beat::at("a", 2).names(&["t", "u"])).unwrap();
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::None, "it has had it since then");
     commit.topics[0].name = "u".into();
-    assert_eq!(ask(&mut s, &commit), ErrorCode::StaleMemberEpoch, "this one it has had since epoch 3");
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::StaleMemberEpoch, "this one it has had since epoch 3");
     commit.generation = 9;
-    assert_eq!(ask(&mut s, &commit), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::StaleMemberEpoch);
     commit.member = "z".into();
-    assert_eq!(ask(&mut s, &commit), ErrorCode::UnknownMemberId);
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::UnknownMemberId);
     commit.group = "nobody".into();
-    assert_eq!(ask(&mut s, &commit), ErrorCode::GroupIdNotFound);
+    assert_eq!(commit_error(&mut s, &commit), ErrorCode::GroupIdNotFound);
     let mut old = commit_request("a", 3, &[("t", 0, 5)]);
     old.version = 8;
-    assert_eq!(ask(&mut s, &old), ErrorCode::UnsupportedVersion);
+    assert_eq!(commit_error(&mut s, &old), ErrorCode::UnsupportedVersion);
     let reader = |epoch| s.coordinator.check_fetch(&"g".into(), Some(("a".into(), epoch)));
     assert_eq!((reader(3), reader(2)), (Ok(()), Err(ErrorCode::StaleMemberEpoch)));
 }
 
 #[test]
-fn answers_wait_for_the_disk() {
+fn responses_wait_until_their_records_are_durable() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     s.disk(Disk::Stalled);
     let join = s.beat(Beat::join("a"));
@@ -301,16 +301,16 @@ fn answers_wait_for_the_disk() {
     let again = s.beat(Beat::join("a"));
     assert!(s.is_waiting(again));
     s.disk(Disk::Fine);
-    assert_eq!(s.beaten(join).unwrap().epoch, 2);
-    assert_eq!(s.beaten(again).unwrap().epoch, 2);
+    assert_eq!(s.beat_reply(join).unwrap().epoch, 2);
+    assert_eq!(s.beat_reply(again).unwrap().epoch, 2);
 }
 
 #[test]
-fn what_the_disk_refused_is_written_again() {
+fn the_group_is_rewritten_after_a_failed_append() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut clients = s.settled(&["a"]);
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
-    assert_eq!(s.ask(Beat::join("b")), Err(ErrorCode::NotCoordinator));
+    assert_eq!(s.beat_now(Beat::join("b")), Err(ErrorCode::NotCoordinator));
     s.disk(Disk::Fine);
     clients[0].cycle(&mut s);
     s.restart();
@@ -320,7 +320,7 @@ fn what_the_disk_refused_is_written_again() {
 }
 
 #[test]
-fn a_restart_keeps_members_and_their_shares() {
+fn a_restart_keeps_members_and_their_assignments() {
     let mut s = Scene::with_topics(&[("t", 5)]);
     let mut clients = vec![Client::new("a"), Client::new("b"), Client::new("c")];
     clients[0].instance = Some("i");
@@ -337,40 +337,40 @@ fn a_restart_keeps_members_and_their_shares() {
 }
 
 #[test]
-fn an_empty_group_can_be_deleted_and_one_with_members_not() {
+fn only_an_empty_consumer_group_can_be_deleted() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    s.ask(Beat::join("a")).unwrap();
+    s.beat_now(Beat::join("a")).unwrap();
     assert_eq!(s.delete_now(), ErrorCode::NonEmptyGroup);
-    s.ask(Beat::at("a", -1)).unwrap();
+    s.beat_now(Beat::at("a", -1)).unwrap();
     assert_eq!(s.delete_now(), ErrorCode::None);
     s.restart();
     assert_eq!((s.consumer_state(), s.state()), ("none", "Dead"));
 }
 
 #[test]
-fn a_group_has_room_for_so_many() {
+fn a_full_consumer_group_refuses_new_members() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     s.coordinator.fx.settings.consumer.members_max = 1;
-    s.ask(Beat::join("a")).unwrap();
-    assert_eq!(s.ask(Beat::join("b")), Err(ErrorCode::GroupMaxSizeReached));
-    assert!(s.ask(Beat::join("a")).is_ok(), "who is in is in");
+    s.beat_now(Beat::join("a")).unwrap();
+    assert_eq!(s.beat_now(Beat::join("b")), Err(ErrorCode::GroupMaxSizeReached));
+    assert!(s.beat_now(Beat::join("a")).is_ok(), "who is in is in");
 }
 
 #[test]
 fn changes_are_collected_for_the_assignment_interval() {
     let mut s = Scene::with_topics(&[("t", 3)]);
     s.set_assignment_interval(1_000);
-    assert_eq!(s.ask(Beat::join("a")).unwrap().assignment.unwrap().len(), 1);
-    assert_eq!(s.ask(Beat::join("b")).unwrap().epoch, 2, "there is no newer target yet");
-    assert_eq!(s.ask(Beat::join("c")).unwrap().epoch, 2);
+    assert_eq!(s.beat_now(Beat::join("a")).unwrap().assignment.unwrap().len(), 1);
+    assert_eq!(s.beat_now(Beat::join("b")).unwrap().epoch, 2, "there is no newer target yet");
+    assert_eq!(s.beat_now(Beat::join("c")).unwrap().epoch, 2);
     assert_eq!(s.consumer_state(), "Assigning");
     s.wait(1_000);
     assert_eq!(s.consumer_state(), "Reconciling");
-    assert_eq!(s.ask(Beat::at("b", 2)).unwrap().epoch, 4);
+    assert_eq!(s.beat_now(Beat::at("b", 2)).unwrap().epoch, 4);
 }
 
 #[test]
-fn a_groups_own_configuration_counts_within_bounds() {
+fn group_configs_override_the_broker_within_its_bounds() {
     let mut s = Scene::new();
     let keys = ["consumer.session.timeout.ms", "consumer.heartbeat.interval.ms", "consumer.assignment.interval.ms"];
     for (key, value) in keys.into_iter().zip(["50000", "1"]) {
@@ -380,16 +380,16 @@ fn a_groups_own_configuration_counts_within_bounds() {
 }
 
 #[test]
-fn who_left_while_the_disk_refused_is_gone_after_a_restart_too() {
+fn a_leave_whose_append_failed_survives_a_restart() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut clients = s.settled(&["a", "b"]);
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
-    assert_eq!(s.ask(Beat::at("b", -1)), Err(ErrorCode::NotCoordinator));
+    assert_eq!(s.beat_now(Beat::at("b", -1)), Err(ErrorCode::NotCoordinator));
     s.disk(Disk::Fine);
     s.settle(&mut clients[..1]);
     assert_eq!(clients[0].count(), 2);
     s.restart();
-    assert_eq!(s.ask(Beat::at("b", clients[1].epoch)), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(s.beat_now(Beat::at("b", clients[1].epoch)), Err(ErrorCode::UnknownMemberId));
     s.settle(&mut clients[..1]);
     assert_eq!(clients[0].count(), 2);
 }
@@ -398,36 +398,36 @@ fn who_left_while_the_disk_refused_is_gone_after_a_restart_too() {
 fn an_administrator_removes_members_by_instance_or_member_id() {
     for identity in [("", Some("i")), ("a", Some("i")), ("a", None)] {
         let mut s = Scene::with_topics(&[("t", 2)]);
-        let first = s.ask(Beat::join("a").instance("i")).unwrap();
+        let first = s.beat_now(Beat::join("a").instance("i")).unwrap();
         let wrong = s.leave(&[("other", Some("i")), ("", Some("other"))]);
         assert_eq!(wrong, Ok(vec![Err(ErrorCode::FencedInstanceId), Err(ErrorCode::UnknownMemberId)]));
 
         assert_eq!(s.leave(&[identity]), Ok(vec![Ok(())]));
         s.restart();
         assert_eq!(s.consumer_state(), "Empty");
-        assert_eq!(s.ask(Beat::join("b").instance("i")).unwrap().assignment, first.assignment);
+        assert_eq!(s.beat_now(Beat::join("b").instance("i")).unwrap().assignment, first.assignment);
     }
 }
 
 #[test]
 fn a_member_without_topics_stays_in_the_initial_epoch_until_one_matches() {
     let mut s = Scene::with_topics(&[]);
-    assert_eq!(s.ask(Beat::join("a").names(&[]).regex("t.*")).unwrap().epoch, 1);
+    assert_eq!(s.beat_now(Beat::join("a").names(&[]).regex("t.*")).unwrap().epoch, 1);
     s.restart();
-    assert_eq!(s.ask(Beat::at("a", 1)).unwrap().epoch, 1);
+    assert_eq!(s.beat_now(Beat::at("a", 1)).unwrap().epoch, 1);
 
     s.add_topic("t", 1);
     s.wait(1_000);
-    let reply = s.ask(Beat::at("a", 1)).unwrap();
+    let reply = s.beat_now(Beat::at("a", 1)).unwrap();
     assert_eq!((reply.epoch, reply.assignment.unwrap().len()), (2, 1));
 }
 
 #[test]
-fn a_pattern_gets_its_share_of_a_topic_that_another_member_saw_first() {
+fn a_pattern_gets_partitions_of_a_topic_that_another_member_saw_first() {
     let mut s = Scene::with_topics(&[]);
     s.wait(1_000);
     let mut clients = [Client::new("a"), Client::new("b")];
-    clients[1].hear(&s.ask(Beat::join("b").names(&[]).regex("t.*")).unwrap());
+    clients[1].apply(&s.beat_now(Beat::join("b").names(&[]).regex("t.*")).unwrap());
     s.add_topic("other", 1);
     s.settle(&mut clients);
 
@@ -444,8 +444,8 @@ fn a_pattern_gets_its_share_of_a_topic_that_another_member_saw_first() {
 fn the_brokers_assignment_interval_is_dynamic() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     s.set_assignment_interval(3_000);
-    s.ask(Beat::join("a")).unwrap();
-    s.ask(Beat::join("b")).unwrap();
+    s.beat_now(Beat::join("a")).unwrap();
+    s.beat_now(Beat::join("b")).unwrap();
     s.wait(2_999);
     assert_eq!(s.consumer_state(), "Assigning");
     s.wait(1);

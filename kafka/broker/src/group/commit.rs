@@ -1,4 +1,5 @@
-//! OffsetCommit: who may commit, and how an offset becomes visible once its record is durable, never earlier.
+//! OffsetCommit and TxnOffsetCommit: which members may commit, and how an offset becomes visible only once its record
+//! is durable.
 
 use super::classic::state::{ClassicGroup, State};
 use super::coordinator::Coordinator;
@@ -16,36 +17,36 @@ use crate::metadata::shadow::BASELINE_GROUP;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
-/// First version that answers GROUP_ID_NOT_FOUND where older ones answer ILLEGAL_GENERATION.
+/// The first version that gets GROUP_ID_NOT_FOUND where older ones get ILLEGAL_GENERATION.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 
 /// An OffsetCommit request.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitRequest {
-    /// Version of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
-    /// Which group; the empty name is fine.
+    /// The group id, which may be empty.
     pub(crate) group: GroupId,
-    /// Empty for one that manages its partitions itself.
+    /// Empty for a client that assigns its partitions manually.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// Negative for one that manages its partitions itself.
+    /// The generation or member epoch. It is negative for a client that assigns its partitions manually.
     pub(crate) generation: i32,
-    /// Milliseconds the offsets are to live (versions 2–4); the broker's retention without it.
+    /// The retention of these offsets (versions 2–4). `None` means the broker's retention.
     pub(crate) retention_ms: Option<i64>,
     /// In the order of the request.
     pub(crate) topics: Vec<CommitTopic>,
-    /// Of TxnOffsetCommit, whose version `version` is then.
+    /// Set for TxnOffsetCommit, in which case `version` is a version of that API.
     pub(crate) transaction: Option<InTransaction>,
 }
 
 /// Offsets of one topic.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: Arc<str>,
-    /// Its id; zeros in versions without.
+    /// The topic id, or zeros in versions without one.
     pub(crate) id: [u8; 16],
     /// In the order of the request.
     pub(crate) partitions: Vec<CommitPartition>,
@@ -54,19 +55,19 @@ pub(crate) struct CommitTopic {
 /// One offset.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitPartition {
-    /// Which partition.
+    /// The partition index.
     pub(crate) index: i32,
     /// The next offset to be read.
     pub(crate) offset: i64,
     /// Leader epoch of the last record read, or -1.
     pub(crate) leader_epoch: i32,
-    /// The client's own words.
+    /// The client's metadata string, which is opaque to the coordinator.
     pub(crate) metadata: Arc<str>,
-    /// Set when the caller knows that it cannot be: no such topic or partition.
+    /// Set if the caller has already refused the partition, for example because it does not exist.
     pub(crate) refused: Option<ErrorCode>,
 }
 
-/// The answer to OffsetCommit, in the order of the request.
+/// An OffsetCommit response, in the order of the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommitReply {
     /// By topic.
@@ -76,25 +77,25 @@ pub(crate) struct CommitReply {
 /// Outcomes for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommitReplyTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: Arc<str>,
-    /// Its id.
+    /// The topic id.
     pub(crate) id: [u8; 16],
     /// By partition.
     pub(crate) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// An offset on its way to the log.
+/// An offset that is being written to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {
-    /// Where.
+    /// Its partition.
     pub(crate) at: TopicPartition,
-    /// What.
+    /// The offset and its metadata.
     pub(crate) committed: Committed,
 }
 
 impl CommitReply {
-    /// Replaces every success.
+    /// Sets `error` for every partition that has none yet.
     fn fail(&mut self, error: ErrorCode) {
         let outcomes = self.topics.iter_mut().flat_map(|t| &mut t.partitions);
         outcomes.filter(|(_, e)| *e == ErrorCode::None).for_each(|(_, e)| *e = error);
@@ -102,7 +103,7 @@ impl CommitReply {
 }
 
 impl Coordinator {
-    /// Handles OffsetCommit. Its answer waits for the disk.
+    /// Handles OffsetCommit and TxnOffsetCommit. The response waits until the offsets are durable.
     pub(crate) fn commit(&mut self, now: Now, to: RequestTicket, request: &CommitRequest) {
         self.fx.now = now;
         let (mut reply, mut written) = self.split(request);
@@ -130,6 +131,7 @@ impl Coordinator {
         }
         match self.groups.get(&request.group) {
             Some(group) => group.check_commit(request, &self.fx.image),
+            // A client with manual assignment creates the group with its first commit.
             None if request.generation < 0 => Ok(()),
             None if request.version >= GROUP_ID_NOT_FOUND_SINCE || request.transaction.is_some() => {
                 Err(ErrorCode::GroupIdNotFound)
@@ -138,7 +140,8 @@ impl Coordinator {
         }
     }
 
-    /// Each record repeats the group id, so a commit that is far too large for a batch must fail before its records are encoded.
+    /// Each record repeats the group id, so a commit that is far too large for a batch must fail before its records are
+    /// encoded.
     fn check_size(&self, request: &CommitRequest, written: &[Written]) -> Result<(), ErrorCode> {
         let key_bytes: usize = written.iter().map(|it| request.group.as_str().len() + it.at.topic.len()).sum();
         if key_bytes > self.fx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
@@ -184,7 +187,7 @@ impl Coordinator {
         if written.is_empty() { Err(REFUSAL) } else { Ok(Charge::default()) }
     }
 
-    /// The answer if all goes well, and what has to be written for it.
+    /// Validates each partition. Returns the response for a successful append, and the offsets to write.
     fn split(&self, request: &CommitRequest) -> (CommitReply, Vec<Written>) {
         let mut written = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
@@ -229,7 +232,7 @@ impl Coordinator {
 
 impl Group {
     fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
-        // Producers before KIP-447 do not say which member they are of.
+        // Producers that predate KIP-447 send no member id or generation.
         let is_anonymous =
             request.transaction.is_some() && request.member.as_str().is_empty() && request.instance.is_none();
         if request.generation < 0 && (self.is_empty() || is_anonymous) && self.commits_offsets() {
@@ -253,6 +256,7 @@ impl Group {
         written: Vec<Written>,
         reserved: Charge,
     ) {
+        // In a classic group, a commit also counts as a heartbeat.
         if let GroupKind::Classic(classic) = &self.kind {
             classic.restart_session(fx, &request.member);
         }
@@ -267,7 +271,7 @@ impl Group {
         fx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 
-    /// The records of a commit are durable, or not; in the transaction of a producer, or in none.
+    /// Applies the result of a commit's append. `producer_id` is set if the commit is transactional.
     pub(crate) fn on_committed(
         &mut self,
         written: Vec<Written>,
@@ -291,14 +295,14 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
-            // The member knows the new generation but not yet what it may read.
+            // The member has the new generation, but not yet its assignment.
             State::CompletingRebalance { .. } if request.transaction.is_none() => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 }
 
-/// The answer to a commit whose records are durable, or not.
+/// The response to a commit, given the result of its append.
 pub(crate) fn committed(mut reply: CommitReply, result: Result<(), ErrorCode>) -> CommitReply {
     if let Err(error) = result {
         reply.fail(append_error(error, ErrorCode::InvalidCommitOffsetSize));

@@ -1,5 +1,5 @@
-//! The group coordinator of one shard: a map of groups, a table of deadlines, a queue of outputs. The requests it handles are
-//! methods in files of their own (`join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `describe`, `delete`).
+//! The group coordinator of one shard: its groups, its timers and its queue of outputs. Each request is handled by a
+//! method in a file of its own (`join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `describe`, `delete`).
 
 use super::commit;
 use super::effects::{Continuation, Effects, GroupOutput, Pending, Reply};
@@ -21,39 +21,40 @@ use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// The classic group protocol (KIP-62, 345, 394, 429) over the partitions of `__consumer_offsets` that this shard owns.
+/// Coordinates the groups of those partitions of `__consumer_offsets` that this shard leads.
 ///
-/// It touches nothing but itself. Tell it which partitions are its own (`set_partition_count`, `begin_load`, `replay`,
-/// `finish_load`), then for every turn: hand in requests, call [`Coordinator::handle_timers`] when
-/// [`Coordinator::next_deadline`] has passed, drain [`Coordinator::poll_output`], and report every append it asked for
-/// with [`Coordinator::appended`], those of one partition in their order.
+/// It does no I/O. The caller first loads its partitions (`set_partition_count`, `begin_load`, `replay`,
+/// `finish_load`). Then, in each iteration of its event loop, it passes in requests, calls
+/// [`Coordinator::handle_timers`] once [`Coordinator::next_deadline`] has passed, drains [`Coordinator::poll_output`],
+/// and reports the result of every append to [`Coordinator::appended`], in order for each partition.
 ///
-/// Every request with a [`RequestTicket`](super::ids::RequestTicket) is answered exactly once, by a [`Reply`] output; the
-/// others are answered by the return value.
+/// Every request with a [`RequestTicket`](super::ids::RequestTicket) gets exactly one [`Reply`] output. For the others,
+/// the response is the return value.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    /// Groups of all partitions here, in any load state.
+    /// The groups of all partitions on this shard, including partitions that are still loading.
     pub(super) groups: HashMap<GroupId, Group>,
-    /// Deleted groups whose tombstones are being written.
+    /// Deleted groups whose tombstones are being written. Clients no longer see them, but a failed append restores
+    /// them.
     pub(super) deleting: HashMap<Incarnation, Group>,
     /// Partitions of `__consumer_offsets` on this shard.
     pub(super) partitions: BTreeMap<i32, Load>,
-    /// Partitions of `__consumer_offsets` altogether; 0 without that topic.
+    /// The partition count of `__consumer_offsets`, or 0 while that topic does not exist.
     pub(super) partition_count: i32,
-    /// Topics that were deleted while a partition here was being read, by partition.
+    /// The topics that were deleted while a partition was loading, by partition.
     pub(super) topics_deleted_during_load: HashMap<i32, BTreeSet<Arc<str>>>,
-    /// The offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
+    /// The transactional offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
     pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
-    /// What it wants done.
+    /// The outputs, timers and appends in flight.
     pub(super) fx: Effects,
-    /// Heartbeats that wait for news.
+    /// Heartbeats whose responses are held until there is something to report.
     pub(super) holds: Holds,
     pub(super) share_changes: Changes,
     next_incarnation: u64,
 }
 
 impl Coordinator {
-    /// A coordinator of nothing. `seed` is random and used by no other shard or process.
+    /// Creates a coordinator without partitions. `seed` must be random, and not used by any other shard or process.
     pub(crate) fn new(settings: GroupSettings, seed: u128, now: Now) -> Self {
         let mut fx = Effects::new(settings, seed);
         fx.now = now;
@@ -72,29 +73,29 @@ impl Coordinator {
         }
     }
 
-    /// Partition of `__consumer_offsets` that a group belongs to; `None` without that topic.
+    /// The partition of `__consumer_offsets` that a group belongs to, or `None` while that topic does not exist.
     pub(crate) fn partition_of(&self, group: &GroupId) -> Option<i32> {
         (self.partition_count > 0).then(|| hash::partition_of(group.as_str(), self.partition_count))
     }
 
-    /// Makes a new coordinator count the memory of members and offsets together with the node's other shards.
+    /// Makes a new coordinator share its memory limits for members and offsets with the node's other shards.
     pub(crate) fn sharing_memory(mut self, meters: &crate::quota::Meters) -> Self {
         self.fx.memory.pool.share(&meters.member_bytes);
         self.fx.offset_memory.share(&meters.offset_bytes);
         self
     }
 
-    /// The memory of share groups, which is apart from that of other members.
+    /// The memory pool of share groups, which is separate from that of members.
     pub(crate) fn share_pool(&self) -> &Pool {
         &self.fx.share_memory.pool
     }
 
-    /// The memory of members, and that of offsets.
+    /// The memory pools of members and of offsets.
     pub(crate) fn pools(&self) -> [&Pool; 2] {
         [&self.fx.memory.pool, &self.fx.offset_memory]
     }
 
-    /// Topics and configurations are these from now on.
+    /// Switches to a new metadata image, for its topics and configurations.
     pub(crate) fn set_image(&mut self, image: Arc<MetadataImage>) {
         if !self.fx.image.has_same_topics(&image) {
             self.fx.topics_changes += 1;
@@ -105,15 +106,17 @@ impl Coordinator {
         self.fx.image = image;
     }
 
-    /// When [`Coordinator::handle_timers`] has something to do, in monotonic milliseconds.
+    /// The earliest deadline for [`Coordinator::handle_timers`], in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.fx.timers.next_deadline()
     }
 
-    /// Acts on every deadline that has passed.
+    /// Fires every timer whose deadline has passed.
     pub(crate) fn handle_timers(&mut self, now: Now) {
         self.fx.now = now;
-        // Each firing sets at most one timer, and none at or before now but with a timeout of 0 ms: those wait a turn.
+
+        // Bound the loop by the number of timers that are due now. A handler may set a timer with a timeout of 0 ms,
+        // which could otherwise keep this call from ever returning.
         for _ in 0..self.fx.timers.count_due(now.mono_ms) {
             let Some(timer) = self.fx.timers.pop_due(now.mono_ms) else { return };
             self.fire(&timer);
@@ -131,6 +134,8 @@ impl Coordinator {
             | Timer::MemberSync(id, _)
             | Timer::Assign(id) => id,
         };
+
+        // Any of these timers may remove a member or change an assignment, which held heartbeats must report.
         self.holds.mark_changed(id);
         let Some(group) = self.groups.get_mut(id) else { return };
         match timer {
@@ -154,21 +159,29 @@ impl Coordinator {
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next output. Call it after every input, until it returns `None`.
     pub(crate) fn poll_output(&mut self) -> Option<GroupOutput> {
         loop {
+            // An oversized append never reaches the log. Failing it here keeps its continuation from running in the
+            // middle of the handler that issued it.
             while let Some(token) = self.fx.pop_oversized() {
                 self.appended(self.fx.now, token, Err(ErrorCode::MessageTooLarge));
             }
+
+            // Held heartbeats are checked once here, and not at each place that changes a group.
             self.recheck_holds();
             match self.fx.pop()? {
+                // The coordinator sends this reply to itself, so the caller never sees it.
                 GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
                 output => return Some(output),
             }
         }
     }
 
-    /// The records of [`GroupOutput::Append`] are durable, or will never be.
+    /// Reports the result of a [`GroupOutput::Append`], and runs its continuation. `Ok` means that the records are
+    /// durable.
+    ///
+    /// The group may have been deleted or reloaded in the meantime, so it is looked up by its incarnation.
     pub(crate) fn appended(&mut self, now: Now, token: AppendToken, result: Result<(), ErrorCode>) {
         self.fx.now = now;
         let Some(Pending { group: id, incarnation, then }) = self.fx.take_pending(token) else { return };
@@ -192,7 +205,9 @@ impl Coordinator {
                 if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
                     written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
                 }
-                // While it waited for its transaction's coordinator, the tombstones of a deleted topic may have overtaken it.
+
+                // While the append waited for the transaction coordinator, the tombstones of a deleted topic may have
+                // overtaken it. Such offsets need tombstones of their own.
                 let staged = written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
                 let orphans: Vec<_> = staged.filter(|at| self.fx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
@@ -227,7 +242,7 @@ impl Coordinator {
         }
     }
 
-    /// The very group that asked, deleted meanwhile or not.
+    /// Finds the incarnation that issued an append, even if it is being deleted.
     fn find_incarnation(&mut self, id: &GroupId, incarnation: Incarnation) -> Option<&mut Group> {
         match self.groups.get_mut(id).filter(|g| g.incarnation == incarnation) {
             Some(group) => Some(group),
@@ -235,14 +250,15 @@ impl Coordinator {
         }
     }
 
-    /// An Empty group; [`Coordinator::check_active`] must have passed.
+    /// Creates an Empty group. [`Coordinator::check_active`] must have passed.
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
         Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids).charged_to(&self.fx.offset_memory)
     }
 
-    /// Whether there is memory for a member to create the group. It outlives its members until the next check for expired offsets.
+    /// Checks that there is memory for a member to create the group. The group outlives its members until the next
+    /// check for expired offsets, so it counts against the limit for offsets.
     pub(super) fn check_room_for_group(&mut self, id: &GroupId) -> Result<(), Refused> {
         if self.groups.contains_key(id) || self.fx.offset_memory.has_room(Offsets::new(id).bytes()) {
             return Ok(());
@@ -252,7 +268,7 @@ impl Coordinator {
         Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
-    /// Takes a group out of the map, or a new one; put it back.
+    /// Removes a group from the map, or creates it. The caller must insert it again.
     pub(super) fn take_or_new(&mut self, id: &GroupId) -> Group {
         self.groups.remove(id).unwrap_or_else(|| self.new_group(id.clone()))
     }

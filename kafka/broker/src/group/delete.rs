@@ -1,5 +1,5 @@
-//! DeleteGroups, OffsetDelete (KIP-496), and what a deleted topic takes along. A deletion writes tombstones; until they are
-//! durable a deleted group is out of sight but not forgotten, so that a failure brings it back.
+//! DeleteGroups, OffsetDelete (KIP-496), and the removal of a deleted topic's offsets. A deletion writes tombstones.
+//! Until they are durable, a deleted group is hidden but kept, so that it can be restored if the append fails.
 
 use super::coordinator::Coordinator;
 use super::effects::{Continuation, Effects, Reply, append_error};
@@ -17,13 +17,13 @@ use std::sync::Arc;
 /// Partitions of one topic whose offsets are to be deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetDeleteTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: Arc<str>,
-    /// Its partitions; those that the caller knows not to exist carry their error.
+    /// The partitions, each with an error if the caller has already refused it.
     pub(crate) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// The answer to OffsetDelete: an error for all, and the outcome of each partition in the order of the request.
+/// An OffsetDelete response: a top-level error, or the result of each partition in the order of the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetDeleteReply {
     /// For the whole request.
@@ -39,7 +39,7 @@ impl OffsetDeleteReply {
 }
 
 impl Coordinator {
-    /// Handles DeleteGroups for one group. Its answer waits for the disk.
+    /// Handles DeleteGroups for one group. The response waits until the tombstones are durable.
     pub(crate) fn delete_group(&mut self, now: Now, to: RequestTicket, id: &GroupId) {
         self.fx.now = now;
         let outcome = self.check_active(id).and_then(|()| match self.groups.get(id) {
@@ -54,7 +54,7 @@ impl Coordinator {
         }
     }
 
-    /// Writes the tombstones of an Empty group and of all its offsets, also of those that are still being written.
+    /// Writes the tombstones of an Empty group and of all its offsets, including those that are still being written.
     pub(crate) fn write_group_tombstones(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
         let Some(mut group) = self.groups.remove(id) else { return };
         assert!(group.is_empty(), "only an Empty group is deleted");
@@ -67,6 +67,8 @@ impl Coordinator {
         for member in group.classic().iter().flat_map(|classic| classic.pending_members.keys()) {
             self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
         }
+
+        // The group's own tombstones come after those of its offsets, and only the last batch completes the deletion.
         let mut batches = records::batches(tombstones, self.fx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else { unreachable!("a group has a tombstone of its own") };
         let mut offsets = offsets.into_iter();
@@ -83,8 +85,9 @@ impl Coordinator {
         self.deleting.insert(group.incarnation, group);
     }
 
-    /// The last tombstones of a group are durable, or not; then it is there again, with a namesake's life if one began meanwhile.
-    /// So are offsets whose tombstones, in a batch before, were refused.
+    /// Completes a group's deletion with the result of its last batch. If that failed, the group is restored, or merged
+    /// into a group that has since been created with the same id. So are offsets whose tombstones failed in an earlier
+    /// batch.
     pub(crate) fn on_group_deleted(
         &mut self,
         group: Option<Group>,
@@ -106,7 +109,8 @@ impl Coordinator {
         }
         let (Err(error), Some(group)) = (result, group) else { return };
         tracing::warn!(group = %group.id, ?error, "a deletion was not stored");
-        // Its partition may be somebody else's by now, or have been read anew with what the group was.
+
+        // The partition may have been unloaded by now, or be loading the group from the log again.
         if self.partitions.get(&group.partition) != Some(&Load::Done) {
             return;
         }
@@ -116,7 +120,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles OffsetDelete. Its answer waits for the disk where something is deleted.
+    /// Handles OffsetDelete. The response waits until any tombstones are durable.
     pub(crate) fn delete_offsets(&mut self, now: Now, to: RequestTicket, id: &GroupId, topics: Vec<OffsetDeleteTopic>) {
         self.fx.now = now;
         let checked = self.check_named_and_active(id);
@@ -135,7 +139,8 @@ impl Coordinator {
         self.fx.append(group.partition, tombstones, group.pending(then));
     }
 
-    /// A topic was deleted: no group keeps offsets of it, lest a new topic of that name be read from the middle.
+    /// Removes a deleted topic's offsets from all groups. Otherwise a new topic with the same name would be consumed
+    /// from the middle.
     pub(crate) fn on_topic_deleted(&mut self, now: Now, topic: &str) {
         self.fx.now = now;
         for (&partition, load) in &self.partitions {
@@ -150,7 +155,7 @@ impl Coordinator {
         }
     }
 
-    /// A partition was read: what was deleted meanwhile is gone for its groups, too.
+    /// Removes the offsets of topics that were deleted while the partition was loading.
     pub(super) fn drop_topics_deleted_during_load(&mut self, partition: i32) {
         let deleted = self.topics_deleted_during_load.remove(&partition).unwrap_or_default();
         for group in self.groups.values_mut().filter(|group| group.partition == partition) {
@@ -160,7 +165,7 @@ impl Coordinator {
         }
     }
 
-    /// Tombstones of offsets are durable, or not.
+    /// Responds to an OffsetDelete, if there is one, with the result of its append.
     pub(crate) fn on_offsets_deleted(
         &mut self,
         ticket: Option<(RequestTicket, OffsetDeleteReply)>,
@@ -175,7 +180,7 @@ impl Coordinator {
 }
 
 impl Group {
-    /// While members are there, only a consumer group tells which topics nobody reads.
+    /// A group with members allows OffsetDelete only if the coordinator can tell which topics they subscribe to.
     fn check_offset_delete(&self) -> Result<&Self, ErrorCode> {
         match &self.kind {
             GroupKind::Classic(classic) if !classic.is_empty() && !classic.has_consumer_protocol_type() => {
@@ -204,7 +209,8 @@ impl Group {
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
     }
 
-    /// The offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
+    /// Removes a deleted topic's offsets from memory at once, because their tombstones fail while the log is under min
+    /// ISR.
     fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
         self.forget_share_topic(fx, topic);
         let removed = self.offsets.keys_of(topic);
@@ -212,7 +218,7 @@ impl Group {
         self.write_offset_tombstones(fx, removed);
     }
 
-    /// Writes tombstones of offsets for which nobody waits, in as many batches as it takes.
+    /// Writes the tombstones of offsets in as many batches as necessary. No request waits for them.
     pub(crate) fn write_offset_tombstones(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
         let tombstones = removed.iter().map(|at| records::offset_tombstone(&self.id, at)).collect();
         let mut removed = removed.into_iter();
@@ -222,7 +228,7 @@ impl Group {
         }
     }
 
-    /// Offsets that are gone for good.
+    /// Removes offsets from memory if their tombstones are durable.
     pub(crate) fn apply_offset_tombstones(&mut self, removed: &[TopicPartition], result: Result<(), ErrorCode>) {
         if result.is_ok() {
             removed.iter().for_each(|at| self.offsets.delete(at));

@@ -8,28 +8,28 @@ use crate::metadata::shadow::BASELINE_GROUP;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
-/// Kafka's name of the type of groups that are not of the new protocol.
+/// Kafka's name for the type of classic groups, which includes those that only store offsets.
 pub(crate) const CLASSIC: &str = "classic";
 
-/// A group, in a list.
+/// A group as ListGroups shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListedGroup {
-    /// Its name.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// Empty when it only ever stored offsets.
+    /// Empty for a group that has only ever stored offsets.
     pub(crate) protocol_type: Arc<str>,
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub(crate) state: &'static str,
-    /// Kafka's name of its type.
+    /// Kafka's name for the group's type.
     pub(crate) group_type: &'static str,
 }
 
-/// A group, in full.
+/// The full description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DescribedGroup {
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub(crate) state: &'static str,
-    /// Empty when it only ever stored offsets.
+    /// Empty for a group that has only ever stored offsets.
     pub(crate) protocol_type: Arc<str>,
     /// Empty unless Stable.
     pub(crate) protocol: Arc<str>,
@@ -37,20 +37,20 @@ pub(crate) struct DescribedGroup {
     pub(crate) members: Vec<DescribedMember>,
 }
 
-/// A member, in full.
+/// The full description of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DescribedMember {
-    /// Its id.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// As in the header of its JoinGroup.
+    /// The client id in the header of the member's JoinGroup.
     pub(crate) client_id: Arc<str>,
-    /// `/address`.
+    /// The client's address, as `/address`.
     pub(crate) client_host: Arc<str>,
-    /// What it sent for the protocol; empty unless the group is Stable.
+    /// Its metadata for the selected protocol. It is empty unless the group is Stable.
     pub(crate) metadata: Arc<[u8]>,
-    /// What it was assigned last: while a group is rebalanced its members go on with that.
+    /// Its last assignment, which it may keep consuming during a rebalance.
     pub(crate) assignment: Arc<[u8]>,
 }
 
@@ -87,9 +87,9 @@ impl Coordinator {
         described.map_err(Undescribed::Failed)?.ok_or(absent)
     }
 
-    /// Groups here whose state and type are asked for, in any letter case; an empty filter asks for all.
+    /// Lists the groups on this shard that match both filters, ignoring case. An empty filter matches all.
     ///
-    /// COORDINATOR_LOAD_IN_PROGRESS while any partition is being read: the list would have gaps.
+    /// Fails with COORDINATOR_LOAD_IN_PROGRESS while any partition is loading, because the list would be incomplete.
     pub(crate) fn list(&self, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.partitions.values().try_for_each(|load| load.check())?;
         // Kafka's filter knows the state that it lists as NotReady by another name.
@@ -101,7 +101,7 @@ impl Coordinator {
         Ok(groups.filter(|group| group.id.as_str() != BASELINE_GROUP).map(Group::listed).collect())
     }
 
-    /// One classic group. `Ok(None)` when there is no such group.
+    /// Describes a classic group. Returns `Ok(None)` if no classic group has that id.
     pub(crate) fn describe(&self, group: &GroupId) -> Result<Option<DescribedGroup>, ErrorCode> {
         self.check_active(group)?;
         Ok(self.groups.get(group).and_then(Group::described))
@@ -122,7 +122,7 @@ impl Group {
         self.kind.modern().map_or(CLASSIC, |state| state.type_name())
     }
 
-    /// None for one of the new protocol.
+    /// Returns `None` for a modern group.
     fn described(&self) -> Option<DescribedGroup> {
         let classic = match &self.kind {
             GroupKind::OffsetsOnly => None,

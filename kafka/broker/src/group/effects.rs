@@ -1,5 +1,5 @@
-//! What the coordinator wants done, and what it needs to remember until it is done. Groups write into it; they hold no
-//! timer and no output of their own.
+//! The coordinator's side effects: replies, appends and timers, and the continuation of each append in flight. Groups
+//! record their effects here, and have no timers or outputs of their own.
 
 use super::classic::join::{JoinReply, StaticReplacement};
 use super::classic::sync::SyncReply;
@@ -26,34 +26,34 @@ use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-/// One thing to do, in this order.
+/// An action for the caller, who must carry them out in order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum GroupOutput {
-    /// Answer a request.
+    /// Send a response.
     Reply {
-        /// Which.
+        /// The request that it belongs to.
         to: RequestTicket,
-        /// With what.
+        /// The response.
         reply: Reply,
     },
-    /// Append the records as one batch; `Coordinator::appended` is called once they are durable or refused, in the
-    /// order of the appends of one partition.
+    /// Append the records as one batch, and call `Coordinator::appended` once they are durable or have failed. The
+    /// results of one partition must be reported in the order of its appends.
     Append {
         /// Partition of `__consumer_offsets`.
         partition: i32,
-        /// At least one.
+        /// Never empty.
         records: Vec<GroupRecord>,
-        /// Comes back.
+        /// Identifies the append in `Coordinator::appended`.
         token: AppendToken,
-        /// Such a batch may wait for the coordinator of its transaction, while later ones pass.
+        /// A transactional batch may wait for transaction verification, and later batches may overtake it.
         transaction: Option<InTransaction>,
     },
 }
 
-/// An answer that had to wait. Answers that never wait are return values of the coordinator's methods.
+/// A response that may have had to wait. Responses that never wait are return values of the coordinator's methods.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// To a Heartbeat that waited.
+    /// To a Heartbeat that was held.
     Heartbeat(ErrorCode),
     /// To JoinGroup.
     Join(JoinReply),
@@ -69,7 +69,8 @@ pub(crate) enum Reply {
     ShareHeartbeat(Result<HeartbeatReply, Refused>),
     /// To AlterShareGroupOffsets or DeleteShareGroupOffsets.
     ShareOffsets(Result<Vec<TopicResult>, Refused>),
-    /// To the coordinator itself, with the token of a [change](super::share::change) as the ticket: the result of its first commit.
+    /// To the coordinator itself: the result of the first commit of a [change](super::share::change). The ticket is the
+    /// change's token.
     ShareIntent(Result<(), ErrorCode>),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<HeartbeatReply, Refused>),
@@ -77,99 +78,99 @@ pub(crate) enum Reply {
     StreamsHeartbeat(Result<StreamsReply, Refused>),
 }
 
-/// What happens when records are durable, or refused.
+/// What the coordinator does once an append is durable or has failed.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// Nothing waits for it: the record of a new or of an emptied group. A failure costs only what a restart would show.
+    /// Nothing waits for the record of a new or newly empty group. A failure only matters after a reload.
     Nothing,
-    /// The leader's assignment reaches the members.
+    /// Send the leader's assignment to the members.
     Assign {
-        /// The generation it was made for.
+        /// The generation that the assignment was computed for.
         generation: i32,
-        /// By member.
+        /// The assignment of each member.
         assignment: HashMap<MemberId, Arc<[u8]>>,
-        /// The memory that it will add.
+        /// The memory that the assignment will add.
         _reserved: Charge,
     },
-    /// A static member that came back under a new id learns it; on failure its old self is restored.
+    /// Send a restarted static member its new member id, or on failure restore the old member.
     ReplaceStatic(Box<StaticReplacement>),
-    /// Committed offsets become visible.
+    /// Make the committed offsets visible.
     Commit {
         /// The waiting OffsetCommit.
         ticket: RequestTicket,
-        /// What was written.
+        /// The offsets in the batch.
         written: Vec<Written>,
-        /// The answer if all goes well.
+        /// The response if the append succeeds.
         reply: CommitReply,
-        /// Whose transaction they are in.
+        /// The producer of a transactional commit.
         producer_id: Option<i64>,
-        /// The memory that they will add.
+        /// The memory that the offsets will add.
         _reserved: Charge,
     },
-    /// The group, already out of sight, is gone for good.
+    /// Drop a deleted group, which clients already no longer see, or on failure restore it.
     DeleteGroup {
-        /// Its offsets whose tombstones are in the last batch.
+        /// The offsets whose tombstones are in the last batch.
         removed: Vec<TopicPartition>,
-        /// The waiting DeleteGroups; none for expiry.
+        /// The waiting DeleteGroups, or `None` if the group has expired.
         ticket: Option<RequestTicket>,
     },
-    /// Members of a modern group learn what was written.
+    /// Send the responses that depend on these records of a modern group.
     Modern {
-        /// Answers that wait for it.
+        /// The responses that wait for the append.
         deferred: Vec<DeferredReply>,
     },
-    /// Offsets disappear.
+    /// Remove offsets from memory.
     DeleteOffsets {
-        /// Which.
+        /// The offsets whose tombstones are in the batch.
         removed: Vec<TopicPartition>,
-        /// The waiting OffsetDelete; none for expiry and deleted topics.
+        /// The waiting OffsetDelete, if that is the cause. Expiry and topic deletion have none.
         ticket: Option<(RequestTicket, OffsetDeleteReply)>,
     },
 }
 
-/// An append that is under way.
+/// An append in flight.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Whose records.
+    /// The group whose records are being appended.
     pub(crate) group: GroupId,
-    /// Which group of that name.
+    /// The incarnation of that group that issued the append.
     pub(crate) incarnation: Incarnation,
-    /// What happens next.
+    /// What to do with the result.
     pub(crate) then: Continuation,
 }
 
-/// Outputs, timers, pending appends, and the facts that every step needs.
+/// The outputs, timers and appends in flight, and the context that every step of a group needs.
 #[derive(Debug)]
 pub(crate) struct Effects {
-    /// Settings.
+    /// The coordinator's static settings.
     pub(crate) settings: GroupSettings,
-    /// As of the current call.
+    /// The time of the current call.
     pub(crate) now: Now,
-    /// Deadlines.
+    /// The timers of all groups.
     pub(crate) timers: Timers,
-    /// Source of member ids.
+    /// The generator of member ids.
     pub(crate) ids: MemberIds,
-    /// What members of all groups cost.
+    /// The memory of the members of all groups.
     pub(crate) memory: MemberMemory,
-    /// What share groups cost without their members.
+    /// The memory of share groups, without their members.
     pub(crate) share_memory: MemberMemory,
-    /// What groups and their offsets cost.
+    /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
-    /// What groups cost for their ids and protocol types.
+    /// The memory of long group ids and protocol types.
     pub(crate) long_ids: LongIds,
-    /// Topics, and configurations of groups.
+    /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
-    /// Grows whenever topics change.
+    /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
     pub(crate) topics_changes: u64,
     out: VecDeque<GroupOutput>,
     pending: HashMap<AppendToken, Pending>,
-    /// Appends whose records are larger than a batch may be.
+    /// Appends that exceed the maximum batch size, and have yet to be failed.
     oversized: VecDeque<AppendToken>,
     next_token: u64,
 }
 
 impl Effects {
-    /// Nothing to do yet.
+    /// Starts without outputs or timers.
     pub(crate) fn new(settings: GroupSettings, seed: u128) -> Self {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
@@ -191,17 +192,17 @@ impl Effects {
         }
     }
 
-    /// Answers a request.
+    /// Queues a response.
     pub(crate) fn reply(&mut self, to: RequestTicket, reply: Reply) {
         self.out.push_back(GroupOutput::Reply { to, reply });
     }
 
-    /// Answers a JoinGroup with an error, and with the member id that the client is to use.
+    /// Fails a JoinGroup. `member` is the member id that the client is to use from now on.
     pub(crate) fn refuse_join(&mut self, to: RequestTicket, member: &str, error: ErrorCode) {
         self.reply(to, Reply::Join(JoinReply::error(member, error)));
     }
 
-    /// What a member is told for which there is no memory. Whoever runs the broker is told which bound that is.
+    /// Returns the error for a member that does not fit in memory, and logs a throttled warning that names the limit.
     pub(crate) fn refuse_for_memory(&mut self, group: &GroupId) -> ErrorCode {
         if self.memory.pool.should_warn(self.now.mono_ms) {
             let used = self.memory.used();
@@ -215,7 +216,7 @@ impl Effects {
         ErrorCode::GroupMaxSizeReached
     }
 
-    /// Whether a member of a modern group may hold `bytes` in place of what it is charged with now.
+    /// Checks that a member of a modern group may use `bytes` in place of its current charge, `instead`.
     pub(crate) fn check_memory(
         &mut self,
         group: &GroupId,
@@ -225,19 +226,20 @@ impl Effects {
         if self.memory.has_room_for(bytes, instead) { Ok(()) } else { Err(self.out_of_member_memory(group)) }
     }
 
-    /// The refusal of a member of a modern group for which there is no memory.
+    /// The error for a member of a modern group that does not fit in memory.
     pub(crate) fn out_of_member_memory(&mut self, group: &GroupId) -> Refused {
         let message =
             "members and assignments exceed group.members.bytes.max, the memory limit for all groups together";
         Refused::new(self.refuse_for_memory(group), message)
     }
 
-    /// Appends records of a group and remembers what follows. Records that no batch can hold fail at once.
+    /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size
+    /// fails in the next [`Coordinator::poll_output`](super::coordinator::Coordinator::poll_output).
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
         self.append_in(None, partition, records, pending)
     }
 
-    /// The same, in a transaction or in none.
+    /// Like [`Effects::append`], optionally within a transaction.
     pub(crate) fn append_in(
         &mut self,
         transaction: Option<InTransaction>,
@@ -257,7 +259,7 @@ impl Effects {
         token
     }
 
-    /// The answers that wait for an append of a modern group; none once that has ended.
+    /// The responses that wait for an append of a modern group, or `None` once the append has completed.
     pub(crate) fn deferred_replies(&mut self, token: AppendToken) -> Option<&mut Vec<DeferredReply>> {
         match self.pending.get_mut(&token).map(|pending| &mut pending.then) {
             Some(Continuation::Modern { deferred }) => Some(deferred),
@@ -265,8 +267,8 @@ impl Effects {
         }
     }
 
-    /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the broker's
-    /// dynamic default, within the broker's bounds, or else the broker's static value.
+    /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the
+    /// broker's dynamic default, within the broker's bounds, or else the broker's static value.
     pub(crate) fn group_number(&self, group: &GroupId, name: &str) -> u64 {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         let layers = self.image.layers();
@@ -285,18 +287,18 @@ impl Effects {
         key.value(self.image.layers(), self.image.group_configs(group.as_str())).0
     }
 
-    /// `group.heartbeat.hold.ms`; none where every heartbeat is answered at once.
+    /// The value of `group.heartbeat.hold.ms`, or `None` if heartbeats are never held.
     pub(crate) fn hold_limit_ms(&self) -> Option<u64> {
         let limit_ms = self.image.layers().broker_parsed("group.heartbeat.hold.ms");
         limit_ms.filter(|ms| *ms > 0)
     }
 
-    /// Takes an append that failed at once.
+    /// Takes the next append that exceeds the maximum batch size.
     pub(crate) fn pop_oversized(&mut self) -> Option<AppendToken> {
         self.oversized.pop_front()
     }
 
-    /// Takes what follows an append. Each token is good for once.
+    /// Takes the continuation of an append. Each token can be used once.
     pub(crate) fn take_pending(&mut self, token: AppendToken) -> Option<Pending> {
         self.pending.remove(&token)
     }
@@ -312,13 +314,13 @@ impl Effects {
     }
 }
 
-/// A timeout of the wire; negative ones count as none.
+/// Converts a timeout from a request. A negative one counts as 0.
 pub(crate) fn timeout_ms(wire: i32) -> u64 {
     u64::try_from(wire).unwrap_or(0)
 }
 
-/// What a client is told when records of its group could not be appended: Kafka turns storage's codes into ones that
-/// make the client look for its coordinator again.
+/// The error for a client whose group's records could not be appended. As in Kafka, storage errors become errors that
+/// make the client look up its coordinator again.
 pub(crate) fn append_error(error: ErrorCode, too_large: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::NotEnoughReplicas | ErrorCode::RequestTimedOut => {

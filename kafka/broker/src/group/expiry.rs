@@ -1,5 +1,5 @@
-//! When offsets end. A group that is in use keeps what it reads; `offsets.retention.minutes` begins when the group
-//! becomes empty, or, for one without members, with the last commit (KIP-211).
+//! Offset expiry (KIP-211). A group with members keeps the offsets of its subscribed topics.
+//! `offsets.retention.minutes` counts from when a classic group became Empty, and otherwise from the last commit.
 
 use super::classic::state::{ClassicGroup, State};
 use super::coordinator::Coordinator;
@@ -8,22 +8,24 @@ use super::offsets::{Committed, TopicPartition};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 
-/// What retention says about a group.
+/// What the retention check does with a group.
 #[derive(Debug, PartialEq, Eq)]
 enum ExpiryAction {
-    /// Nothing is due.
+    /// Nothing has expired.
     Keep,
-    /// These offsets are.
+    /// These offsets have expired.
     DeleteOffsets(Vec<TopicPartition>),
-    /// Nobody is there and nothing is left.
+    /// The group is Empty, and has no offsets that are still retained.
     DeleteGroup,
 }
 
 impl Coordinator {
-    /// Looks at all groups, and sets the timer for the next time.
+    /// Checks all groups for expiry, and schedules the next check.
     pub(crate) fn expire(&mut self) {
         self.fx.set_timer(Timer::Expiry, self.fx.settings.retention_check_interval_ms);
-        // No offset is due at the earliest time, and groups without offsets still go.
+
+        // While expiry is suspended, the earliest possible time keeps all offsets. Groups without offsets are still
+        // deleted.
         let wall_ms = if self.fx.image.permits_expiry() { self.fx.now.wall_ms } else { i64::MIN };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -53,10 +55,10 @@ impl Group {
         }
     }
 
-    /// Offsets whose time is over.
+    /// The offsets that have expired.
     fn expired(&self, retention_ms: i64, wall_ms: i64) -> Vec<TopicPartition> {
         let counts_from = |committed: &Committed| match &self.kind {
-            // A group of the new protocol keeps what it reads, and drops the rest by its age.
+            // A modern group keeps the offsets of subscribed topics. The others expire by their commit time.
             GroupKind::OffsetsOnly | GroupKind::Modern(_) => Some(committed.committed_ms),
             GroupKind::Classic(classic) => classic.age_counts_from(committed),
         };
@@ -70,7 +72,7 @@ impl Group {
 }
 
 impl ClassicGroup {
-    /// From when on the age of an offset counts; none while it has none.
+    /// The time from which an offset's retention counts, or `None` if it cannot expire in this state.
     fn age_counts_from(&self, committed: &Committed) -> Option<i64> {
         match &self.state {
             _ if self.protocol_type.is_none() => Some(committed.committed_ms),

@@ -1,5 +1,4 @@
-//! OffsetFetch: what a group committed, as far as it is durable. Names, ids and versions of the request are the API's
-//! business.
+//! OffsetFetch: the durable offsets of a group. Topic ids and request versions are handled by the API layer.
 
 use super::coordinator::Coordinator;
 use super::ids::{GroupId, MemberId};
@@ -41,17 +40,18 @@ impl Coordinator {
         rules.zip(reader).map_or(Ok(()), |(rules, (member, epoch))| rules.check_fetch(&member, epoch))
     }
 
-    /// Whether requests for the group can be served here and now.
+    /// Checks that this coordinator can serve the group now.
     ///
-    /// NOT_COORDINATOR when its partition of `__consumer_offsets` is elsewhere, COORDINATOR_LOAD_IN_PROGRESS while that is
-    /// being read. INVALID_GROUP_ID for an unknown group whose id is too long for the memory that is left.
+    /// Fails with NOT_COORDINATOR if the group's partition of `__consumer_offsets` is not on this shard, and with
+    /// COORDINATOR_LOAD_IN_PROGRESS while it is loading. Fails with INVALID_GROUP_ID for an unknown group whose id is
+    /// too long for the remaining memory.
     pub(crate) fn check_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         self.check_partition(self.partition_of(group))?;
         let fits = self.fx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
         if fits { Ok(()) } else { Err(ErrorCode::InvalidGroupId) }
     }
 
-    /// As [`Coordinator::check_active`]; a group that is about members needs a name.
+    /// Like [`Coordinator::check_active`], for membership requests, which need a non-empty group id.
     pub(crate) fn check_named_and_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         if group.as_str().is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.check_active(group) }
     }

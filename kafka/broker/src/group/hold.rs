@@ -1,12 +1,14 @@
-//! Heartbeats that wait for news. A heartbeat that has nothing to tell its member is not answered at once but when there is
-//! something: a rebalance, another share, a new epoch, the end of the membership. So members hear of a change when it happens,
-//! and not with their next heartbeat. A wait ends, with nothing told, when its time is over or the client sends something else.
+//! Held heartbeats, a form of long polling. The response to a heartbeat with nothing to report is held until there is
+//! something: a rebalance, a new assignment or epoch, or the end of the membership. Members thus learn of a change when
+//! it happens, and not with their next heartbeat. A hold also ends, with an unchanged response, when it times out or
+//! the client sends another request.
 //!
-//! The session has begun anew when the heartbeat came; waiting changes nothing about it. Which clients wait, and what tells that they
-//! sent something else, is `connections::heartbeat_wait`. KIPs: none; Kafka answers every heartbeat at once.
+//! The session restarts when the heartbeat arrives, and the hold does not extend it. `connections::heartbeat_wait`
+//! decides which clients tolerate a hold, and detects their next request. There is no KIP for this: Kafka responds to
+//! every heartbeat at once.
 //!
-//! In the classic protocol a wait lasts until the next heartbeat, in the consumer protocol less than the interval that the member was
-//! told, and in any case no longer than `group.heartbeat.hold.ms` and a third of the session timeout.
+//! In the classic protocol a hold lasts until the next heartbeat. In the consumer protocol it ends before the member's
+//! heartbeat interval does. It never exceeds `group.heartbeat.hold.ms` or a third of the session timeout.
 
 use super::classic::heartbeat::HeartbeatRequest;
 use super::classic::state::State;
@@ -24,10 +26,10 @@ use crate::client::heartbeat_wait::Ending;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The protocol of Kafka Streams. Its consumers close without leaving, and wait for all answers before they do.
+/// The protocol name of Kafka Streams. Its consumers close without leaving the group, and first wait for all responses.
 const STREAMS: &str = "stream";
 
-/// A heartbeat that waits.
+/// A heartbeat whose response is being held.
 #[derive(Clone, Debug)]
 pub(super) enum HeldHeartbeat {
     Classic(HeartbeatRequest),
@@ -43,35 +45,35 @@ impl HeldHeartbeat {
     }
 }
 
-/// What is known of a member that may wait.
+/// The hold state of one member.
 #[derive(Debug, Default)]
 struct MemberHold {
     held: Option<(RequestTicket, HeldHeartbeat)>,
-    /// Its connection ended while it waited: it may be that it does not wait as long as others.
+    /// Its connection closed during a hold. The client may have timed out, so its heartbeats are no longer held.
     has_disconnected: bool,
 }
 
-/// Who waits.
+/// The held heartbeats of all groups.
 #[derive(Debug, Default)]
 pub(super) struct Holds {
     groups: HashMap<GroupId, BTreeMap<MemberId, MemberHold>>,
-    /// Invariant: exactly the tickets of members that wait.
+    /// Invariant: exactly the tickets of the held heartbeats.
     tickets: HashMap<RequestTicket, (GroupId, MemberId)>,
-    /// Groups in which something happened since those who wait in them were last looked at.
+    /// The groups that have changed since their held heartbeats were last checked.
     changed_groups: BTreeSet<GroupId>,
-    /// The process stops.
+    /// The broker is shutting down, so no more heartbeats are held.
     is_shutting_down: bool,
 }
 
 impl Holds {
-    /// Something happened that may concern the members of a group.
+    /// Marks a group as changed, so that its held heartbeats are checked before the next output.
     pub(super) fn mark_changed(&mut self, group: &GroupId) {
         if self.groups.contains_key(group) {
             self.changed_groups.insert(group.clone());
         }
     }
 
-    /// Whether nothing is known of anybody.
+    /// Whether no state is left for any member.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.tickets.is_empty() && self.changed_groups.is_empty()
@@ -92,7 +94,7 @@ impl Holds {
         Some(held)
     }
 
-    /// Forgets who is no member any more.
+    /// Drops the state of members that are no longer in the group.
     fn prune(&mut self, id: &GroupId, group: Option<&Group>) {
         let Some(members) = self.groups.get_mut(id) else { return };
         members.retain(|member, _| group.is_some_and(|group| group.has_member(member)));
@@ -111,8 +113,9 @@ impl Group {
         }
     }
 
-    /// The session timeout of a member of the classic protocol that may wait now. Static members and those of Kafka Streams may
-    /// not: they send nothing when they close, and wait for what is under way.
+    /// The session timeout of a classic member whose heartbeat may be held now. Static members and Kafka Streams are
+    /// excluded: they send no request when they close, but wait for their requests in flight, so a hold would delay
+    /// them.
     fn holdable_session_ms(&self, id: &MemberId) -> Option<i32> {
         let (instance, protocol, session_ms) = match &self.kind {
             GroupKind::OffsetsOnly => return None,
@@ -130,13 +133,13 @@ impl Group {
     }
 }
 
-/// So much sooner than a client's next heartbeat that it has the answer by then.
+/// The longest hold whose response still reaches the client before its next heartbeat is due.
 fn hold_ms_for_interval(interval_ms: u64) -> u64 {
     interval_ms.saturating_sub((interval_ms / 10).max(HOLD_MARGIN_MS_MIN))
 }
 
 impl Coordinator {
-    /// How long the answer to a heartbeat of the classic protocol may wait that has nothing to tell.
+    /// How long to hold a classic heartbeat that has nothing to report, or `None` to respond at once.
     pub(crate) fn hold_ms(&mut self, request: &HeartbeatRequest, heartbeat_wait: HeartbeatWait) -> Option<u64> {
         let limit_ms = self.hold_limit_ms(heartbeat_wait, &[request.group.as_str(), request.member.as_str()])?;
         self.check_active(&request.group).ok()?;
@@ -146,8 +149,8 @@ impl Coordinator {
         Some(ms).filter(|ms| !hold.has_disconnected && *ms >= HOLD_MS_MIN)
     }
 
-    /// As [`Coordinator::hold_ms`], in the consumer protocol. A member that has to give partitions up says so with its next
-    /// heartbeat, and must be free to send it.
+    /// Like [`Coordinator::hold_ms`], for the consumer protocol. A member that is revoking partitions is never held: it
+    /// acknowledges the revocation with its next heartbeat, and must be free to send that.
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
@@ -163,7 +166,8 @@ impl Coordinator {
         Some(ms).filter(|ms| !hold.has_disconnected && *ms >= HOLD_MS_MIN)
     }
 
-    /// How long an answer may wait; none where such a client is not to wait. The heartbeat keeps `ids` meanwhile.
+    /// The upper limit of a hold, or `None` if this heartbeat must not be held. `ids` are the strings that the hold
+    /// would keep in memory.
     fn hold_limit_ms(&self, heartbeat_wait: HeartbeatWait, ids: &[&str]) -> Option<u64> {
         let ids_bytes: usize = ids.iter().map(|id| id.len()).sum();
         if heartbeat_wait == HeartbeatWait::None || self.holds.is_shutting_down || ids_bytes > HOLD_IDS_BYTES_MAX {
@@ -172,28 +176,30 @@ impl Coordinator {
         self.fx.hold_limit_ms()
     }
 
-    /// Lets a heartbeat of the classic protocol wait.
+    /// Holds a classic heartbeat for at most `ms`.
     pub(crate) fn hold(&mut self, to: RequestTicket, request: HeartbeatRequest, ms: u64) {
         self.hold_heartbeat(to, HeldHeartbeat::Classic(request), ms);
     }
 
-    /// Lets a heartbeat wait. One of the same member that waits already, on a connection that is lost, waits no more.
+    /// Holds a heartbeat for at most `ms`.
     pub(super) fn hold_heartbeat(&mut self, to: RequestTicket, heartbeat: HeldHeartbeat, ms: u64) {
         let (group, member) = heartbeat.group_and_member();
         let group = group.clone();
         let member = member.clone();
+
+        // A member has at most one hold. An earlier one belongs to a connection that the client has given up.
         self.release_hold(&group, &member);
         self.fx.set_timer(Timer::Hold(group.clone(), member.clone()), ms);
         self.holds.member_mut(&group, &member).held = Some((to, heartbeat));
         self.holds.tickets.insert(to, (group, member));
     }
 
-    /// Whether the request with this ticket waits.
+    /// Whether the request with this ticket is being held.
     pub(crate) fn is_held(&self, ticket: RequestTicket) -> bool {
         self.holds.tickets.contains_key(&ticket)
     }
 
-    /// The client sent something else, or is gone.
+    /// Ends a hold, because the client has sent another request or disconnected.
     pub(crate) fn end_hold(&mut self, now: Now, ticket: RequestTicket, ending: Ending) {
         self.fx.now = now;
         let Some((group, member)) = self.holds.tickets.get(&ticket).cloned() else { return };
@@ -203,7 +209,7 @@ impl Coordinator {
         self.release_hold(&group, &member);
     }
 
-    /// Nobody waits any more, and nobody will: the process stops.
+    /// Ends all holds and prevents new ones, because the broker is shutting down.
     pub(crate) fn end_all_holds(&mut self, now: Now) {
         self.fx.now = now;
         self.holds.is_shutting_down = true;
@@ -211,7 +217,7 @@ impl Coordinator {
         all.iter().for_each(|(group, member)| self.release_hold(group, member));
     }
 
-    /// A wait ends without news.
+    /// Ends a member's hold with a response that reports no change.
     pub(super) fn release_hold(&mut self, group: &GroupId, member: &MemberId) {
         let Some((to, heartbeat)) = self.holds.take(group, member) else { return };
         self.fx.timers.cancel(Timer::Hold(group.clone(), member.clone()));
@@ -222,7 +228,7 @@ impl Coordinator {
         self.respond_to_held(group, Vec::new(), vec![DeferredReply { to, reply }]);
     }
 
-    /// Looks at everybody who waits in a group in which something happened: who is to be told something is answered.
+    /// Checks the held heartbeats of all changed groups again, and responds to those that now have something to report.
     pub(super) fn recheck_holds(&mut self) {
         while let Some(id) = self.holds.changed_groups.pop_first() {
             if marks::planted!("broker: never wake a delayed heartbeat") {
@@ -231,6 +237,7 @@ impl Coordinator {
             let mut records = Vec::new();
             let mut replies = Vec::new();
             for heartbeat in self.holds.held_in(&id) {
+                // This is not a new heartbeat, so it does not restart the member's session.
                 let outcome = match &heartbeat {
                     HeldHeartbeat::Classic(heartbeat) => self.check_heartbeat(heartbeat).err().map(Reply::Heartbeat),
                     HeldHeartbeat::Consumer(heartbeat) => self
@@ -252,7 +259,7 @@ impl Coordinator {
         }
     }
 
-    /// Answers once the records, and all of the group before them, are durable.
+    /// Appends `records`, and sends the replies once those and all earlier records of the group are durable.
     fn respond_to_held(
         &mut self,
         id: &GroupId,
@@ -262,6 +269,7 @@ impl Coordinator {
         let mut replies = replies.into_iter();
         match self.groups.get_mut(id) {
             Some(group) => {
+                // The first reply goes with the records. The others then queue behind the same append.
                 let first = replies.next();
                 if first.is_some() || !records.is_empty() {
                     group.store(&mut self.fx, records, first);

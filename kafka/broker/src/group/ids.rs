@@ -1,5 +1,5 @@
-//! Names inside the coordinator: groups, members, static instances, and the numbers that tie answers to questions.
-//! Text ids are reference-counted, because timers, maps and records all hold them.
+//! The ids of groups, members and static instances, and the tokens that match responses to requests. String ids are
+//! reference-counted, because timers, maps and records all hold them.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -12,7 +12,7 @@ macro_rules! text_id {
         pub(crate) struct $name(Arc<str>);
 
         impl $name {
-            /// The text.
+            /// The id as a string.
             pub(crate) fn as_str(&self) -> &str {
                 &self.0
             }
@@ -51,12 +51,12 @@ macro_rules! text_id {
 }
 
 text_id! {
-    /// A group's name, `group.id` of its members.
+    /// The `group.id` of a group's members.
     GroupId
 }
 
 text_id! {
-    /// One member of one group, named by the coordinator: a prefix, a dash and a random UUID.
+    /// The id of a member. In a classic group the coordinator generates it from a prefix, a dash and a random UUID.
     MemberId
 }
 
@@ -65,19 +65,20 @@ text_id! {
     InstanceId
 }
 
-/// One request that waits for its answer; given by the caller of the coordinator, answered exactly once.
+/// Identifies a request that waits for its response. The coordinator's caller chooses it, and gets exactly one reply
+/// for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct RequestTicket(pub(crate) u64);
 
-/// One write of records that is under way.
+/// Identifies an append in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct AppendToken(pub(crate) u64);
 
-/// Tells a group from an earlier one of the same name. Never reused within a process.
+/// Distinguishes a group from an earlier one with the same id. A coordinator never reuses one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Incarnation(pub(crate) u64);
 
-/// A source of member ids. Its seed comes from whoever owns randomness.
+/// A generator of member ids. The caller supplies the random seed.
 #[derive(Debug)]
 pub(crate) struct MemberIds {
     state: u128,
@@ -103,7 +104,7 @@ impl MemberIds {
         MemberId::from(format!("{prefix}-{a:08x}-{b:04x}-{c:04x}-{d:04x}-{e:012x}"))
     }
 
-    /// A bare UUID in Kafka's own spelling, for a member of the new protocol that did not choose one.
+    /// A UUID in Kafka's base64 form, for a member of a consumer group that did not choose its own id.
     pub(crate) fn next_bare(&mut self) -> MemberId {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.word().to_be_bytes());

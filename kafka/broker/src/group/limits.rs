@@ -4,10 +4,11 @@
 /// Kafka itself has no bound but that of the request.
 pub(crate) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 16 << 20;
 
-/// Bytes that a member costs besides what it says: its entries in tables, timers and records.
+/// The memory of a member besides its metadata, in bytes: its entries in tables, timers and records.
 pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 
-/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep another copy.
+/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep
+/// another copy.
 pub(crate) const MEMBER_ID_COPIES: usize = 4;
 
 /// Bytes in memory of one protocol of a classic member, besides its name and metadata.
@@ -16,14 +17,14 @@ pub(crate) const PROTOCOL_OVERHEAD_BYTES: usize = 64;
 /// A group id, protocol type or transactional id of more bytes than this is long.
 pub(crate) const SHORT_ID_BYTES_MAX: usize = 512;
 
-/// A coordinator's long ids may take its shard's share of its memory limit divided by this. Beyond it, new groups and producers need
-/// short ids.
+/// A coordinator's long ids may take its shard's share of its memory limit divided by this. Beyond it, new groups and
+/// producers need short ids.
 pub(crate) const LONG_IDS_DIVISOR: usize = 4;
 
-/// And never more than this.
+/// The absolute limit on the memory of a coordinator's long ids.
 pub(crate) const LONG_IDS_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of all ids of a held heartbeat, whose copies are not charged. A heartbeat with more is answered at once.
+/// The total size of a held heartbeat's ids, whose copies are not charged. A heartbeat with more is not held.
 pub(crate) const HOLD_IDS_BYTES_MAX: usize = 1 << 10;
 
 /// Estimated bytes in memory of a group without members and offsets, besides its id.
@@ -35,13 +36,15 @@ pub(crate) const OFFSET_TOPIC_BYTES: usize = 1 << 10;
 /// Estimated bytes in memory of a committed or staged offset.
 pub(crate) const OFFSET_BYTES: usize = 256;
 
-/// Bytes of metadata that this includes, so that a consumer whose metadata varies a little can still commit at the limit.
+/// Bytes of metadata that this includes, so that a consumer whose metadata varies a little can still commit at the
+/// limit.
 pub(crate) const OFFSET_METADATA_BYTES: usize = 64;
 
 /// Estimated bytes in memory of a consumer group that has members: the first nodes of its maps.
 pub(crate) const CONSUMER_GROUP_BYTES: usize = 4 << 10;
 
-/// Estimated bytes in memory of a consumer group's partition: in a target, in a current assignment and in the index of owners.
+/// Estimated bytes in memory of a consumer group's partition: in a target, in a current assignment and in the index of
+/// owners.
 pub(crate) const ASSIGNED_PARTITION_BYTES: usize = 128;
 
 /// The same of a topic in one member's target and current assignment, without its partitions.
@@ -50,31 +53,32 @@ pub(crate) const ASSIGNED_TOPIC_BYTES: usize = 256;
 /// The same of a topic that a regular expression matches.
 pub(crate) const MATCHED_TOPIC_BYTES: usize = 32;
 
-/// Member ids handed out by MEMBER_ID_REQUIRED that have not joined yet, a group. Each lives one session timeout.
+/// The pending members of a group: ids that were sent with MEMBER_ID_REQUIRED and have not joined yet. Each expires
+/// after one session timeout.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 
 /// Bytes that a record takes in a batch besides key and value: length, attributes, deltas and counts, at their longest.
 pub(crate) const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 
-/// Bytes of any text that ends up in a record of a group: its lengths have 16 bits, those of flexible requests 32.
+/// The size of any string in a group's records, in bytes. Their lengths have 16 bits, while flexible requests allow 32.
 pub(crate) const RECORD_TEXT_BYTES_MAX: usize = protocol::limits::CLASSIC_STRING_BYTES_MAX;
 
 /// Bytes that a member's id adds to the client's or the instance's own name: a dash and a UUID.
 pub(crate) const MEMBER_ID_SUFFIX_BYTES: usize = 1 + 36;
 
-/// Least milliseconds of a further wait after a join phase to which nobody came back. Static members keep their group in it,
-/// and with a rebalance timeout of 0 the shard would do nothing but end that phase again.
+/// The minimum extension of a join phase in which no member rejoined. Static members keep their group in that phase,
+/// and with a rebalance timeout of 0 the shard would spin on its timer.
 pub(crate) const REJOIN_WAIT_MS_MIN: u64 = 1_000;
 
-/// Least milliseconds by which the answer to a heartbeat that waits comes before the client's next one is due: the way there and
-/// back, and the Java client's `retry.backoff.ms`, which it keeps between an answer and the next request.
+/// The minimum time between the response to a held heartbeat and the client's next heartbeat. It covers the round-trip
+/// time and the Java client's `retry.backoff.ms`, which the client waits between a response and its next request.
 pub(crate) const HOLD_MARGIN_MS_MIN: u64 = 100;
 
-/// A heartbeat that could wait less milliseconds than this does not wait: it would be work for nothing.
+/// The minimum duration of a hold. A shorter one is not worth the work.
 pub(crate) const HOLD_MS_MIN: u64 = 50;
 
-/// Milliseconds that a new member's JoinGroup may wait before the member is taken for gone: it cannot send heartbeats
-/// before it knows its id. Kafka's `classicGroupNewMemberJoinTimeoutMs`.
+/// How long a new member's JoinGroup may wait before the member is removed. It replaces the session timeout, because
+/// the member cannot send heartbeats yet. Kafka calls it `classicGroupNewMemberJoinTimeoutMs`.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: u64 = 5 * 60 * 1000;
 
 /// Characters of a share group member's id, as in Kafka.
@@ -92,7 +96,8 @@ pub(crate) const SHARE_PARTITION_BYTES: usize = 32;
 /// Milliseconds between a failed initialization of share state and the next attempt.
 pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 
-/// Attempts of one share offset reset. Each catches up with one rewind of the state; a repeated request continues from there.
+/// Attempts of one share offset reset. Each catches up with one rewind of the state; a repeated request continues from
+/// there.
 pub(crate) const SHARE_RESET_ATTEMPTS_MAX: u32 = 64;
 
 /// Bytes of a regular expression. As in Kafka, it is part of a record's key.
@@ -113,7 +118,7 @@ pub(crate) const PATTERN_NESTING_MAX: u32 = 100;
 /// Different regular expressions in one group; each is matched against all topics.
 pub(crate) const PATTERNS_MAX: usize = 100;
 
-/// Least milliseconds between two times that a group's regular expressions are matched against all topics because topics changed.
+/// The minimum interval at which topic changes make a group match its regular expressions against all topics again.
 pub(crate) const PATTERN_REFRESH_MS_MIN: u64 = 1_000;
 
 /// Bytes of a StreamsGroupHeartbeat request.
@@ -131,7 +136,8 @@ pub(crate) const TOPOLOGY_ENTRIES_MAX: usize = 20_000;
 /// Tasks of a streams group. The assignor runs on the shard, in time proportional to this.
 pub(crate) const STREAMS_TASKS_MAX: usize = 32_768;
 
-/// Input and changelog partitions of all tasks of a streams group. Bounds its endpoint directory and the topics created for it.
+/// Input and changelog partitions of all tasks of a streams group. Bounds its endpoint directory and the topics created
+/// for it.
 pub(crate) const TASK_PARTITIONS_MAX: usize = 200_000;
 
 /// Bytes of one member's client tags.
@@ -146,7 +152,8 @@ pub(crate) const STANDBY_BALANCE_PASSES_MAX: usize = 8;
 /// Estimated bytes in memory of one entry of a topology, besides its text.
 pub(crate) const TOPOLOGY_ENTRY_BYTES: usize = 384;
 
-/// Estimated bytes in memory of one replica of a task: in a target, in a current assignment and in the index of holders.
+/// Estimated bytes in memory of one replica of a task: in a target, in a current assignment and in the index of
+/// holders.
 pub(crate) const STREAMS_TASK_BYTES: usize = 384;
 
 /// Estimated bytes in memory of one partition in the endpoint directory.

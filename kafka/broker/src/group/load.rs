@@ -1,4 +1,4 @@
-//! Partitions of `__consumer_offsets` come and go, and what their records say becomes groups again.
+//! Loads and unloads partitions of `__consumer_offsets`, and rebuilds groups from their records.
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
@@ -15,20 +15,21 @@ use crate::coordinator::Load;
 use protocol::{DecodeError, ErrorCode};
 
 impl Coordinator {
-    /// How many partitions `__consumer_offsets` has; 0 as long as it does not exist.
+    /// Sets the partition count of `__consumer_offsets`, which is 0 while that topic does not exist.
     pub(crate) fn set_partition_count(&mut self, count: i32) {
         self.partition_count = count;
     }
 
-    /// A partition with records is ours: [`Coordinator::replay`] them all, then [`Coordinator::finish_load`].
+    /// Starts to load a partition. The caller passes each record to [`Coordinator::replay`], and then calls
+    /// [`Coordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
         let early = marks::planted!("broker: serve groups while they load");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
     }
 
-    /// Takes over one record of a partition that is being read, in log order.
+    /// Applies one record of a loading partition. Records must come in log order.
     ///
-    /// Fails on bytes that are not a record of a group; nothing changed then.
+    /// Fails without changing anything if the record cannot be decoded.
     pub(crate) fn replay(&mut self, partition: i32, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         match records::decode(key, value)? {
             Fact::Offset { .. } if marks::planted!("broker: forget committed offsets at startup") => {}
@@ -60,6 +61,8 @@ impl Coordinator {
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 
+    /// Replays the tombstone of a classic group. Its offsets stay: they have their own tombstones, and survive a
+    /// conversion.
     fn replay_tombstone(&mut self, id: &GroupId, partition: i32) {
         let Some(old) = self.groups.remove(id) else { return };
         if !old.offsets.is_empty() {
@@ -67,7 +70,7 @@ impl Coordinator {
         }
     }
 
-    /// All records of the partition were replayed: its groups are served, and their members' sessions begin anew.
+    /// Completes the load of a partition: its groups are served, and their members' sessions restart.
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
         self.fx.now = now;
         self.partitions.insert(partition, Load::Done);
@@ -85,7 +88,7 @@ impl Coordinator {
         }
     }
 
-    /// A partition is not ours any more, or was deleted: its groups go, and who waits is told to look elsewhere.
+    /// Drops the groups of a partition that has moved or was deleted. Waiting members get NOT_COORDINATOR.
     pub(crate) fn unload(&mut self, now: Now, partition: i32) {
         self.fx.now = now;
         self.partitions.remove(&partition);
@@ -107,14 +110,14 @@ impl Coordinator {
         }
     }
 
-    /// `__consumer_offsets` is gone.
+    /// Unloads all partitions, because `__consumer_offsets` was deleted.
     pub(crate) fn unload_all(&mut self, now: Now) {
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
             self.unload(now, partition);
         }
     }
 
-    /// Whether a partition is ours and was read.
+    /// Checks that a partition is on this shard, and has finished loading.
     pub(crate) fn check_partition(&self, partition: Option<i32>) -> Result<(), ErrorCode> {
         partition.and_then(|partition| self.partitions.get(&partition)).ok_or(ErrorCode::NotCoordinator)?.check()
     }

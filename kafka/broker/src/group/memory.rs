@@ -1,42 +1,43 @@
-//! How much members may say about themselves, all groups of a shard together: what they sent stays in memory as long as they are
-//! members, and neither `group.max.size` nor the bound of one member holds the sum.
+//! The memory limit for the metadata of the members of all groups. Metadata stays in memory as long as its member does,
+//! and neither `group.max.size` nor the limit per member bounds the total.
 
 use super::limits::{LONG_IDS_BYTES_MAX, LONG_IDS_DIVISOR, MEMBER_OVERHEAD_BYTES, SHORT_ID_BYTES_MAX};
 pub(crate) use crate::memory::Charge;
 use crate::memory::Pool;
 
-/// What members have taken, and the bound.
+/// The memory that members use, and its limit.
 #[derive(Debug)]
 pub(crate) struct MemberMemory {
     pub(crate) pool: Pool,
 }
 
 impl MemberMemory {
-    /// At most `max` bytes.
+    /// Creates a pool with a limit of `max` bytes.
     pub(crate) fn new(max: usize) -> Self {
         MemberMemory { pool: Pool::new(max) }
     }
 
-    /// Bytes taken.
+    /// The bytes in use.
     pub(crate) fn used(&self) -> usize {
         self.pool.used()
     }
 
-    /// Whether a member may say so many bytes instead of what it is charged with; `None` for a new one. One that says less than
-    /// before may always, and so may the only one.
+    /// Whether a member may use `bytes` in place of its current charge, which is `None` for a new member. A member may
+    /// always shrink, and the only member may exceed the limit.
     pub(crate) fn has_room_for(&self, bytes: usize, instead: Option<&Charge>) -> bool {
         let before = instead.map_or(0, Charge::bytes);
         self.used() <= before || self.pool.has_room((bytes + MEMBER_OVERHEAD_BYTES).saturating_sub(before))
     }
 
-    /// Charges a member with so many bytes until what is returned is dropped. Whoever is in memory is charged, room or not.
+    /// Charges a member with `bytes` and its overhead, until the result is dropped. This succeeds even beyond the
+    /// limit.
     pub(crate) fn charge(&self, bytes: usize) -> Charge {
         self.pool.charge(bytes + MEMBER_OVERHEAD_BYTES)
     }
 }
 
-/// The budget for long group ids, protocol types or transactional ids, which outlive their clients. Short ones are not charged, so a
-/// client that uses the budget up locks out no ordinary one.
+/// The budget for long group ids, protocol types or transactional ids, which outlive their clients. Short ones are not
+/// charged, so a client that uses the budget up locks out no ordinary one.
 #[derive(Debug)]
 pub(crate) struct LongIds(MemberMemory);
 
@@ -47,7 +48,7 @@ impl Default for LongIds {
 }
 
 impl LongIds {
-    /// For a coordinator whose shard has so many bytes of a memory limit.
+    /// The budget for a coordinator whose shard has `share_bytes` of a memory limit.
     pub(crate) fn beside(share_bytes: usize) -> Self {
         LongIds(MemberMemory::new((share_bytes / LONG_IDS_DIVISOR).min(LONG_IDS_BYTES_MAX)))
     }

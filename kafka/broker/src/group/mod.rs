@@ -1,5 +1,8 @@
-//! Groups of every type: a pure coordinator machine and its record formats. [`service`] is its interface.
-//! The APIs' requests are decoded and their answers encoded in `api`.
+//! The group coordinator for every group type: a pure state machine and its record formats. [`service`] is its
+//! interface to the shard. Requests are decoded and responses encoded in `api`.
+//!
+//! To follow a rebalance, start with [`coordinator`], and then read [`classic`] or [`consumer`]. What consumer, share
+//! and streams groups have in common is in [`modern`].
 
 pub(crate) mod classic;
 pub(crate) mod commit;

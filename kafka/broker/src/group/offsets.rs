@@ -1,6 +1,6 @@
-//! The offsets that a group committed. Only durable ones can be read; those under way are counted, so that a deletion
-//! covers them too. One that is committed in a transaction is staged until its marker comes. Of several commits the one whose record
-//! is the newest counts, however late the marker of another comes.
+//! The committed offsets of a group. Only durable ones can be fetched. Commits in flight are counted, so that a
+//! deletion covers them too. A transactional offset is staged until its marker arrives. Among several commits, the one
+//! with the latest record wins, regardless of the order of their markers.
 
 use super::ids::GroupId;
 use super::limits::{GROUP_BYTES, OFFSET_BYTES, OFFSET_METADATA_BYTES, OFFSET_TOPIC_BYTES, SHORT_ID_BYTES_MAX};
@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// One partition of one topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicPartition {
-    /// Its name.
+    /// The topic name.
     pub(crate) topic: Arc<str>,
-    /// Its index.
+    /// The partition index.
     pub(crate) partition: i32,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct Committed {
     pub(crate) offset: i64,
     /// Leader epoch of the last record read; -1 when unknown.
     pub(crate) leader_epoch: i32,
-    /// The client's own words.
+    /// The client's metadata string, which is opaque to the coordinator.
     pub(crate) metadata: Arc<str>,
     /// When it was committed, milliseconds since the Unix epoch.
     pub(crate) committed_ms: i64,
-    /// When it ends, where the client asked for a retention of its own (OffsetCommit 2–4).
+    /// When it expires, if the client requested its own retention (OffsetCommit versions 2–4).
     pub(crate) expires_ms: Option<i64>,
 }
 
@@ -49,11 +49,12 @@ impl Committed {
 #[derive(Clone, Debug, Default)]
 struct Slot {
     durable: Option<Committed>,
-    /// Commits that are being written.
+    /// The number of commits in flight.
     writing: u32,
-    /// Those of them that are in transactions.
+    /// How many of those are transactional.
     staging: u32,
-    /// Durable and without a marker, by producer id, oldest first; all are newer than `durable`.
+    /// Transactional offsets that are durable but have no marker yet, by producer id, oldest first. All are newer than
+    /// `durable`.
     staged: Vec<(i64, Committed)>,
 }
 
@@ -85,14 +86,14 @@ impl Slot {
 pub(crate) struct Offsets {
     /// Invariant: no inner map and no slot is empty.
     topics: BTreeMap<Arc<str>, BTreeMap<i32, Slot>>,
-    /// What each slot costs at least.
+    /// The minimum memory of each slot, in bytes.
     offset_bytes: usize,
-    /// For the group and all that is here.
+    /// The memory of the group and all its offsets.
     charge: Charge,
 }
 
 impl Offsets {
-    /// None yet.
+    /// Creates an empty set of offsets.
     pub(crate) fn new(group: &GroupId) -> Self {
         // The tombstones of a group are encoded at once, and each repeats its id.
         let id_bytes = group.as_str().len();
@@ -111,8 +112,8 @@ impl Offsets {
         self.charge.bytes()
     }
 
-    /// The bytes that a commit would add for good. One that replaces offsets adds nothing unless their metadata grows, also in a
-    /// transaction, as long as no other has them staged.
+    /// The bytes that a commit would add permanently. Replacing an offset adds nothing unless its metadata grows. That
+    /// also holds in a transaction, unless another producer has staged the same partition.
     pub(crate) fn growth<'a>(
         &self,
         commit: impl Iterator<Item = (&'a TopicPartition, &'a Committed)>,
@@ -136,7 +137,7 @@ impl Offsets {
         bytes
     }
 
-    /// Whether there is none, not even one being written.
+    /// Whether there are no offsets, not even in flight.
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
@@ -157,17 +158,17 @@ impl Offsets {
         all.filter_map(|(topic, partition, slot)| Some((topic, partition, slot.durable.as_ref()?)))
     }
 
-    /// Names of everything held, durable or being written.
+    /// The partitions that have an offset, whether durable, staged or in flight.
     pub(crate) fn keys(&self) -> Vec<TopicPartition> {
         self.keys_if(|_, _| true)
     }
 
-    /// Names of everything held of one topic.
+    /// Like [`Offsets::keys`], for one topic.
     pub(crate) fn keys_of(&self, topic: &str) -> Vec<TopicPartition> {
         self.keys_if(|name, _| &**name == topic)
     }
 
-    /// Names of durable offsets, none of them being written again or staged, that satisfy a condition.
+    /// The partitions whose durable offset satisfies a condition, and that have no commit staged or in flight.
     pub(crate) fn settled_if(&self, mut condition: impl FnMut(&Arc<str>, &Committed) -> bool) -> Vec<TopicPartition> {
         self.keys_if(|topic, slot| {
             slot.writing == 0 && slot.staged.is_empty() && slot.durable.as_ref().is_some_and(|c| condition(topic, c))
@@ -183,12 +184,12 @@ impl Offsets {
         keys
     }
 
-    /// Names of those that a transaction is writing or has staged.
+    /// The partitions with a transactional offset that is staged or in flight.
     pub(crate) fn unstable(&self) -> Vec<TopicPartition> {
         self.keys_if(|_, slot| slot.staging > 0 || !slot.staged.is_empty())
     }
 
-    /// A commit is being written, in the transaction of a producer or in none.
+    /// Counts a commit as in flight. `producer_id` is set if it is transactional.
     pub(crate) fn begin(&mut self, at: &TopicPartition, producer_id: Option<i64>) {
         self.update(at, |slot| {
             slot.writing += 1;
@@ -196,7 +197,7 @@ impl Offsets {
         });
     }
 
-    /// That commit is durable, or was refused.
+    /// Completes a commit that [`Offsets::begin`] has counted. `committed` is `None` if its append has failed.
     pub(crate) fn settle(&mut self, at: TopicPartition, producer_id: Option<i64>, committed: Option<Committed>) {
         if !self.holds(&at.topic, at.partition) {
             return;
@@ -212,17 +213,17 @@ impl Offsets {
         });
     }
 
-    /// Puts an offset that is known to be durable.
+    /// Sets an offset that was replayed from the log.
     pub(crate) fn restore(&mut self, at: TopicPartition, committed: Committed) {
         self.update(&at, |slot| slot.replace(committed));
     }
 
-    /// The same, of one in a transaction.
+    /// Stages a transactional offset that was replayed from the log.
     pub(crate) fn stage(&mut self, at: TopicPartition, producer_id: i64, committed: Committed) {
         self.update(&at, |slot| slot.stage(producer_id, committed));
     }
 
-    /// A marker of the producer is durable.
+    /// Applies the producer's transaction marker.
     pub(crate) fn end_transaction(&mut self, at: &TopicPartition, producer_id: i64, is_commit: bool) {
         self.update(at, |slot| {
             let Some(place) = slot.staged.iter().position(|(of, _)| *of == producer_id) else { return };
@@ -234,12 +235,13 @@ impl Offsets {
         });
     }
 
-    /// A tombstone is durable. Commits written behind it stay counted.
+    /// Applies a durable tombstone. Commits in flight come after it in the log, so they stay counted.
     pub(crate) fn delete(&mut self, at: &TopicPartition) {
         self.update(at, |slot| (slot.durable, slot.staged) = (None, Vec::new()));
     }
 
-    /// Takes over offsets of a namesake whose deletion failed; its own newer ones stay.
+    /// Merges in the offsets of an earlier group with the same id, whose deletion has failed. This group's own are
+    /// newer, and stay.
     pub(crate) fn absorb(&mut self, other: Self) {
         for (topic, slots) in other.topics {
             for (partition, slot) in slots {
@@ -253,7 +255,8 @@ impl Offsets {
         }
     }
 
-    /// Changes a slot, which is empty if it is new. Every change goes through here, to keep the invariant and the charge.
+    /// Changes a slot, which is empty if it is new. Every change goes through here, to keep the invariant and the
+    /// charge.
     fn update(&mut self, at: &TopicPartition, change: impl FnOnce(&mut Slot)) {
         let offset_bytes = self.offset_bytes;
         let bytes_of = |slot: &Slot| if slot.is_empty() { 0 } else { slot.bytes(offset_bytes) };

@@ -11,52 +11,52 @@ use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// One question about one group, or about all groups of a shard.
+/// A query about one group, or about all groups of a shard.
 #[derive(Clone, Debug)]
 pub(crate) enum GroupQuery {
-    /// Its committed offsets.
+    /// Fetch the group's committed offsets.
     Fetch(OffsetsQuery),
-    /// What it looks like.
+    /// Describe a classic group.
     Describe {
-        /// Which group.
+        /// The group id.
         group: GroupId,
-        /// What the client may do with it, passed through.
+        /// The client's authorized operations, which are passed through to the result.
         operations: i32,
     },
-    /// The same for a share group.
+    /// Describe a share group.
     DescribeShare { group: GroupId, operations: i32 },
     /// The partitions of a DescribeShareGroupOffsets: `topics`, or else those that the group has initialized.
     SharePartitions { group: GroupId, topics: Option<Vec<OffsetsTopic>> },
-    /// What it looks like as a group of the new protocol.
+    /// Describe a consumer group.
     DescribeConsumer {
-        /// Which group.
+        /// The group id.
         group: GroupId,
-        /// What the client may do with it, passed through.
+        /// The client's authorized operations, which are passed through to the result.
         operations: i32,
     },
-    /// What it looks like as a streams group. The other fields are passed through.
+    /// Describe a streams group. The other fields are passed through.
     DescribeStreams { group: GroupId, operations: i32, wants_description: bool },
-    /// Delete it.
+    /// Delete the group.
     Delete(GroupId),
-    /// All groups here.
+    /// List the groups on this shard.
     List {
-        /// States wanted; empty is all.
+        /// The states to list, or empty for all.
         states: Vec<String>,
-        /// Types wanted; empty is all.
+        /// The types to list, or empty for all.
         types: Vec<String>,
     },
 }
 
-/// The answer to a [`GroupQuery`].
+/// The result of a [`GroupQuery`].
 #[derive(Clone, Debug)]
 pub(crate) enum GroupResult {
     /// To [`GroupQuery::Fetch`].
     Fetched(OffsetsResult),
     /// To [`GroupQuery::Describe`].
     Described {
-        /// Which group.
+        /// The group id.
         group: GroupId,
-        /// As in the question.
+        /// Copied from the query.
         operations: i32,
         /// The group, or why it is not described.
         described: Result<DescribedGroup, Undescribed>,
@@ -67,9 +67,9 @@ pub(crate) enum GroupResult {
     SharePartitions { group: GroupId, is_of_all: bool, topics: Result<Vec<OffsetsTopic>, ErrorCode> },
     /// To [`GroupQuery::DescribeConsumer`].
     DescribedConsumer {
-        /// Which group.
+        /// The group id.
         group: GroupId,
-        /// As in the question.
+        /// Copied from the query.
         operations: i32,
         /// The group, or why it is not described.
         described: Result<DescribedConsumerGroup, Undescribed>,
@@ -87,27 +87,27 @@ pub(crate) enum GroupResult {
     Listed(Result<Vec<ListedGroup>, ErrorCode>),
 }
 
-/// Offsets of one group that are wanted.
+/// One group's part of an OffsetFetch.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsQuery {
     /// The request, which must see the earlier commits of its connection.
     pub(crate) origin: Origin,
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// Who asks, where it says so (KIP-848).
+    /// The member id and epoch, if the request has them (KIP-848).
     pub(crate) reader: Option<(MemberId, i32)>,
-    /// Which offsets; all without it.
+    /// The partitions to fetch, or `None` for all.
     pub(crate) topics: Option<Vec<OffsetsTopic>>,
-    /// None is wanted that a transaction may be about to replace (KIP-447).
+    /// Withhold offsets that an open transaction may replace (KIP-447).
     pub(crate) require_stable: bool,
 }
 
 /// A topic of an offset fetch.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsTopic {
-    /// Its name; empty when the request named an id that no topic has.
+    /// The topic name. It is empty if the request has an unknown topic id.
     pub(crate) name: Arc<str>,
-    /// Its id as the request had it, or zeros.
+    /// The topic id from the request, or zeros.
     pub(crate) id: [u8; 16],
     /// Its partitions.
     pub(crate) partitions: Vec<i32>,
@@ -116,20 +116,20 @@ pub(crate) struct OffsetsTopic {
 /// Offsets of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsResult {
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// For the whole group.
+    /// The error for the whole group.
     pub(crate) error: ErrorCode,
-    /// Those that the reader has to ask for again.
+    /// The partitions with a pending transactional offset, which the client must fetch again.
     pub(crate) unstable: BTreeSet<TopicPartition>,
-    /// The question has named no topic.
+    /// The query was for all topics.
     pub(crate) is_of_all: bool,
-    /// In the order of the question, with the question's partitions.
+    /// In the order of the query, each with the query's partitions.
     pub(crate) topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)>,
 }
 
 impl GroupQuery {
-    /// The one that it is about.
+    /// The group that the query is about, if it is about a single one.
     pub(crate) fn group(&self) -> Option<&GroupId> {
         match self {
             GroupQuery::Fetch(OffsetsQuery { group, .. })
@@ -143,7 +143,7 @@ impl GroupQuery {
         }
     }
 
-    /// Its answer where no coordinator is asked.
+    /// The result of a query that fails with `code` before it reaches a coordinator.
     pub(crate) fn refused(self, code: ErrorCode) -> GroupResult {
         match self {
             GroupQuery::Fetch(query) => GroupResult::Fetched(query.refused(code)),
@@ -170,7 +170,7 @@ impl GroupQuery {
 }
 
 impl OffsetsQuery {
-    /// Its answer without any offset.
+    /// The result of a query that fails, without any offsets.
     pub(crate) fn refused(self, error: ErrorCode) -> OffsetsResult {
         let nothing = |topic: OffsetsTopic| {
             let none = vec![None; topic.partitions.len()];

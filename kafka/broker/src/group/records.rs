@@ -1,12 +1,13 @@
-//! Records of `__consumer_offsets`, byte for byte Kafka's, because Burrow, kminion and Kafka's own tools read them.
+//! The records of `__consumer_offsets`. They have exactly Kafka's format, because Burrow, kminion and Kafka's own tools
+//! read them.
 //!
 //! ```text
-//! key    kind i16 │ body v0            kind 0, 1: an offset   2: a group   3 to 8, 16: a group of KIP-848, see `consumer::records`
+//! key    kind i16 │ body v0          kind 0, 1: offset   2: classic group   3 to 8, 16: `consumer::records`
 //! value  version i16 │ body, or no value at all: a tombstone
 //! ```
-//! Values are read in every version and written in version 3: Burrow in the field does not read group values of
-//! version 4, and misreads offset values of version 4 that carry 127 bytes of metadata or more. Offsets with a retention of their
-//! own are written in version 1, the only one that can say so (Kafka does the same).
+//! Values are read in every version, and written in version 3: deployed Burrow releases cannot read group values of
+//! version 4, and misread offset values of version 4 with 127 or more bytes of metadata. As in Kafka, offsets with
+//! their own retention are written in version 1, the only one that has that field.
 
 use super::classic::state::ClassicGroup;
 use super::consumer::records as consumer;
@@ -30,66 +31,66 @@ const OFFSET_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
 const KEY_VERSION: i16 = 0;
-/// In a cluster, an offset's record names its topic's id in this header: the topic may be deleted while the group has no coordinator
-/// that would write tombstones. Other readers pass over headers.
+/// In a cluster, an offset's record carries its topic id in this header, because the topic may be deleted while the
+/// group has no coordinator to write tombstones. Other readers ignore headers.
 const TOPIC_ID_HEADER: &[u8] = b"topic.id";
 
 /// One record to be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupRecord {
-    /// Which group, or which offset of it.
+    /// Identifies the group, member or offset.
     pub(crate) key: Vec<u8>,
     /// None is a tombstone.
     pub(crate) value: Option<Vec<u8>>,
 }
 
 impl GroupRecord {
-    /// Bytes that it takes in a batch, at most.
+    /// An upper bound on its size in a batch, in bytes.
     pub(crate) fn size_bytes_max(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Vec::len) + RECORD_OVERHEAD_BYTES_MAX
     }
 }
 
-/// What a record of the log says. `None` in a value's place is a tombstone.
+/// A decoded record. A value of `None` is a tombstone.
 #[derive(Debug)]
 pub(crate) enum Fact<'a> {
     /// An offset was committed or deleted.
     Offset {
-        /// Whose.
+        /// The group id.
         group: GroupId,
-        /// Where.
+        /// The partition.
         at: TopicPartition,
-        /// What.
+        /// The offset and its metadata.
         committed: Option<Committed>,
     },
-    /// A group changed or was deleted.
+    /// A classic group changed or was deleted.
     Group {
-        /// Which.
+        /// The group id.
         group: GroupId,
-        /// Its new shape.
+        /// Its new metadata.
         value: Option<GroupMetadataValue<'a>>,
     },
     /// A share group changed.
     Share(ModernRecord<'a>),
-    /// A group of the new protocol changed.
+    /// A consumer group changed.
     Consumer(ModernRecord<'a>),
     /// A streams group changed.
     Streams(ModernRecord<'a>),
-    /// A kind that other coordinators write.
+    /// A record type that this coordinator does not use.
     Foreign {
-        /// The number in front of the key.
+        /// The record type, which precedes the key.
         kind: i16,
     },
 }
 
-/// The records as one batch, its offsets to be patched by the log. Timestamps are the wall clock's.
+/// Encodes the records as one batch with wall-clock timestamps. The log assigns the offsets.
 pub(crate) fn batch(
     records: &[GroupRecord],
     transaction: Option<&InTransaction>,
     wall_ms: i64,
     image: &MetadataImage,
 ) -> Vec<u8> {
-    // As in Kafka its sequence is 0, and nobody looks at it.
+    // As in Kafka, the sequence number is 0 and is never checked.
     let mut builder = transaction
         .map_or_else(BatchBuilder::new, |it| BatchBuilder::new().producer(it.producer_id, it.epoch, 0).transactional());
     for record in records {
@@ -109,8 +110,8 @@ pub(crate) fn is_of_deleted_topic(header: Header<'_>, image: &MetadataImage) -> 
     id.is_some_and(|id| image.topic_by_id(Uuid(id)).is_none())
 }
 
-/// Cuts records into batches that the log takes, in their order. Only a group that is written again or deleted whole, and the
-/// offsets of thousands of partitions, need more than one.
+/// Splits records, in order, into batches of at most `bytes_max`. Only a snapshot, the deletion of a whole group, or
+/// the offsets of thousands of partitions need more than one.
 pub(crate) fn batches(records: Vec<GroupRecord>, bytes_max: usize) -> Vec<Vec<GroupRecord>> {
     let mut batches: Vec<Vec<GroupRecord>> = Vec::new();
     let mut bytes = 0;
@@ -130,7 +131,7 @@ pub(crate) fn batches(records: Vec<GroupRecord>, bytes_max: usize) -> Vec<Vec<Gr
     batches
 }
 
-/// A committed offset.
+/// The record of a committed offset.
 pub(crate) fn offset(group: &GroupId, at: &TopicPartition, committed: &Committed) -> GroupRecord {
     let version = if committed.expires_ms.is_some() { OFFSET_VALUE_VERSION_WITH_EXPIRY } else { OFFSET_VALUE_VERSION };
     let value = OffsetCommitValue {
@@ -144,12 +145,12 @@ pub(crate) fn offset(group: &GroupId, at: &TopicPartition, committed: &Committed
     GroupRecord { key: offset_key(group, at), value: Some(prefixed(version, |w| value.encode(w, version))) }
 }
 
-/// An offset is gone.
+/// The tombstone of an offset.
 pub(crate) fn offset_tombstone(group: &GroupId, at: &TopicPartition) -> GroupRecord {
     GroupRecord { key: offset_key(group, at), value: None }
 }
 
-/// The group as it is now, with these assignments.
+/// The metadata record of a classic group, with these assignments.
 pub(crate) fn group_metadata(group: &ClassicGroup, assignments: &HashMap<MemberId, Arc<[u8]>>) -> GroupRecord {
     let protocol = group.protocol();
     let members = group.members.iter().map(|(id, member)| MemberMetadata {
@@ -174,12 +175,12 @@ pub(crate) fn group_metadata(group: &ClassicGroup, assignments: &HashMap<MemberI
     GroupRecord { key: group_key(&group.id), value: Some(value) }
 }
 
-/// The group is gone.
+/// The tombstone of a classic group.
 pub(crate) fn group_tombstone(group: &GroupId) -> GroupRecord {
     GroupRecord { key: group_key(group), value: None }
 }
 
-/// Reads one record.
+/// Decodes one record.
 pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<'a>, DecodeError> {
     let mut r = Reader::new(key);
     match r.i16()? {
@@ -204,7 +205,7 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
     }
 }
 
-/// A value behind its version.
+/// Decodes a value that is prefixed with its version.
 pub(crate) fn versioned<'a, T>(
     value: Option<&'a [u8]>,
     decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
@@ -233,7 +234,7 @@ fn decode_offset_value(reader: &mut Reader<'_>, version: i16) -> Result<Committe
     })
 }
 
-/// The texts of a group's value.
+/// All strings in a group's metadata record.
 fn texts<'a>(value: &'a GroupMetadataValue<'_>) -> impl Iterator<Item = &'a str> {
     let members = value.members.iter().flat_map(|member| {
         [Some(&member.member_id), member.group_instance_id.as_ref(), Some(&member.client_id), Some(&member.client_host)]
@@ -245,7 +246,7 @@ fn texts<'a>(value: &'a GroupMetadataValue<'_>) -> impl Iterator<Item = &'a str>
         .map(|text| &**text)
 }
 
-/// Refuses a text that only version 4 can carry: the group is written again in version 3.
+/// Refuses a string that only version 4 can hold, because the record will be rewritten in version 3.
 pub(crate) fn check_text(text: &str) -> Result<(), DecodeError> {
     match text.len() {
         0..=RECORD_TEXT_BYTES_MAX => Ok(()),
@@ -269,7 +270,7 @@ fn group_key(group: &GroupId) -> Vec<u8> {
 
 #[expect(
     clippy::expect_used,
-    reason = "every text was held against RECORD_TEXT_BYTES_MAX where it came in, and nothing is external"
+    reason = "every string was checked against RECORD_TEXT_BYTES_MAX on input, and nothing is external"
 )]
 pub(crate) fn prefixed(number: i16, encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
     const TYPICAL_BYTES: usize = 96;

@@ -1,15 +1,15 @@
-//! The records of `__consumer_offsets`, batch by batch, into the coordinator.
+//! Replays the batches of `__consumer_offsets` into the coordinator.
 
 use super::coordinator::Coordinator;
 use super::records::{self, Fact};
 use protocol::batch::{BatchView, Limits, Marker};
 
-/// What a batch of a log that we wrote, or Kafka did, may unpack to.
+/// The limit on the decompressed size of a batch, which this broker or Kafka may have written.
 const BATCH_LIMITS: Limits = Limits { decompressed_bytes_max: 64 << 20 };
 
 impl Coordinator {
-    /// Takes in one batch of a partition that is being read. Fails with the last of its records that cannot be read, after all others
-    /// were taken in.
+    /// Replays one batch of a loading partition. Records whose keys or values cannot be decoded are skipped, and the
+    /// last such error is returned.
     pub(crate) fn replay_batch(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
         if batch.is_control() {
             Marker::of(batch)
@@ -20,6 +20,8 @@ impl Coordinator {
         let mut outcome = Ok(());
         for record in batch.records(&BATCH_LIMITS).map_err(|error| error.to_string())?.iter() {
             let record = record.map_err(|error| error.to_string())?;
+
+            // An offset of a topic that has since been deleted is replayed as a tombstone.
             let is_gone = record.headers().any(|header| records::is_of_deleted_topic(header, &self.fx.image));
             let (key, value) = (record.key.unwrap_or_default(), record.value.filter(|_| !is_gone));
             let taken = match batch.is_transactional().then(|| records::decode(key, value)) {

@@ -1,4 +1,5 @@
-//! The group coordinator as its shard sees it: which request waits for which reply, and the [`Coordinator`] interface.
+//! Connects the group coordinator to its shard: routes each reply to its waiting request, and implements
+//! [`Coordinator`].
 
 use super::classic::heartbeat::HeartbeatRequest;
 use super::coordinator::Coordinator as GroupCoordinator;
@@ -35,21 +36,21 @@ pub(crate) enum GroupEvent {
     QueryResult(ReplyTo, GroupResult),
 }
 
-/// Who gets an answer of the coordinator.
+/// The recipient of a coordinator's reply.
 #[derive(Debug)]
 enum Waiting {
     /// The client itself.
     Request(Origin, Header),
-    /// A gather, for one group of its DeleteGroups.
+    /// A DeleteGroups request that gathers the results of its groups, for one of them.
     Delete(ReplyTo, GroupId),
 }
 
-/// Groups on one shard. After each call, [`Groups::poll_event`] until it is `None`.
+/// The groups of one shard. After each call, the caller must drain [`Groups::poll_event`].
 #[derive(Debug)]
 pub(crate) struct Groups {
     pub(crate) coordinator: GroupCoordinator,
     waiting: HashMap<RequestTicket, Waiting>,
-    /// The heartbeat that each connection waits with, as far as it waits for news.
+    /// The held heartbeat of each connection that has one.
     held: HashMap<(ShardId, ConnId), RequestTicket>,
     /// The OffsetCommit requests in progress, each with the OffsetFetch requests that wait for it.
     commits: BTreeMap<Origin, Vec<(ReplyTo, OffsetsQuery)>>,
@@ -73,7 +74,7 @@ impl Groups {
         }
     }
 
-    /// A ticket for an answer that may come later.
+    /// Issues a ticket for a reply that may come later.
     fn wait(&mut self, waiting: Waiting) -> RequestTicket {
         self.next_ticket += 1;
         let ticket = RequestTicket(self.next_ticket);
@@ -81,7 +82,7 @@ impl Groups {
         ticket
     }
 
-    /// Remembers who waits for the coordinator's answer to a request.
+    /// Registers a request that waits for a reply from the coordinator.
     pub(crate) fn register(&mut self, request: &Request<impl Chunk>) -> RequestTicket {
         if request.header.key == ApiKey::OffsetCommit {
             self.commits.entry(request.origin).or_default();
@@ -89,21 +90,21 @@ impl Groups {
         self.wait(Waiting::Request(request.origin, request.header.clone()))
     }
 
-    /// Lets a heartbeat wait for news.
+    /// Holds a classic heartbeat for at most `ms`.
     pub(crate) fn hold(&mut self, request: &Request<impl Chunk>, heartbeat: HeartbeatRequest, ms: u64) {
         let ticket = self.register(request);
         self.coordinator.hold(ticket, heartbeat, ms);
         self.note_hold(request.origin, ticket);
     }
 
-    /// Remembers which connection waits, if its request does.
+    /// Records the connection of a heartbeat if the coordinator is holding it.
     pub(crate) fn note_hold(&mut self, origin: Origin, ticket: RequestTicket) {
         if self.coordinator.is_held(ticket) {
             self.held.insert((origin.shard, origin.conn), ticket);
         }
     }
 
-    /// The wait of a connection's heartbeat ends.
+    /// Ends the hold of a connection's heartbeat.
     pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, ending: Ending) {
         if let Some(ticket) = self.held.remove(&(shard, conn)) {
             self.coordinator.end_hold(now, ticket, ending);
@@ -190,8 +191,8 @@ impl Groups {
 
     /// Serves an OffsetFetch once the earlier commits of its connection are complete.
     ///
-    /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
-    /// which lets pipelined commits share a flush.
+    /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the
+    /// read waits here, which lets pipelined commits share a flush.
     fn fetch_offsets_in_order(&mut self, ticket: ReplyTo, query: OffsetsQuery) -> Option<GroupResult> {
         let first = Origin { seq: 0, ..query.origin };
         if let Some((_, fetches)) = self.commits.range_mut(first..query.origin).next_back() {
@@ -212,7 +213,8 @@ impl Groups {
         let OffsetsQuery { group, topics, require_stable, .. } = query;
         let is_of_all = topics.is_none();
         let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
-        // Who asks for all is told of those that there are.
+
+        // A fetch of all offsets lists only the partitions that have a committed one.
         unstable
             .retain(|at| topics.is_some() || coordinator.committed_offset(&group, &at.topic, at.partition).is_some());
         let found = match topics {

@@ -1,4 +1,4 @@
-//! What an operator can set about groups, under Kafka's names and defaults.
+//! The coordinator's broker settings, with Kafka's names and defaults.
 
 use super::consumer::settings::ConsumerSettings;
 use crate::memory::{MemoryLimit, Pool};
@@ -21,7 +21,7 @@ pub(crate) struct GroupSettings {
     pub(crate) offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`.
     pub(crate) retention_check_interval_ms: u64,
-    /// Largest batch that `__consumer_offsets` takes (`max.message.bytes` of the topic, once there is one).
+    /// The maximum batch size of `__consumer_offsets`: the topic's `max.message.bytes`, once it exists.
     pub(crate) batch_bytes_max: usize,
     /// `group.members.bytes.max`, for all shards together.
     pub(crate) member_bytes_max: usize,
@@ -34,7 +34,7 @@ pub(crate) struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Those of one of so many shards.
+    /// The settings for one of the node's `shards`.
     pub(crate) fn of_shard(settings: &BrokerSettings, shards: u16) -> Self {
         let count = |value: i32| usize::try_from(value).unwrap_or(0);
         Self {

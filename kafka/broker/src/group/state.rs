@@ -1,6 +1,6 @@
-//! A group: its name, its offsets, and what the protocol of its members has.
+//! A group: its id, its committed offsets, and the state of its membership protocol.
 //!
-//! *Dead* is the state of a group that is not there; no value stands for it.
+//! Kafka's state *Dead* has no value here. A dead group is one that does not exist.
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
@@ -12,31 +12,31 @@ use super::offsets::Offsets;
 use crate::memory::Pool;
 use std::sync::Arc;
 
-/// Protocol type of consumers; their metadata is readable to the coordinator.
+/// The protocol type of consumers, whose subscriptions the coordinator can parse.
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// One group.
+/// A group of any type.
 #[derive(Debug)]
 pub(crate) struct Group {
-    /// Its name.
+    /// The group id.
     pub(crate) id: GroupId,
-    /// Which group of that name.
+    /// Distinguishes this group from earlier and later ones with the same id.
     pub(crate) incarnation: Incarnation,
-    /// Partition of `__consumer_offsets` that holds it.
+    /// The partition of `__consumer_offsets` that stores its records.
     pub(crate) partition: i32,
-    /// What it committed.
+    /// Its committed offsets.
     pub(crate) offsets: Offsets,
-    /// What its members speak.
+    /// Its type, with the membership state of that type.
     pub(crate) kind: GroupKind,
     _id_charge: Charge,
 }
 
-/// The kinds of groups.
+/// The type of a group, with its membership state.
 #[derive(Debug)]
 pub(crate) enum GroupKind {
-    /// It stores offsets; nobody wanted to join so far.
+    /// The group only stores offsets, and has no membership state. Kafka calls this a simple group.
     OffsetsOnly,
-    /// Its members assign partitions among themselves.
+    /// The group's leader, which is one of its members, computes the assignment.
     Classic(Box<ClassicGroup>),
     /// The coordinator assigns partitions or tasks: a consumer, share or streams group.
     Modern(Box<dyn ModernGroup>),
@@ -55,23 +55,23 @@ impl Group {
         }
     }
 
-    /// From now on the group and its offsets count against `memory`.
+    /// Charges the group and its offsets to `memory` from now on.
     pub(crate) fn charged_to(mut self, memory: &Pool) -> Self {
         self.offsets.charge_to(memory);
         self
     }
 
-    /// Its part of the classic protocol, if that is its own.
+    /// The classic state, if this is a classic group.
     pub(crate) fn classic(&self) -> Option<&ClassicGroup> {
         if let GroupKind::Classic(classic) = &self.kind { Some(classic) } else { None }
     }
 
-    /// Its part of the classic protocol, if that is its own.
+    /// The classic state, if this is a classic group.
     pub(crate) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         if let GroupKind::Classic(classic) = &mut self.kind { Some(classic) } else { None }
     }
 
-    /// Its part of the new protocol, if that is its own.
+    /// The consumer state, if this is a consumer group (KIP-848).
     pub(crate) fn consumer(&self) -> Option<&ConsumerGroup> {
         self.kind.of()
     }
@@ -81,7 +81,7 @@ impl Group {
         self.kind.modern().is_none_or(|state| state.offset_rules().is_some())
     }
 
-    /// Whether it has no members, and nobody is about to become one.
+    /// Whether the group is in the state Empty. A classic group that is still rebalancing is not, even without members.
     pub(crate) fn is_empty(&self) -> bool {
         match &self.kind {
             GroupKind::OffsetsOnly => true,
@@ -90,12 +90,12 @@ impl Group {
         }
     }
 
-    /// Whether a consumer or streams group may take its place.
+    /// Whether it may become a consumer or streams group without a migration of members.
     pub(crate) fn is_convertible(&self) -> bool {
         self.kind.modern().is_none() && self.is_empty()
     }
 
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub(crate) fn state_name(&self) -> &'static str {
         match &self.kind {
             GroupKind::OffsetsOnly => "Empty",
@@ -104,7 +104,7 @@ impl Group {
         }
     }
 
-    /// The protocol type of its members; empty when it only ever stored offsets.
+    /// The protocol type of its members. It is empty for a group that has only ever stored offsets.
     pub(crate) fn protocol_type(&self) -> Arc<str> {
         match &self.kind {
             GroupKind::OffsetsOnly => "".into(),
@@ -113,7 +113,7 @@ impl Group {
         }
     }
 
-    /// What the member with that id, or of that instance, costs.
+    /// The memory charged to the member with this instance id, or else this member id.
     pub(crate) fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
         match &self.kind {
             GroupKind::OffsetsOnly => None,
@@ -125,7 +125,7 @@ impl Group {
         }
     }
 
-    /// All members cost what they say now: they came from records, or from the other protocol.
+    /// Charges all members for their current metadata, after a load or a conversion.
     pub(crate) fn charge_all_to(&mut self, memory: &MemberMemory) {
         match &mut self.kind {
             GroupKind::OffsetsOnly => {}
@@ -136,7 +136,7 @@ impl Group {
         }
     }
 
-    /// Whether a member of the group reads the topic.
+    /// Whether any member subscribes to the topic.
     pub(crate) fn reads(&self, topic: &str) -> bool {
         match &self.kind {
             GroupKind::OffsetsOnly => false,
@@ -145,7 +145,7 @@ impl Group {
         }
     }
 
-    /// What is remembered of an append of this group.
+    /// Ties `then` to this incarnation of the group, for an append of its records.
     pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }

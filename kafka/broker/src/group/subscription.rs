@@ -1,12 +1,12 @@
-//! The one thing the coordinator reads inside a consumer's metadata: the topics it subscribes to.
+//! Reads the subscribed topics from a consumer's protocol metadata.
 
 use protocol::Reader;
 
-/// Topics of a `ConsumerProtocolSubscription`, any version: version 0 is a prefix of all of them. `None` when the bytes are
-/// not one.
+/// The topics of a `ConsumerProtocolSubscription` of any version, since version 0 is a prefix of all others. Returns
+/// `None` if the bytes are malformed.
 ///
 /// ```text
-/// version i16 │ count i32 │ (length i16, UTF-8) × count │ … later fields, not looked at
+/// version i16 │ count i32 │ (length i16, UTF-8) × count │ … later fields, which are ignored
 /// ```
 pub(crate) fn topics_of(metadata: &[u8]) -> Option<Vec<String>> {
     let mut reader = Reader::new(metadata);
@@ -14,7 +14,8 @@ pub(crate) fn topics_of(metadata: &[u8]) -> Option<Vec<String>> {
         return None;
     }
     let count = usize::try_from(reader.i32().ok()?).ok()?;
-    // A topic takes at least its length field, so that a false count ends here and not in an allocation.
+
+    // Each topic takes at least its length field, so a bogus count fails here, before anything is allocated.
     if count > reader.remaining() / 2 {
         return None;
     }

@@ -1,33 +1,34 @@
-//! The closed table of deadlines. A timer that is set again moves; one that fires is gone.
+//! The coordinator's timers. Setting a timer again moves its deadline, and a timer is removed when it fires.
 
 use super::ids::{GroupId, MemberId};
 use std::collections::{BTreeSet, HashMap};
 
-/// Everything that can fall due.
+/// Every kind of timer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// A member, or one that was only given an id, was silent for its session timeout.
+    /// The session timeout of a member, or of a pending member that has only been given its id.
     Session(GroupId, MemberId),
-    /// A member of a modern group was to revoke partitions or tasks, or, of the classic protocol, to join again.
+    /// The rebalance timeout of a member of a modern group, within which it must revoke partitions or tasks. A classic
+    /// member of a consumer group must rejoin within it.
     Rebalance(GroupId, MemberId),
-    /// A member of the classic protocol in a consumer group was to send SyncGroup.
+    /// The deadline by which a classic member of a consumer group must send SyncGroup.
     MemberSync(GroupId, MemberId),
-    /// The wait of a heartbeat that has nothing to tell its member ends.
+    /// The end of the hold of a heartbeat that has nothing to report.
     Hold(GroupId, MemberId),
-    /// Targets of a modern group are to be computed.
+    /// The deferred target assignment of a modern group is due.
     Assign(GroupId),
-    /// The join phase of a rebalance ends.
+    /// The end of the join phase of a classic rebalance.
     Join(GroupId),
-    /// The members' time to send SyncGroup ends.
+    /// The deadline by which the members of a classic group must send SyncGroup.
     Sync(GroupId),
-    /// Expired offsets and abandoned groups are looked for.
+    /// The periodic check for expired offsets and abandoned groups.
     Expiry,
 }
 
 /// Deadlines in monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    /// Ordered by deadline. Invariant: holds exactly the pairs of `due_at`, turned round.
+    /// Ordered by deadline. Invariant: exactly the entries of `due_at`, with key and value swapped.
     queue: BTreeSet<(u64, Timer)>,
     due_at: HashMap<Timer, u64>,
 }
@@ -46,7 +47,7 @@ impl Timers {
         self.due_at.contains_key(timer)
     }
 
-    /// Forgets a timer, set or not.
+    /// Cancels a timer if it is set.
     pub(crate) fn cancel(&mut self, timer: Timer) {
         if let Some(at) = self.due_at.remove(&timer) {
             self.queue.remove(&(at, timer));
@@ -58,7 +59,7 @@ impl Timers {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// How many are due.
+    /// The number of timers that are due.
     pub(crate) fn count_due(&self, now_ms: u64) -> usize {
         self.queue.iter().take_while(|(at, _)| *at <= now_ms).count()
     }

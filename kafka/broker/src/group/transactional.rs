@@ -1,5 +1,5 @@
-//! Offsets in transactions (KIP-98, KIP-447). They are staged when their record is durable, and count from their producer's COMMIT
-//! marker on; a partition that is being read and one that is served go the same way.
+//! Transactional offsets (KIP-98, KIP-447). They are staged once their record is durable, and become visible with their
+//! producer's COMMIT marker. Loading and active partitions use the same code.
 
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
@@ -15,15 +15,15 @@ pub(crate) struct InTransaction {
 }
 
 impl Coordinator {
-    /// The producer's next marker in that partition of `__consumer_offsets` is about this offset.
+    /// Records that the producer's next marker in this partition of `__consumer_offsets` applies to this offset.
     pub(super) fn note_staged(&mut self, partition: i32, producer_id: i64, group: &GroupId, at: &TopicPartition) {
         self.staged.entry((partition, producer_id)).or_default().entry(group.clone()).or_default().insert(at.clone());
     }
 
-    /// A marker of the producer is committed.
+    /// Applies a producer's committed transaction marker to its staged offsets.
     pub(crate) fn end_transaction(&mut self, partition: i32, producer_id: i64, is_commit: bool) {
         for (id, staged) in self.staged.remove(&(partition, producer_id)).unwrap_or_default() {
-            // One that is being deleted comes back if that fails.
+            // A group that is being deleted needs the marker too, because it is restored if the deletion fails.
             for group in
                 self.groups.get_mut(&id).into_iter().chain(self.deleting.values_mut().filter(|group| group.id == id))
             {

@@ -1,4 +1,4 @@
-//! Heartbeat: a sign of life, answered with whether the member must join again.
+//! Heartbeat: keeps a member's session alive. Its response is how the member learns of a rebalance.
 
 use super::state::ClassicGroup;
 use crate::Now;
@@ -10,13 +10,13 @@ use protocol::ErrorCode;
 /// A Heartbeat request.
 #[derive(Clone, Debug)]
 pub(crate) struct HeartbeatRequest {
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// The member's generation.
+    /// The generation that the member believes to be current.
     pub(crate) generation: i32,
-    /// Who.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
 }
 
@@ -25,6 +25,8 @@ impl Coordinator {
     pub(crate) fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.fx.now = now;
         let outcome = self.check_heartbeat(request);
+
+        // REBALANCE_IN_PROGRESS goes to a valid member, which must not time out while it prepares to rejoin.
         if matches!(outcome, Ok(()) | Err(ErrorCode::RebalanceInProgress))
             && let Some(group) = self.groups.get(&request.group)
         {
@@ -37,10 +39,10 @@ impl Coordinator {
         outcome
     }
 
-    /// What a member is to be told now.
+    /// The result of a heartbeat in the group's current state. It does not restart the session.
     pub(in crate::group) fn check_heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         match self.check_named_and_active(&request.group) {
-            // Nothing is known about the member yet, and sending it away would only cause a rebalance.
+            // The member cannot be validated yet, and an error would only cause a needless rebalance.
             Err(ErrorCode::CoordinatorLoadInProgress) => return Ok(()),
             other => other?,
         }
@@ -59,6 +61,8 @@ impl ClassicGroup {
         if request.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+
+        // Only the join phase needs the member to act. In the sync phase it already has the new generation.
         if self.is_preparing() { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     }
 }

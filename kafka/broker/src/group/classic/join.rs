@@ -1,4 +1,5 @@
-//! JoinGroup: who is let in, under which id, and what a member that is already in may do with it.
+//! JoinGroup: admits new members, assigns their member ids, and handles members that rejoin. The join phase that this
+//! starts is in `rebalance`.
 
 use super::member::{Awaiting, Member, Protocol, bytes_of, memory_of};
 use super::rebalance::fail_awaiting;
@@ -17,7 +18,7 @@ use crate::group::timers::Timer;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
-/// First version that answers MEMBER_ID_REQUIRED (KIP-394).
+/// The first version that gets MEMBER_ID_REQUIRED (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// First version with `skip_assignment` (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
@@ -25,30 +26,30 @@ const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 /// A JoinGroup request.
 #[derive(Clone, Debug)]
 pub(crate) struct JoinRequest {
-    /// Version of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
-    /// From the request's header.
+    /// The client id in the request header.
     pub(crate) client_id: Arc<str>,
-    /// The peer's address, as Java prints it.
+    /// The client's address, formatted as Java prints it.
     pub(crate) client_host: Arc<str>,
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// Longest silence.
+    /// How long the member may go without a heartbeat before it is removed.
     pub(crate) session_timeout_ms: i32,
-    /// Longest wait for it in a rebalance; of version 0, the session timeout.
+    /// How long a rebalance waits for the member to rejoin. In version 0 it is the session timeout.
     pub(crate) rebalance_timeout_ms: i32,
-    /// Empty for one that does not have any yet.
+    /// Empty for a member that has no id yet.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// `consumer`, `connect`, `sr` …
+    /// For example `consumer`, `connect` or `sr`.
     pub(crate) protocol_type: Arc<str>,
-    /// In order of preference.
+    /// The supported protocols, in order of preference.
     pub(crate) protocols: Vec<Protocol>,
 }
 
 impl JoinRequest {
-    /// Whether the group's record can carry its texts, and the member id that is made of them.
+    /// Whether its strings, and a member id derived from them, fit the group's metadata record.
     fn fits_records(&self) -> bool {
         let name_max = RECORD_TEXT_BYTES_MAX - MEMBER_ID_SUFFIX_BYTES;
         let names = [Some(&*self.client_id), self.instance.as_ref().map(InstanceId::as_str)];
@@ -58,12 +59,12 @@ impl JoinRequest {
             && self.protocol_type.len() <= RECORD_TEXT_BYTES_MAX
     }
 
-    /// What a new member id begins with.
+    /// The prefix of a new member id: the instance id, or else the client id.
     pub(crate) fn id_prefix(&self) -> &str {
         self.instance.as_ref().map_or(&*self.client_id, InstanceId::as_str)
     }
 
-    /// Estimated bytes in memory of its member once it has joined. `before` is that member now.
+    /// The estimated memory of the member after this join, in bytes. `before` is the member's current state.
     fn member_bytes(&self, before: Option<&Member>) -> usize {
         let id_bytes = match self.member.as_str() {
             "" => self.id_prefix().len() + MEMBER_ID_SUFFIX_BYTES,
@@ -74,40 +75,40 @@ impl JoinRequest {
     }
 }
 
-/// A member, as the leader is told.
+/// A member as it appears in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JoinedMember {
-    /// Its id.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// What it sent for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub(crate) metadata: Arc<[u8]>,
 }
 
-/// The answer to JoinGroup.
+/// A JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JoinReply {
-    /// Why not.
+    /// The error code, which is `ErrorCode::None` on success.
     pub(crate) error: ErrorCode,
-    /// Current generation; -1 with most errors.
+    /// The current generation, or -1 with most errors.
     pub(crate) generation: i32,
-    /// Of the group.
+    /// The group's protocol type.
     pub(crate) protocol_type: Option<Arc<str>>,
-    /// Chosen for this generation.
+    /// The protocol that was selected for this generation.
     pub(crate) protocol: Option<Arc<str>>,
-    /// Member id of the leader.
+    /// The member id of the leader.
     pub(crate) leader: String,
-    /// The leader need not assign: the assignment stands (KIP-814).
+    /// The leader must not compute an assignment, because the current one stays (KIP-814).
     pub(crate) skip_assignment: bool,
-    /// The id to be used from now on.
+    /// The member id that the client is to use from now on.
     pub(crate) member: String,
-    /// All members, for the leader only.
+    /// All members if this is the leader's response, and otherwise empty.
     pub(crate) members: Vec<JoinedMember>,
 }
 
 impl JoinReply {
-    /// A refusal.
+    /// An error response.
     pub(crate) fn error(member: &str, error: ErrorCode) -> Self {
         Self {
             error,
@@ -123,13 +124,17 @@ impl JoinReply {
 }
 
 impl Coordinator {
-    /// Handles JoinGroup. Its answer may wait for a whole rebalance.
+    /// Handles JoinGroup. The response may wait for the whole join phase of a rebalance.
     pub(crate) fn join(&mut self, now: Now, to: RequestTicket, request: JoinRequest) {
         self.fx.now = now;
         if let Err(error) = self.check_join(&request).and_then(|()| self.check_memory(&request)) {
             return self.fx.refuse_join(to, request.member.as_str(), error);
         }
+
+        // A join may start a rebalance, which the held heartbeats of the other members must report.
         self.holds.mark_changed(&request.group);
+
+        // A consumer group with members serves classic members itself. An empty one becomes a classic group.
         if self.join_consumer_group(to, &request) {
             return;
         }
@@ -137,6 +142,9 @@ impl Coordinator {
         if let Some(group) = self.groups.get_mut(&request.group) {
             return group.join(&mut self.fx, to, request);
         }
+
+        // Only a new member may create a group. One with an id is left over from a group that is gone, and must start
+        // again.
         if !lacks_member_id {
             return self.fx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
@@ -146,9 +154,11 @@ impl Coordinator {
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
         if !classic.supports_protocols(&request.protocol_type, &request.protocols) {
-            // Kafka makes the group all the same; an empty one is of no use to anybody.
+            // Kafka creates the group anyway, but an empty group would be of no use.
             return self.fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
         }
+
+        // The join does not wait for this record. Members are first stored together with their assignment.
         let record = records::group_metadata(&classic, &Default::default());
         self.fx.append(classic.partition, vec![record], classic.pending(Continuation::Nothing));
         classic.join(&mut self.fx, to, request);
@@ -171,8 +181,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether there is memory for what a member says. Clients give up with GROUP_MAX_SIZE_REACHED, and say so to people; an
-    /// error to be tried again would have them wait in silence.
+    /// Checks that there is memory for the member's metadata. The error is GROUP_MAX_SIZE_REACHED because clients raise
+    /// it to the application. With a retriable error they would wait silently.
     fn check_memory(&mut self, request: &JoinRequest) -> Result<(), ErrorCode> {
         let group = self.groups.get(&request.group);
         let (id, instance) = (&request.member, request.instance.as_ref());
@@ -186,7 +196,7 @@ impl Coordinator {
 }
 
 impl Group {
-    /// Requires a group that is not a consumer group.
+    /// Joins a classic group, which a group that only has offsets becomes first. Other types refuse the member.
     fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         if let GroupKind::OffsetsOnly = self.kind {
             self.kind = GroupKind::Classic(Box::new(ClassicGroup::new(self, Some(fx.now.wall_ms))));
@@ -199,9 +209,11 @@ impl Group {
 }
 
 impl ClassicGroup {
+    /// Dispatches on who is joining: a member without an id, a pending member, or a current member.
     fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let member_id = request.member.as_str();
         if !self.has_room_for(&request.member, fx.settings.members_max) {
+            // If this is a current member, the group is over its limit and shrinks by removing it.
             self.evict(fx, &request.member);
             fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
@@ -209,6 +221,7 @@ impl ClassicGroup {
         } else if member_id.is_empty() {
             self.join_unknown_member(fx, to, request);
         } else if request.instance.is_none() && self.pending_members.contains_key(&request.member) {
+            // The second JoinGroup of KIP-394: a pending member returns with the id that it was given.
             let id = request.member.clone();
             self.add_new_member(fx, to, request, id);
         } else if let Err(error) = self.check_member(&request.member, request.instance.as_ref()) {
@@ -218,8 +231,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether `group.max.size` lets it in. While members gather, those who joined count, so that a group that is too
-    /// large sheds the last ones; afterwards all members count.
+    /// Whether `group.max.size` admits the member. In the join phase only the members that have rejoined count, so that
+    /// an oversized group sheds the last to arrive. In the other states all members count.
     fn has_room_for(&self, id: &MemberId, members_max: usize) -> bool {
         match &self.state {
             State::Empty => true,
@@ -232,8 +245,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A member without an id: a static one is known by its instance, a dynamic one is first told its id where the
-    /// version knows that, so that a lost answer leaves no ghost behind.
+    /// Handles a member without an id. A static member is recognized by its instance id. A dynamic member first gets
+    /// only its id if its version allows that, so that a lost response leaves no orphaned member behind (KIP-394).
     fn join_unknown_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let id = fx.ids.next(request.id_prefix());
         let known = request.instance.as_ref().and_then(|i| self.static_members.get(i)).cloned();
@@ -246,6 +259,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Responds with MEMBER_ID_REQUIRED, and reserves the id for one session timeout.
     fn add_pending_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: MemberId) {
         if self.pending_members.len() >= PENDING_MEMBERS_MAX {
             return fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
@@ -256,8 +270,9 @@ impl ClassicGroup {
         self.pending_members.insert(id, charge);
     }
 
-    /// Lets a new member in.
+    /// Adds a new member, and starts a rebalance or lets the member take part in the current one.
     fn add_new_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest, id: MemberId) {
+        // More members are likely to follow, so this extends the initial delay.
         if let State::PreparingRebalance { initial: Some(delay) } = &mut self.state {
             delay.has_new_member = true;
         }
@@ -275,11 +290,15 @@ impl ClassicGroup {
         member.charge_to(&id, &fx.memory);
         self.add(id.clone(), member, &request.protocol_type);
         self.charge_protocol_type(&fx.long_ids);
+
+        // A new member cannot send heartbeats until its JoinGroup completes, so its own session timeout does not apply
+        // yet.
         fx.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_JOIN_TIMEOUT_MS);
         self.rebalance(fx, "a member joined");
     }
 
-    /// A member joins again. Only the leader, or a change of what the member supports, makes everybody else rejoin.
+    /// Handles a JoinGroup of a current member. Only the leader, or a member whose protocols changed, starts a
+    /// rebalance.
     fn rejoin(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let id = &request.member;
         let is_same = self.members.get(id).is_some_and(|m| m.protocols == request.protocols);
@@ -289,8 +308,11 @@ impl ClassicGroup {
             }
             State::PreparingRebalance { .. } => true,
             State::CompletingRebalance { .. } => !is_same,
+            // The leader rejoins to request a new assignment, for example when a topic has gained partitions.
             State::Stable(_) => !is_same || self.is_leader(id),
         };
+
+        // The member has probably missed its response, so it gets the current generation again.
         if !needs_rebalance {
             return fx.reply(to, Reply::Join(self.join_reply(id)));
         }
@@ -298,8 +320,8 @@ impl ClassicGroup {
         self.rebalance(fx, "a member rejoined");
     }
 
-    /// Takes over what the member says now; its JoinGroup waits. An older request of it that still waits is answered: its
-    /// connection is gone, or the client is confused.
+    /// Updates the member's protocols and timeouts, and parks its JoinGroup. An earlier request of the member that
+    /// still waits fails: its connection is gone, or the client is misbehaving.
     fn update_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Join(to));
@@ -310,7 +332,8 @@ impl ClassicGroup {
         member.charge_to(id, &fx.memory);
     }
 
-    /// A static member comes back without its id, after a restart: it gets a new id and the old one is fenced (KIP-345).
+    /// Handles a static member that returns without an id after a restart. It gets a new member id, and the old one is
+    /// fenced (KIP-345).
     fn replace_static(
         &mut self,
         fx: &mut Effects,
@@ -321,18 +344,25 @@ impl ClassicGroup {
     ) {
         let old_leader = self.leader.clone();
         let Some(mut member) = self.members.remove(old) else { return };
+
+        // If the old process is still running, this error makes it stop.
         fail_awaiting(fx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
         member.awaiting = Awaiting::Nothing;
         fx.timers.cancel(Timer::Session(self.id.clone(), old.clone()));
+
+        // Keep a copy of the old member, to restore it if the new id cannot be stored.
         let before = (old.clone(), member.clone());
         self.put_static(new.clone(), member, old);
         self.update_member(fx, to, &request, &new);
         self.restart_session(fx, &new);
         match &self.state {
+            // The assignment is still valid, so the restart needs no rebalance. That is the purpose of static
+            // membership.
             State::Stable(current) if self.select_protocol().as_ref() == Some(&current.protocol) => {
                 self.store_replacement(fx, to, &request, before, old_leader, new);
             }
-            // In CompletingRebalance the leader may have assigned to the old id already.
+            // A Stable group must switch its protocol. In CompletingRebalance, the leader may already have assigned to
+            // the old id.
             State::Stable(_) | State::CompletingRebalance { .. } => {
                 self.prepare_rebalance(fx, "a static member rejoined")
             }
@@ -340,7 +370,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Puts a static member back under another id, with all roles of the old one.
+    /// Inserts a static member under another id. It inherits the old id's leadership and its pending SyncGroup.
     fn put_static(&mut self, new: MemberId, member: Member, old: &MemberId) {
         if let Some(instance) = &member.instance {
             self.static_members.insert(instance.clone(), new.clone());
@@ -356,7 +386,8 @@ impl ClassicGroup {
         self.members.insert(new, member);
     }
 
-    /// Nothing changes for the others: the member is answered with the current generation once its new id is durable.
+    /// Stores a static member's new id. Once that is durable, the member gets the current generation, and the other
+    /// members notice nothing.
     fn store_replacement(
         &mut self,
         fx: &mut Effects,
@@ -373,7 +404,7 @@ impl ClassicGroup {
         fx.append(self.partition, vec![record], self.pending(Continuation::ReplaceStatic(Box::new(replaced))));
     }
 
-    /// The record of a static member's new id is durable, or not. Answers the JoinGroup unless something else did.
+    /// Completes the JoinGroup of a restarted static member, once the append of its new id has succeeded or failed.
     pub(crate) fn on_replacement_stored(
         &mut self,
         fx: &mut Effects,
@@ -381,6 +412,8 @@ impl ClassicGroup {
         result: Result<(), ErrorCode>,
     ) {
         let StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new } = replaced;
+
+        // A newer request or a rebalance may have taken over the JoinGroup in the meantime.
         let waits = self.members.get(&new).is_some_and(|m| m.awaiting == Awaiting::Join(ticket));
         if !waits || !matches!(self.state, State::Stable(_)) {
             return;
@@ -391,12 +424,14 @@ impl ClassicGroup {
         let mut reply = self.join_reply(&new);
         match result {
             Ok(()) if skips_assignment => reply.skip_assignment = self.is_leader(&new),
-            // Older clients would assign if they saw that they lead, and nobody would listen: they are told the old id.
+            // An older client that saw itself as the leader would compute an assignment, which a Stable group ignores.
+            // So the response names the old id as the leader.
             Ok(()) => {
                 reply.members.clear();
                 reply.leader = old_leader.map(|id| id.to_string()).unwrap_or_default();
             }
             Err(error) => {
+                // The log still has the old id, so restore that member and let the client retry.
                 tracing::warn!(group = %self.id, %instance, ?error, "a static member's new id was not stored");
                 fx.timers.cancel(Timer::Session(self.id.clone(), new.clone()));
                 self.members.remove(&new);
@@ -411,19 +446,19 @@ impl ClassicGroup {
     }
 }
 
-/// A static member under its new id, until that is durable.
+/// The replacement of a static member, while its new member id is being written.
 #[derive(Debug)]
 pub(crate) struct StaticReplacement {
     /// The waiting JoinGroup.
     ticket: RequestTicket,
-    /// Whether its version knows `skip_assignment`.
+    /// Whether the request's version has `skip_assignment`.
     skips_assignment: bool,
-    /// Its instance.
+    /// The member's instance id.
     instance: InstanceId,
-    /// Before.
+    /// The replaced member, which is restored if the append fails.
     old: (MemberId, Member),
-    /// Leader before.
+    /// The leader before the replacement.
     old_leader: Option<MemberId>,
-    /// After.
+    /// The new member id.
     new: MemberId,
 }

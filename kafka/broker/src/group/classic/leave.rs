@@ -1,7 +1,7 @@
-//! LeaveGroup: members go by themselves, or an administrator removes them by instance (KIP-345).
+//! LeaveGroup: a member leaves, or an administrator removes static members by their instance ids (KIP-345).
 //!
-//! Deviation: the answer does not wait for the record of a group that became empty. If that is lost, the member comes back
-//! after a restart and times out.
+//! Deviation: if the group becomes empty, the response does not wait for its record. Should that record be lost, the
+//! member reappears after a restart and then times out.
 
 use super::state::ClassicGroup;
 use crate::Now;
@@ -14,14 +14,14 @@ use protocol::ErrorCode;
 /// One member to be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leaving {
-    /// Empty when only the instance is named.
+    /// Empty if the request names only the instance id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
 }
 
 impl Coordinator {
-    /// Handles LeaveGroup: the outcome for each member, in order, or the one for the whole request.
+    /// Handles LeaveGroup. Returns the result of each member in order, or an error for the whole request.
     pub(crate) fn leave(
         &mut self,
         now: Now,
@@ -44,12 +44,15 @@ impl Coordinator {
 impl ClassicGroup {
     fn leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
         let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(fx, leaving)).collect();
+
+        // One rebalance covers all of them. An Empty group can only have lost pending members, and stays Empty.
         if outcomes.iter().any(Result::is_ok) && !self.is_empty() {
             self.rebalance(fx, "a member left");
         }
         outcomes
     }
 
+    /// Removes a static member by its instance id alone, a pending member, or a current member.
     fn leave_member(&mut self, fx: &mut Effects, leaving: &Leaving) -> Result<(), ErrorCode> {
         if leaving.member.as_str().is_empty() {
             let known = leaving.instance.as_ref().and_then(|i| self.static_members.get(i));

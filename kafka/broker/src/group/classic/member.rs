@@ -1,4 +1,4 @@
-//! One member of a group: what it supports, what it was assigned, and which request of it waits.
+//! A member of a classic group: its protocols, its assignment, and its waiting request.
 
 use crate::group::ids::{InstanceId, MemberId, RequestTicket};
 use crate::group::limits::{MEMBER_ID_COPIES, PROTOCOL_OVERHEAD_BYTES};
@@ -6,19 +6,19 @@ use crate::group::memory::{Charge, MemberMemory};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// One way of assigning that a member supports, with what it wants assigned.
+/// A protocol that a member supports. For consumers, it is an assignor together with the member's subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Protocol {
-    /// `range`, `cooperative-sticky`, `default` …
+    /// For example `range`, `cooperative-sticky` or `default`.
     pub(crate) name: Arc<str>,
-    /// Opaque to the coordinator, but for the topics of protocol type `consumer`.
+    /// Opaque to the coordinator, except for the subscription of protocol type `consumer`.
     pub(crate) metadata: Arc<[u8]>,
 }
 
-/// The request of a member that is not answered yet. There is never more than one.
+/// The member's request that waits for its response. There is at most one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Awaiting {
-    /// None.
+    /// No request waits.
     #[default]
     Nothing,
     /// JoinGroup, until the join phase completes.
@@ -27,72 +27,74 @@ pub(crate) enum Awaiting {
     Sync(RequestTicket),
 }
 
-/// A member that joined.
+/// A member of a classic group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    /// Set for static members; the group maps it back to the member.
+    /// Set for a static member. The group indexes its members by it.
     pub(crate) instance: Option<InstanceId>,
-    /// As in the header of its JoinGroup.
+    /// The client id in the header of the member's JoinGroup.
     pub(crate) client_id: Arc<str>,
-    /// `/address`, as Java prints it.
+    /// The client's address, formatted as Java prints it: `/address`.
     pub(crate) client_host: Arc<str>,
-    /// Longest wait for it to rejoin.
+    /// How long a rebalance waits for the member to rejoin.
     pub(crate) rebalance_timeout_ms: i32,
-    /// Longest silence.
+    /// How long the member may go without a heartbeat before it is removed.
     pub(crate) session_timeout_ms: i32,
-    /// In order of preference; names are unique as far as the client keeps to the protocol.
+    /// The supported protocols, in order of preference. The names are unique unless the client misbehaves.
     pub(crate) protocols: Vec<Protocol>,
-    /// From the leader's last SyncGroup; empty before, and once a generation ended without one.
+    /// The assignment from the leader's last SyncGroup. It is empty before the first, and after a generation that ended
+    /// without one.
     pub(crate) assignment: Arc<[u8]>,
-    /// Joined for the first time and was not answered yet: its session timeout is not running.
+    /// Its first JoinGroup has had no response yet, so its own session timeout is not running.
     pub(crate) is_new: bool,
-    /// Which request waits.
+    /// Its request that waits for a response.
     pub(crate) awaiting: Awaiting,
-    /// What it costs.
+    /// The memory that is charged for the member.
     pub(crate) charge: Charge,
 }
 
-/// Bytes of what a member supports.
+/// The total size of the protocols' names and metadata, in bytes.
 pub(crate) fn bytes_of(protocols: &[Protocol]) -> usize {
     protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }
 
-/// Estimated bytes in memory of what a member supports.
+/// The estimated memory of the protocols, in bytes.
 pub(crate) fn memory_of(protocols: &[Protocol]) -> usize {
     bytes_of(protocols) + protocols.len() * PROTOCOL_OVERHEAD_BYTES
 }
 
 impl Member {
-    /// Bytes of what a JoinGroup does not replace.
+    /// The size of the fields that a JoinGroup does not replace, in bytes.
     pub(crate) fn kept_bytes(&self) -> usize {
         self.instance.as_ref().map_or(0, |instance| instance.as_str().len())
             + self.client_id.len()
             + self.assignment.len()
     }
 
-    /// It costs what it says now.
+    /// Charges the member for its current metadata, in place of its previous charge.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
         self.charge =
             memory.charge(id.as_str().len() * MEMBER_ID_COPIES + self.kept_bytes() + memory_of(&self.protocols));
     }
 
-    /// Whether its JoinGroup waits.
+    /// Whether it has joined in the current join phase, and waits for the response.
     pub(crate) fn awaits_join(&self) -> bool {
         matches!(self.awaiting, Awaiting::Join(_))
     }
 
-    /// Whether being silent is fine: a member whose request waits cannot send heartbeats. New ones time out all the same.
+    /// A member cannot send heartbeats while its request waits, so its session does not expire then. A new member still
+    /// times out, or an abandoned JoinGroup could stay for the whole rebalance timeout.
     pub(crate) fn is_exempt_from_session_timeout(&self) -> bool {
         !self.is_new && self.awaiting != Awaiting::Nothing
     }
 
-    /// What it sent for the protocol; empty for one that it does not support.
+    /// Its metadata for the protocol, which is empty if it does not support that protocol.
     pub(crate) fn metadata(&self, protocol: &str) -> Arc<[u8]> {
         let found = self.protocols.iter().find(|p| &*p.name == protocol);
         found.map_or_else(|| Arc::from([]), |p| p.metadata.clone())
     }
 
-    /// The candidate it likes best.
+    /// Its most preferred protocol among the candidates.
     pub(crate) fn vote(&self, candidates: &BTreeSet<Arc<str>>) -> Option<Arc<str>> {
         self.protocols.iter().map(|p| &p.name).find(|name| candidates.contains(*name)).cloned()
     }

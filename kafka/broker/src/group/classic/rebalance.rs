@@ -1,5 +1,5 @@
-//! The join phase: how a rebalance begins, who is waited for, and how the next generation is formed. What members ask for is
-//! in `join`, `sync` and `leave`.
+//! The join phase: how a rebalance starts, which members it waits for, and how the next generation begins. The timeouts
+//! of a classic group are here too. The requests are handled in `join`, `sync` and `leave`.
 
 use super::join::{JoinReply, JoinedMember};
 use super::member::{Awaiting, Member};
@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 impl ClassicGroup {
-    /// Something changed that concerns every member: begin a rebalance, or see whether the one under way is complete.
+    /// Reacts to a change of membership: starts a rebalance, or checks whether the current join phase is complete.
     pub(crate) fn rebalance(&mut self, fx: &mut Effects, reason: &str) {
         if self.is_preparing() {
             self.complete_join_if_all_joined(fx);
@@ -25,18 +25,24 @@ impl ClassicGroup {
         }
     }
 
-    /// Asks everybody to join again.
+    /// Starts the join phase. Members learn of it from their next heartbeat, and rejoin.
     pub(crate) fn prepare_rebalance(&mut self, fx: &mut Effects, reason: &str) {
         assert!(!self.is_preparing(), "a rebalance begins once");
         tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
+
+        // The assignment of this generation will never be delivered, so the members that wait for it must rejoin.
         if matches!(self.state, State::CompletingRebalance { .. }) {
             self.fail_pending_syncs(fx, ErrorCode::RebalanceInProgress);
         }
         fx.timers.cancel(Timer::Sync(self.id.clone()));
+
+        // The first member would complete the join phase alone, and each further one would cause another rebalance.
         if self.is_empty() {
             return self.begin_initial_delay(fx);
         }
         self.enter(State::PreparingRebalance { initial: None }, fx.now.wall_ms);
+
+        // There may be no member to wait for: the only one has just rejoined, or the last one has left.
         if self.all_joined() {
             self.complete_join(fx);
         } else {
@@ -44,7 +50,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The first member of an empty group: more are likely to follow at once, so wait for them.
+    /// Starts the join phase of an Empty group, which waits `group.initial.rebalance.delay.ms` for further members.
     fn begin_initial_delay(&mut self, fx: &mut Effects) {
         let delay_ms = fx.settings.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
@@ -53,10 +59,11 @@ impl ClassicGroup {
         fx.set_timer(Timer::Join(self.id.clone()), delay_ms);
     }
 
-    /// The join timer fired.
+    /// Ends the join phase, or extends the initial delay.
     pub(crate) fn on_join_timeout(&mut self, fx: &mut Effects) {
         let State::PreparingRebalance { initial } = &mut self.state else { return };
         match initial {
+            // Members are still arriving, so wait again, but in total no longer than the rebalance timeout.
             Some(delay) if delay.has_new_member && delay.remaining_ms > 0 => {
                 let next_ms = fx.settings.initial_rebalance_delay_ms.min(delay.remaining_ms);
                 let remaining_ms = delay.remaining_ms.saturating_sub(delay.delay_ms);
@@ -67,17 +74,20 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase early, unless it is the initial one, which only time ends.
+    /// Ends the join phase once all members have joined. The initial delay runs to its end regardless.
     pub(crate) fn complete_join_if_all_joined(&mut self, fx: &mut Effects) {
         if self.state == (State::PreparingRebalance { initial: None }) && self.all_joined() {
             self.complete_join(fx);
         }
     }
 
-    /// Forms the next generation from those who joined. Static members keep their place until their session ends.
+    /// Ends the join phase, and starts the next generation with the members that have joined.
     pub(crate) fn complete_join(&mut self, fx: &mut Effects) {
         assert!(self.is_preparing(), "only a join phase can be completed");
         fx.timers.cancel(Timer::Join(self.id.clone()));
+
+        // Dynamic members that have not rejoined are removed. Static members stay until their session expires
+        // (KIP-345).
         let late = self.members.iter().filter(|(_, m)| !m.awaits_join() && m.instance.is_none());
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove(&id);
@@ -88,12 +98,15 @@ impl ClassicGroup {
         } else if self.elect_joined_leader() {
             self.form_generation(fx);
         } else {
+            // Only absent static members are left. A generation needs a leader that is present to compute the
+            // assignment.
             tracing::warn!(group = %self.id, "no member rejoined; waiting once more");
             fx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
         }
     }
 
-    /// Makes sure that the leader is among those who joined. Fails when nobody is.
+    /// Ensures that the leader is a member that has joined, and keeps the current one if possible. Returns false if no
+    /// member has joined.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |m: Option<&Member>| m.is_some_and(Member::awaits_join);
         if !joined(self.leader.as_ref().and_then(|id| self.members.get(id))) {
@@ -104,11 +117,12 @@ impl ClassicGroup {
         true
     }
 
-    /// The next generation. One past the largest is the first: negative ones are what clients without a generation say.
+    /// Increments the generation. It wraps around to 1, because clients send a negative one when they have none.
     fn advance_generation(&mut self) {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
     }
 
+    /// Starts a generation without members. It is stored, so that a reload does not bring the old members back.
     fn become_empty(&mut self, fx: &mut Effects) {
         self.advance_generation();
         self.enter(State::Empty, fx.now.wall_ms);
@@ -117,6 +131,7 @@ impl ClassicGroup {
         fx.append(self.partition, vec![record], self.pending(Continuation::Nothing));
     }
 
+    /// Starts the sync phase: selects the protocol, and responds to every waiting JoinGroup.
     #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
     fn form_generation(&mut self, fx: &mut Effects) {
         self.advance_generation();
@@ -128,14 +143,19 @@ impl ClassicGroup {
             marks::reached!("broker: a generation of several members formed");
         }
         tracing::info!(group = %self.id, generation = self.generation, members = self.members.len(), "Stabilized group");
+
+        // Sessions did not expire while the requests waited, so each member gets a full timeout from now on.
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.respond_to_join(fx, &id);
             self.restart_session(fx, &id);
         }
+
+        // Heartbeats succeed in the sync phase. Without this deadline, a leader that never sends SyncGroup would block
+        // the group.
         fx.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
     }
 
-    /// Answers a member's waiting JoinGroup with the generation just formed.
+    /// Responds to a member's waiting JoinGroup, if it has one, with the new generation.
     fn respond_to_join(&mut self, fx: &mut Effects, id: &MemberId) {
         let reply = self.join_reply(id);
         let Some(member) = self.members.get_mut(id) else { return };
@@ -146,7 +166,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The answer to a JoinGroup that finds its member in the current generation; the leader learns of all members.
+    /// The JoinGroup response for a member of the current generation. Only the leader's lists the members.
     pub(crate) fn join_reply(&self, id: &MemberId) -> JoinReply {
         JoinReply {
             error: ErrorCode::None,
@@ -160,7 +180,7 @@ impl ClassicGroup {
         }
     }
 
-    /// All members with what they sent for the current protocol.
+    /// All members, with their metadata for the selected protocol.
     pub(crate) fn joined_members(&self) -> Vec<JoinedMember> {
         let protocol: &str = self.protocol().map_or("", |p| p);
         let joined = |(id, m): (&MemberId, &Member)| JoinedMember {
@@ -171,7 +191,7 @@ impl ClassicGroup {
         self.members.iter().map(joined).collect()
     }
 
-    /// Answers all waiting SyncGroups with an error; nobody has an assignment any more.
+    /// Fails all waiting SyncGroup requests, and clears every member's assignment.
     pub(crate) fn fail_pending_syncs(&mut self, fx: &mut Effects, error: ErrorCode) {
         let empty: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
@@ -185,7 +205,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A member goes: whatever request of it waits is answered, so that it can come back, and its timer ends.
+    /// Removes a member or pending member, and cancels its session timer. Its waiting request fails with
+    /// UNKNOWN_MEMBER_ID, so that the client joins again as a new member.
     pub(crate) fn evict(&mut self, fx: &mut Effects, id: &MemberId) {
         fx.timers.cancel(Timer::Session(self.id.clone(), id.clone()));
         if let Some(member) = self.remove(id) {
@@ -193,7 +214,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The group ends here. After `error`, waiting members join again, and find another protocol or another coordinator.
+    /// Tears the group down for a conversion or an unload. Waiting requests fail with `error`, so their members rejoin
+    /// and find the converted group or the new coordinator.
     pub(crate) fn end(&mut self, fx: &mut Effects, error: ErrorCode) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             fx.timers.cancel(timer);
@@ -206,7 +228,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member was heard of.
+    /// Restarts the member's session timeout.
     pub(crate) fn restart_session(&self, fx: &mut Effects, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
             let timer = Timer::Session(self.id.clone(), id.clone());
@@ -214,8 +236,9 @@ impl ClassicGroup {
         }
     }
 
-    /// The member was not heard of for its session timeout.
+    /// Removes a member or pending member whose session has expired.
     pub(crate) fn on_session_timeout(&mut self, fx: &mut Effects, id: &MemberId) {
+        // A member whose request waits stays. Its session restarts when it gets the response.
         if !self.pending_members.contains_key(id)
             && self.members.get(id).is_none_or(Member::is_exempt_from_session_timeout)
         {
@@ -225,16 +248,17 @@ impl ClassicGroup {
         let was_member = self.members.contains_key(id);
         self.evict(fx, id);
         if self.is_preparing() {
-            // Kafka ends even the initial delay here.
+            // The join phase may have been waiting only for this member. As in Kafka, this ends even the initial delay.
             if self.all_joined() {
                 self.complete_join(fx);
             }
         } else if was_member {
+            // Its partitions need a new owner. A pending member had none, so its timeout causes no rebalance.
             self.prepare_rebalance(fx, "a member timed out");
         }
     }
 
-    /// Members that never sent SyncGroup for this generation are taken for gone.
+    /// Removes the members that have not sent SyncGroup in this generation, and rebalances.
     pub(crate) fn on_sync_timeout(&mut self, fx: &mut Effects) {
         let Some(current) = self.generation_mut() else { return };
         let overdue: Vec<MemberId> = current.pending_sync.iter().cloned().collect();
@@ -248,7 +272,7 @@ impl ClassicGroup {
     }
 }
 
-/// Answers the waiting request of a member with an error. `member_id` is the member id that a JoinGroup is told.
+/// Fails a member's waiting request. `member_id` goes into the response to a JoinGroup.
 pub(crate) fn fail_awaiting(fx: &mut Effects, awaiting: Awaiting, member_id: &str, error: ErrorCode) {
     match awaiting {
         Awaiting::Nothing => {}

@@ -1,4 +1,4 @@
-//! What a record of the log says becomes a classic group again.
+//! Rebuilds a classic group from its metadata record.
 
 use super::member::{Member, Protocol};
 use super::state::{ClassicGroup, Generation, State};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl ClassicGroup {
-    /// The shape that a record tells of `group`.
+    /// The state of `group` according to its record.
     pub(crate) fn restored(group: &Group, value: &GroupMetadataValue<'_>) -> Self {
         let protocol: Arc<str> = value.protocol.as_deref().unwrap_or_default().into();
         let state_since_wall_ms = (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp);
@@ -22,15 +22,19 @@ impl ClassicGroup {
         classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
         let static_members = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.static_members = classic.members.iter().filter_map(static_members).collect();
+
+        // The record may name no leader, or one that is not a member. Any member restores the invariant.
         let leader = value.leader.as_deref().map(MemberId::from).filter(|id| classic.members.contains_key(id));
         classic.leader = leader.or_else(|| classic.members.keys().next().cloned());
+
+        // Members are stored only together with an assignment, so a group that has any is Stable.
         if !classic.members.is_empty() {
             classic.state = State::Stable(Generation { protocol, pending_sync: BTreeSet::new() });
         }
         classic
     }
 
-    /// All records were read: sessions begin anew.
+    /// Completes the load. Every member gets a full session timeout in which to find this coordinator.
     pub(crate) fn finish_replay(&mut self, fx: &mut Effects) {
         self.charge_protocol_type(&fx.long_ids);
         self.members.keys().for_each(|id| self.restart_session(fx, id));
@@ -41,6 +45,7 @@ impl ClassicGroup {
 }
 
 fn restored_member(value: &MemberMetadata<'_>, protocol: &Arc<str>) -> (MemberId, Member) {
+    // Version 0 of the record has no rebalance timeout.
     let has_rebalance_timeout = value.rebalance_timeout >= 0;
     let member = Member {
         instance: value.group_instance_id.as_deref().map(InstanceId::from),

@@ -1,14 +1,14 @@
-//! A group of the classic protocol: its members and where it is in a rebalance. A state holds only what is valid in it; which
-//! state follows which is decided in `rebalance`, `join`, `sync` and `leave`.
+//! A classic group: its members and its rebalance state. Each state holds only the data that is valid in it. The
+//! transitions are in `rebalance`, `join`, `sync` and `leave`.
 //!
 //! ```text
-//!            first member                       everybody joined, or time is up
+//!            first member                       all joined, or rebalance timeout
 //!   Empty ────────────────▶ PreparingRebalance ────────────────────────────────▶ CompletingRebalance
 //!     ▲                       │    ▲      ▲                                         │          │
-//!     └── nobody (re)joined ──┘    │      └── member joins, leaves or times out ────┘          │ leader's assignment
+//!     └── no members remain ──┘    │      └── member joins, leaves or times out ────┘          │ leader's assignment
 //!                                  └── member joins, leaves or times out ── Stable ◀───────────┘ is durable
 //! ```
-//! *Dead* is the state of a group that is not there; no value stands for it.
+//! Kafka's state *Dead* has no value here. A dead group is one that does not exist.
 
 use super::member::{Member, Protocol};
 use crate::group::effects::{Continuation, Pending, timeout_ms};
@@ -22,78 +22,78 @@ use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Where a group is.
+/// The rebalance state of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
-    /// No members; maybe offsets.
+    /// The group has no members, but may have offsets.
     #[default]
     Empty,
-    /// Members are expected to (re)join.
+    /// The join phase: the group waits for its members to join or rejoin.
     PreparingRebalance {
-        /// Set while a group that was empty waits for company.
+        /// Set during the initial delay of a group that was Empty.
         initial: Option<InitialDelay>,
     },
-    /// The generation is formed; the leader owes the assignment.
+    /// The sync phase: the new generation has begun, and the group waits for the leader's assignment.
     CompletingRebalance {
-        /// What it agreed on.
+        /// The new generation.
         current: Generation,
-        /// Whether the leader sent the assignment, so that its record is being written.
+        /// The leader has sent the assignment, and its record is being written.
         is_storing_assignment: bool,
     },
     /// The assignment is durable.
     Stable(Generation),
 }
 
-/// `group.initial.rebalance.delay.ms` at work.
+/// The progress of `group.initial.rebalance.delay.ms`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InitialDelay {
-    /// Length of the delay that is running.
+    /// The length of the current delay.
     pub(crate) delay_ms: u64,
-    /// What may still be waited after it.
+    /// How much of the rebalance timeout is left for extensions.
     pub(crate) remaining_ms: u64,
-    /// Whether a member arrived since it began, which extends it.
+    /// A member has joined during the current delay, which extends it.
     pub(crate) has_new_member: bool,
 }
 
-/// What a generation agreed on.
+/// The state that exists only while the group has a generation with members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Generation {
-    /// The protocol every member supports.
+    /// The selected protocol, which every member supports.
     pub(crate) protocol: Arc<str>,
-    /// Members that did not send SyncGroup yet.
+    /// The members that have not sent SyncGroup yet.
     pub(crate) pending_sync: BTreeSet<MemberId>,
 }
 
-/// What a group has that the classic protocol governs.
+/// The membership state of a classic group.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
-    /// As its [`Group`] has it.
+    /// A copy of the same field of its [`Group`].
     pub(crate) id: GroupId,
-    /// As its [`Group`] has it.
+    /// A copy of the same field of its [`Group`].
     pub(crate) incarnation: Incarnation,
-    /// As its [`Group`] has it.
+    /// A copy of the same field of its [`Group`].
     pub(crate) partition: i32,
-    /// Of the first member; none while nobody was one.
+    /// Set by the first member. It is `None` if the group has never had one.
     pub(crate) protocol_type: Option<Arc<str>>,
     _protocol_type_charge: Charge,
-    /// Grows with every completed join phase, also the one that empties the group.
+    /// Incremented by every completed join phase, including one that leaves the group empty.
     pub(crate) generation: i32,
-    /// Who joined. Ordered, so that every choice among members is reproducible.
+    /// Ordered, so that every choice among members is deterministic. Invariant: empty in the state Empty.
     pub(crate) members: BTreeMap<MemberId, Member>,
-    /// Invariant: exactly the members with an instance, by it.
+    /// Invariant: exactly the members that have an instance id, keyed by it.
     pub(crate) static_members: HashMap<InstanceId, MemberId>,
-    /// Ids handed out with MEMBER_ID_REQUIRED. Invariant: disjoint from `members`.
+    /// The ids that were sent with MEMBER_ID_REQUIRED and have not joined yet. Invariant: disjoint from `members`.
     pub(crate) pending_members: BTreeMap<MemberId, Charge>,
-    /// Invariant: a member, unless there is none.
+    /// Invariant: one of `members`, and `None` only if there are none.
     pub(crate) leader: Option<MemberId>,
-    /// Where it is.
+    /// The rebalance state.
     pub(crate) state: State,
-    /// Since when it is there, in milliseconds of the wall clock; unknown after old records.
+    /// When the group entered its state, in wall-clock milliseconds. Old record versions do not have this.
     pub(crate) state_since_wall_ms: Option<i64>,
 }
 
 impl ClassicGroup {
-    /// What `group` is in the classic protocol before anybody joined.
+    /// Creates the Empty classic state of `group`.
     pub(crate) fn new(group: &Group, state_since_wall_ms: Option<i64>) -> Self {
         Self {
             id: group.id.clone(),
@@ -104,18 +104,18 @@ impl ClassicGroup {
         }
     }
 
-    /// What is remembered of an append of this group.
+    /// Ties `then` to this incarnation of the group, for an append of its records.
     pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }
 
-    /// Enters a state.
+    /// Enters a state, and records the time for offset expiry.
     pub(crate) fn enter(&mut self, state: State, wall_ms: i64) {
         self.state = state;
         self.state_since_wall_ms = Some(wall_ms);
     }
 
-    /// What the current generation agreed on; none between generations.
+    /// The current generation, or `None` if the group is Empty or in the join phase.
     pub(crate) fn generation_mut(&mut self) -> Option<&mut Generation> {
         match &mut self.state {
             State::CompletingRebalance { current, .. } | State::Stable(current) => Some(current),
@@ -131,7 +131,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether it is being rebalanced and members may still join.
+    /// Whether the group is in the join phase.
     pub(crate) fn is_preparing(&self) -> bool {
         matches!(self.state, State::PreparingRebalance { .. })
     }
@@ -155,7 +155,7 @@ impl ClassicGroup {
         self._protocol_type_charge = long_ids.charge(self.protocol_type.as_deref().unwrap_or_default());
     }
 
-    /// Takes a member, or an expected one, out. A lost leader is replaced by any other member.
+    /// Removes a member or pending member. If it was the leader, any other member takes over.
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.pending_members.remove(id);
         if let Some(current) = self.generation_mut() {
@@ -180,24 +180,25 @@ impl ClassicGroup {
         self.members.get(instance.and_then(|instance| self.static_members.get(instance)).unwrap_or(id))
     }
 
-    /// Checks that a request is from a member of the group (KIP-345 for those with an instance).
+    /// Checks that a request comes from a member. A static member must be the current holder of its instance id
+    /// (KIP-345).
     pub(crate) fn check_member(&self, id: &MemberId, instance: Option<&InstanceId>) -> Result<(), ErrorCode> {
         find_member(&self.id, &self.members, &self.static_members, id, instance)
             .map(drop)
             .map_err(|refused| refused.error)
     }
 
-    /// Whether `id` leads.
+    /// Whether `id` is the leader.
     pub(crate) fn is_leader(&self, id: &MemberId) -> bool {
         self.leader.as_ref() == Some(id)
     }
 
-    /// Members whose JoinGroup waits.
+    /// The number of members that have joined in this join phase.
     pub(crate) fn joined_count(&self) -> usize {
         self.members.values().filter(|m| m.awaits_join()).count()
     }
 
-    /// Whether the join phase has nobody left to wait for.
+    /// Whether all members have joined. A pending member is about to join, so the join phase waits for it too.
     pub(crate) fn all_joined(&self) -> bool {
         self.pending_members.is_empty() && self.members.values().all(Member::awaits_join)
     }
@@ -208,7 +209,7 @@ impl ClassicGroup {
         timeout_ms(longest.unwrap_or(0))
     }
 
-    /// Whether a member with these protocols fits in.
+    /// Whether a member has the group's protocol type, and a protocol that all members support.
     pub(crate) fn supports_protocols(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -217,8 +218,8 @@ impl ClassicGroup {
             && protocols.iter().any(|p| self.members.values().all(|m| m.supports(&p.name)))
     }
 
-    /// The protocol with the most votes among those that everybody supports. A tie goes to the one that the leader
-    /// prefers; in Kafka it depends on a hash map.
+    /// Selects the protocol with the most votes among those that all members support. The leader's preference breaks a
+    /// tie, which in Kafka depends on the order of a hash map.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let leader = self.members.get(self.leader.as_ref()?)?;
         let common = leader.protocols.iter().map(|p| p.name.clone());
@@ -232,7 +233,7 @@ impl ClassicGroup {
         leader.protocols.iter().map(|p| &p.name).find(|name| winners(name)).cloned()
     }
 
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub(crate) fn state_name(&self) -> &'static str {
         match self.state {
             State::Empty => "Empty",
@@ -252,7 +253,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether a member reads the topic. Members whose subscriptions cannot be read count as reading every topic.
+    /// Whether any member subscribes to the topic. A subscription that cannot be parsed counts as one to every topic.
     pub(crate) fn reads(&self, topic: &str) -> bool {
         let reads = |member: &Member| {
             let topics = self.protocol().and_then(|protocol| topics_of(&member.metadata(protocol)));

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader's assignment is written down, and then reaches everybody.
+//! SyncGroup, the sync phase of a rebalance: the leader's assignment is stored, and then sent to all members.
 
 use super::member::Awaiting;
 use super::rebalance::fail_awaiting;
@@ -18,48 +18,49 @@ use std::sync::Arc;
 /// A SyncGroup request.
 #[derive(Clone, Debug)]
 pub(crate) struct SyncRequest {
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// The generation that JoinGroup told.
+    /// The generation from the JoinGroup response.
     pub(crate) generation: i32,
-    /// Who.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// What the member believes (KIP-559).
+    /// The protocol type that the member expects (KIP-559).
     pub(crate) protocol_type: Option<Arc<str>>,
-    /// What the member believes (KIP-559).
+    /// The protocol that the member expects (KIP-559).
     pub(crate) protocol: Option<Arc<str>>,
-    /// From the leader; of others it is ignored.
+    /// The assignment of each member. Only the leader's is used.
     pub(crate) assignments: Vec<(MemberId, Arc<[u8]>)>,
 }
 
-/// The answer to SyncGroup.
+/// A SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SyncReply {
-    /// Why not.
+    /// The error code, which is `ErrorCode::None` on success.
     pub(crate) error: ErrorCode,
-    /// Of the group.
+    /// The group's protocol type.
     pub(crate) protocol_type: Option<Arc<str>>,
-    /// Of the generation.
+    /// The protocol of this generation.
     pub(crate) protocol: Option<Arc<str>>,
     /// What the leader assigned to this member.
     pub(crate) assignment: Arc<[u8]>,
 }
 
 impl SyncReply {
-    /// A refusal.
+    /// An error response.
     pub(crate) fn error(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol: None, assignment: Arc::from([]) }
     }
 }
 
 impl Coordinator {
-    /// Handles SyncGroup. Its answer waits for the leader, and for the disk.
+    /// Handles SyncGroup. The response waits until the leader has sent the assignment and it is durable.
     pub(crate) fn sync(&mut self, now: Now, to: RequestTicket, request: SyncRequest) {
         self.fx.now = now;
         let refusal = match self.check_named_and_active(&request.group) {
-            // The member can only find out by joining again.
+            // The load restores only generations that had an assignment, so the member must rejoin to find out where it
+            // stands.
             Err(ErrorCode::CoordinatorLoadInProgress) => Some(ErrorCode::RebalanceInProgress),
             Err(error) => Some(error),
             Ok(()) => None,
@@ -99,15 +100,18 @@ impl ClassicGroup {
         }
     }
 
-    /// Requires a checked request: the group has a generation, and the member is in it.
+    /// Handles a request that has passed `check_sync`.
     fn sync(&mut self, fx: &mut Effects, to: RequestTicket, request: SyncRequest) {
         let id = request.member.clone();
         self.mark_synced(fx, &id);
         if let State::Stable(_) = self.state {
-            // The client uses its assignment for a whole session timeout from now on.
+            // The assignment is already durable, so the member is late or is retrying. The client will use it for a
+            // whole session timeout from now on.
             self.restart_session(fx, &id);
             return fx.reply(to, Reply::Sync(self.sync_reply(&id)));
         }
+
+        // Every member waits for the assignment to be durable, the leader included.
         if let Some(member) = self.members.get_mut(&id) {
             let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Sync(to));
             fail_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
@@ -125,18 +129,23 @@ impl ClassicGroup {
         }
     }
 
-    /// Writes the leader's assignment down, once a generation. Members it left out get an empty one.
+    /// Appends the leader's assignment, once per generation. Members that it omits get an empty one.
     fn store_assignment(&mut self, fx: &mut Effects, request: SyncRequest) {
         let State::CompletingRebalance { is_storing_assignment, .. } = &mut self.state else { return };
+
+        // If the leader retries, its first assignment counts.
         if std::mem::replace(is_storing_assignment, true) {
             return;
         }
+
+        // Only current members can get an assignment, and only its growth needs more memory.
         let assignment: HashMap<MemberId, Arc<[u8]>> =
             request.assignments.into_iter().filter(|(id, _)| self.members.contains_key(id)).collect();
         let before: usize = self.members.values().map(|member| member.assignment.len()).sum();
         let more = assignment.values().map(|it| it.len()).sum::<usize>().saturating_sub(before);
 
-        // An ordinary assignment at most doubles its members' overhead, and their group can rebalance however full the memory is.
+        // An ordinary assignment at most doubles its members' overhead. It is always accepted, so that the group can
+        // rebalance even at the memory limit.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
         if !is_small && !fx.memory.pool.has_reserve(more) {
             let error = fx.refuse_for_memory(&self.id);
@@ -152,13 +161,14 @@ impl ClassicGroup {
             return self.prepare_rebalance(fx, "the assignment exceeds group.members.bytes.max");
         }
 
+        // Members get the assignment only once it is durable, so that a new coordinator knows what they own.
         let record = records::group_metadata(self, &assignment);
         let then =
             Continuation::Assign { generation: self.generation, assignment, _reserved: fx.memory.pool.charge(more) };
         fx.append(self.partition, vec![record], self.pending(then));
     }
 
-    /// The assignment's record is durable, or not. Unless a rebalance began meanwhile, everybody learns of it.
+    /// Completes the sync phase once the append of the assignment has succeeded or failed.
     pub(crate) fn on_assignment_stored(
         &mut self,
         fx: &mut Effects,
@@ -166,6 +176,8 @@ impl ClassicGroup {
         assignment: &HashMap<MemberId, Arc<[u8]>>,
         result: Result<(), ErrorCode>,
     ) {
+        // If a rebalance has started during the append, the assignment is obsolete and its SyncGroups have already
+        // failed.
         let State::CompletingRebalance { current, .. } = &self.state else { return };
         if generation != self.generation {
             return;
@@ -184,6 +196,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Gives each member its assignment, and responds to the waiting SyncGroup requests.
     fn propagate_assignment(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
         let nothing: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
@@ -207,13 +220,13 @@ impl ClassicGroup {
         }
     }
 
-    /// Whose share a member gets: its own.
+    /// The member whose assignment `id` gets. That is `id` itself, unless the bug is planted.
     fn assignee<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one assignment"));
         first.unwrap_or(id)
     }
 
-    /// What every member has.
+    /// The current assignment of every member.
     pub(crate) fn assignments(&self) -> HashMap<MemberId, Arc<[u8]>> {
         self.members.iter().map(|(id, m)| (id.clone(), m.assignment.clone())).collect()
     }

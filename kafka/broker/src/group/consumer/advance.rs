@@ -1,5 +1,6 @@
-//! The three steps behind every heartbeat: the group epoch where something changed, the target where the group epoch is ahead of
-//! it, and the member towards its target. The first two happen once for each change, not for each heartbeat.
+//! The three steps of a rebalance, which run on every heartbeat: bump the group epoch if something has changed, compute
+//! the target assignment if the group epoch is ahead of it, and reconcile the member with its target. The first two do
+//! their work once per change, and not once per heartbeat.
 
 use super::assignor::{Assignor, Spec, SpecMember};
 use super::member::ConsumerMember;
@@ -17,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ConsumerGroup {
-    /// After a member was heard of, and what it said was taken in. Whether it may use other partitions now.
+    /// Runs the three steps, after the member's metadata has been updated. Returns whether its assigned partitions
+    /// changed.
     pub(super) fn advance(
         &mut self,
         step: &mut Step<'_>,
@@ -25,22 +27,26 @@ impl ConsumerGroup {
         subscription_changed: bool,
         owned: Option<&PartitionSet>,
     ) -> bool {
+        // The target assignment is stale if the subscriptions or their topics have changed, or if partitions that were
+        // left out for lack of memory now fit.
         if self.refresh_topics(step, subscription_changed) || subscription_changed || self.has_found_room(step.fx) {
             self.bump_epoch(step);
         }
         self.assign_if_due(step);
+
+        // Only this member moves. Each of the others does so with its own heartbeat, so there is no group-wide barrier.
         self.reconcile(step, id, owned)
     }
 
-    /// The next group epoch.
+    /// Bumps the group epoch, which marks the target assignment as stale.
     pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
         step.records.push(records::group_epoch(step.group, self));
         tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
     }
 
-    /// Computes targets if the group epoch is ahead of them. Within `consumer.assignment.interval.ms` of the last time it waits
-    /// for more changes to come (KIP-1263).
+    /// Computes the target assignment if the group epoch is ahead of it. Within `consumer.assignment.interval.ms` of
+    /// the last one it sets a timer instead, so that several changes share one assignment (KIP-1263).
     pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
@@ -52,9 +58,12 @@ impl ConsumerGroup {
     }
 
     fn assign(&mut self, step: &mut Step<'_>) {
+        // The assignor only sees partitions whose memory is reserved.
         self.reserve(step.fx);
         let assignor = self.assignor(step.fx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(step));
+
+        // Write only the targets that changed, which with a sticky assignor are few.
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for (id, target) in ids.into_iter().zip(targets) {
             let is_same = self.targets.get(&id).map_or(target.is_empty(), |before| **before == target);
@@ -63,6 +72,8 @@ impl ConsumerGroup {
                 self.targets.insert(id, Arc::new(target));
             }
         }
+
+        // The epoch's record comes last, so that the log never has the new epoch without its targets.
         self.assignment_epoch = self.epoch;
         self.assigned_wall_ms = step.fx.now.wall_ms;
         step.records.push(records::assignment_epoch(step.group, self));
@@ -71,7 +82,7 @@ impl ConsumerGroup {
         );
     }
 
-    /// The assignor with the most votes; the default without any. Of two with as many, the first by name.
+    /// The assignor with the most votes, or the default if there are none. The first by name wins a tie.
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         for name in self.members.values().filter_map(|member| member.facts.assignor.clone()) {
@@ -95,7 +106,7 @@ impl ConsumerGroup {
         Spec { members: self.members.iter().zip(self.topics_by_member(image)).map(of).collect(), topics }
     }
 
-    /// Moves a member towards its target as far as that goes now. Whether it may use other partitions now.
+    /// Moves a member towards its target as far as is possible now. Returns whether its assigned partitions changed.
     pub(super) fn reconcile(&mut self, step: &mut Step<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
@@ -110,11 +121,14 @@ impl ConsumerGroup {
             target.to_mut().retain(|topic, _| !is_unsubscribed(topic));
         }
 
+        // A partition is assigned only once its previous owner has acknowledged the revocation, or has been removed.
         let is_free = |topic, partition| {
             !self.owners.contains_key(&(topic, partition))
                 || marks::planted!("broker: assign a partition that another member holds")
         };
         let next = reconcile::next(member, self.assignment_epoch, &target, owned, is_free);
+
+        // A member that cannot advance must still revoke the topics that it no longer subscribes to.
         let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
@@ -126,6 +140,7 @@ impl ConsumerGroup {
         let assignment_changed = next.assigned != member.assigned;
         let rebalance_ms = timeout_ms(member.facts.rebalance_timeout_ms);
         if let Some(member) = self.members.get_mut(id) {
+            // The previous epoch stays valid in case this response is lost.
             if member.epoch != next.epoch {
                 member.previous_epoch = member.epoch;
             }
@@ -135,7 +150,9 @@ impl ConsumerGroup {
         self.set_assignment(id, next.assigned, next.revoking);
         self.recharge(&step.fx.memory);
         step.records.extend(records::current(step.group, id, self));
-        // Members of the classic protocol have their time to join and to sync instead.
+
+        // A member that does not revoke in time blocks the next owner, so it is fenced. Classic members have their
+        // deadlines for JoinGroup and SyncGroup instead.
         let timer = Timer::Rebalance(step.group.clone(), id.clone());
         match next.state {
             _ if is_classic => {}
@@ -145,7 +162,7 @@ impl ConsumerGroup {
         assignment_changed
     }
 
-    /// Whether a member waits for partitions that others still hold.
+    /// Whether the member's target has partitions that other members still own.
     pub(super) fn waits_for_others(&self, id: &MemberId, member: &ConsumerMember) -> bool {
         let target = self.targets.get(id);
         let missing = target.into_iter().flat_map(|target| super::partitions::iter(target));

@@ -1,5 +1,5 @@
-//! What an assignor is given and gives: a pure function of members, topics and the assignment before. `uniform` and `range` are
-//! the two that Kafka has. Unlike Kafka's, they ignore racks.
+//! The input and output of a server-side assignor, which is a pure function of the members, the topics and the previous
+//! assignment. Kafka has the same two, `uniform` and `range`. Unlike Kafka's, these ignore racks.
 
 use super::partitions::PartitionSet;
 use super::{range, uniform};
@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A way of assigning.
+/// A server-side assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Assignor {
-    /// Even numbers of partitions, moving as few as that takes.
+    /// Balances the partition counts, and moves as few partitions as possible.
     Uniform,
-    /// Each topic in ranges, so that equal numbers of two topics go to the same member.
+    /// Splits each topic into ranges, so that co-partitioned topics stay on the same member.
     Range,
 }
 
 impl Assignor {
-    /// Kafka's name of it.
+    /// Kafka's name for the assignor.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Assignor::Uniform => "uniform",
@@ -31,7 +31,7 @@ impl Assignor {
         [Assignor::Uniform, Assignor::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// The assignor that a setting names: by its name, or by Kafka's class.
+    /// The assignor that a setting names, by its short name or by Kafka's class name.
     pub(crate) fn configured(word: &str) -> Option<Assignor> {
         let class = word.strip_prefix("org.apache.kafka.coordinator.group.assignor.");
         match class {
@@ -50,24 +50,24 @@ impl Assignor {
     }
 }
 
-/// What is to be assigned, and to whom.
+/// The input of an assignor.
 #[derive(Debug, Default)]
 pub(crate) struct Spec {
-    /// In the order of their ids.
+    /// Sorted by member id.
     pub(crate) members: Vec<SpecMember>,
-    /// Partitions of each topic that somebody subscribes to.
+    /// The partition count of each subscribed topic.
     pub(crate) topics: BTreeMap<Uuid, i32>,
 }
 
-/// A member, to an assignor.
+/// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct SpecMember {
-    /// Its id, or that of its instance for a static one: what it is known by after a restart.
+    /// The instance id of a static member, which survives a restart, or else the member id.
     pub(crate) name: Arc<str>,
     /// Whether it is static.
     pub(crate) is_static: bool,
-    /// Topics it subscribes to that exist. Sorted. Members that subscribe to the same share them.
+    /// The subscribed topics that exist, sorted. Members with equal subscriptions share the allocation.
     pub(crate) topics: Rc<[Uuid]>,
-    /// What it was to have before.
+    /// Its previous target assignment.
     pub(crate) before: Arc<PartitionSet>,
 }

@@ -1,6 +1,6 @@
-//! Members of the classic protocol in a group of the new one, while consumers are restarted one by one (KIP-848): JoinGroup is a
-//! heartbeat that tells everything, its answer names the member's epoch as the generation, and SyncGroup fetches what the
-//! coordinator assigned. Nobody leads.
+//! Classic members in a consumer group, during a rolling migration between the protocols (KIP-848). JoinGroup acts as a
+//! full heartbeat, and its response carries the member epoch as the generation. SyncGroup fetches what the coordinator
+//! has assigned. Heartbeat makes the member rejoin whenever it can advance. There is no leader.
 
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::membership::JoinKind;
@@ -25,7 +25,8 @@ use crate::group::timers::Timer;
 use protocol::ErrorCode;
 
 impl Coordinator {
-    /// JoinGroup in a group of the new protocol. False when the group is, or has just become, a classic one that has to deal with it.
+    /// Handles JoinGroup for a consumer group. Returns false if the group is of another type or does not exist, in
+    /// which case the caller must handle the request. An empty consumer or streams group becomes a classic group first.
     pub(crate) fn join_consumer_group(&mut self, to: RequestTicket, request: &JoinRequest) -> bool {
         let Some(group) = self.groups.get_mut(&request.group) else { return false };
         group.become_classic(&mut self.fx);
@@ -34,6 +35,7 @@ impl Coordinator {
         let (id, joining) = match state.check_classic_join(&mut self.fx, request) {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
+                // A consumer group accepts any member id, so it need not remember this one as pending.
                 let id = self.fx.ids.next(&request.client_id);
                 self.fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
                 return true;
@@ -53,6 +55,8 @@ impl Coordinator {
         let reply = state.classic_join(&mut step, &id, request);
         let records = step.records;
         let deferred = Some(DeferredReply { to, reply: Reply::Join(reply) });
+
+        // The replaced member may have been the last one that used the consumer protocol.
         if replaces_consumer {
             group.store_and_maybe_downgrade(&mut self.fx, records, deferred);
         } else {
@@ -63,7 +67,8 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    /// The id of a member that may join, and whom it replaces; changes nothing but the source of ids.
+    /// Validates a JoinGroup. Returns the member's id, and whether it replaces a static member. It may generate an id,
+    /// but changes nothing else.
     fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, JoinKind), ErrorCode> {
         let lacks_member_id = request.member.as_str().is_empty();
         if fx.settings.consumer.migration.is_disabled() {
@@ -103,7 +108,7 @@ impl ConsumerGroup {
         Ok((id, joining))
     }
 
-    /// Whether all other members of the classic protocol support one of these: the group may go back to it.
+    /// Whether one of these protocols is supported by all other classic members. A downgrade needs such a protocol.
     fn supports(&self, id: &MemberId, protocols: &[Protocol]) -> bool {
         let others =
             || self.members.iter().filter(|(other, _)| *other != id).filter_map(|(_, m)| m.facts.classic.as_ref());
@@ -111,11 +116,14 @@ impl ConsumerGroup {
         protocols.iter().any(|p| others().all(|classic| has(classic, &p.name)))
     }
 
+    /// Runs a validated JoinGroup as a heartbeat. Unlike in a classic group, it does not wait for the other members.
     fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
         let before = self.members.get(id).map(|member| &member.facts);
         let (facts, owned) = classic_facts(step.fx, before, request);
         let subscription_changed = self.update(step, id, facts);
         self.advance(step, id, subscription_changed, Some(&owned));
+
+        // The member has rejoined in time, and must now fetch its assignment in time.
         step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
         self.restart_session(step.fx, step.group, id);
         let sync = Timer::MemberSync(step.group.clone(), id.clone());
@@ -125,6 +133,7 @@ impl ConsumerGroup {
             generation: self.members.get(id).map_or(-1, |member| member.epoch),
             protocol_type: Some(CONSUMER.into()),
             protocol: request.protocols.first().map(|p| p.name.clone()),
+            // No member sees itself as the leader, so none computes an assignment.
             leader: String::new(),
             skip_assignment: false,
             member: id.to_string(),
@@ -132,7 +141,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The classic member that a request names, in the generation that it names.
+    /// Finds the classic member that a request names. The caller checks the generation.
     fn find_classic(
         &self,
         group: &GroupId,
@@ -144,7 +153,7 @@ impl ConsumerGroup {
         Ok((member, classic))
     }
 
-    /// A member has to join again, within its rebalance timeout from when it was first told.
+    /// Starts the member's deadline for rejoining. Repeated heartbeats do not extend it.
     fn await_join(&self, fx: &mut Effects, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         let timer = Timer::Rebalance(group.clone(), id.clone());
         if !fx.timers.is_set(&timer) {
@@ -153,7 +162,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What a JoinGroup tells: about the member, and what it uses.
+/// The member's metadata and its owned partitions, according to a JoinGroup.
 fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) -> (Facts, PartitionSet) {
     let metadata = request.protocols.first().map_or(&[][..], |p| &p.metadata);
     let subscription = migrate::subscription(metadata).unwrap_or_default();
@@ -177,7 +186,7 @@ fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) ->
 }
 
 impl Group {
-    /// SyncGroup in a group of the new protocol.
+    /// Handles SyncGroup for a consumer group. The response waits until the assignment in it is durable.
     pub(crate) fn classic_sync(&mut self, fx: &mut Effects, to: RequestTicket, request: &SyncRequest) {
         let outcome = self.try_sync(fx, request);
         let reply = outcome.unwrap_or_else(SyncReply::error);
@@ -196,8 +205,10 @@ impl Group {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that has to give partitions up has joined already, and will again when it has.
-        // While the next target assignment is pending, rejoining would only return the same generation.
+
+        // A newer target assignment exists, so the member must rejoin. One that is revoking partitions is exempt: it
+        // needs this response to learn which, and rejoins afterwards. The comparison is not with the group epoch,
+        // because while the next target assignment is pending, rejoining would only return the same generation.
         if state.assignment_epoch > member.epoch && member.state != MemberState::Unrevoked {
             state.await_join(fx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
@@ -208,7 +219,8 @@ impl Group {
         Ok(SyncReply { error: ErrorCode::None, protocol_type: Some(CONSUMER.into()), protocol, assignment })
     }
 
-    /// What a Heartbeat in a group of the new protocol is to be told.
+    /// The result of a classic Heartbeat in a consumer group. A classic member advances only by JoinGroup, so
+    /// REBALANCE_IN_PROGRESS is returned whenever it has a step to take.
     pub(crate) fn check_classic_heartbeat(
         &self,
         fx: &mut Effects,
@@ -234,8 +246,8 @@ impl Group {
         Ok(())
     }
 
-    /// LeaveGroup in a group of the new protocol. It removes members of both protocols, because it is also the request behind
-    /// `removeMembersFromConsumerGroup`.
+    /// Handles LeaveGroup for a consumer group. It removes members of both protocols, because it is also the request
+    /// behind `removeMembersFromConsumerGroup`.
     pub(crate) fn classic_leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
         let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
@@ -243,7 +255,7 @@ impl Group {
         let mut step = Step::new(fx, &self.id);
         let mut outcomes = Vec::with_capacity(leaving.len());
         for leaving in leaving {
-            // An administrator names the instance alone.
+            // An administrator names only the instance id.
             let named = leaving.instance.as_ref().filter(|_| leaving.member.as_str().is_empty());
             let id = named.and_then(|instance| state.static_members.get(instance)).unwrap_or(&leaving.member).clone();
             let found =

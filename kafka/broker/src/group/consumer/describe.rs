@@ -11,26 +11,26 @@ use std::sync::Arc;
 use super::member::ConsumerMember;
 use crate::group::ids::MemberId;
 
-/// Kafka's name of the type.
+/// Kafka's name for the group type.
 pub(crate) const TYPE: &str = "consumer";
 
-/// A group, in full.
+/// The full description of a group.
 #[derive(Clone, Debug)]
 pub(crate) struct DescribedConsumerGroup {
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub(crate) state: &'static str,
     /// The group epoch.
     pub(crate) epoch: i32,
-    /// The epoch of the targets.
+    /// The epoch of the target assignment.
     pub(crate) assignment_epoch: i32,
-    /// Name of the assignor that would be used now.
+    /// The name of the assignor that would be used now.
     pub(crate) assignor: &'static str,
-    /// By id, each with its target.
+    /// Sorted by member id, each with its target assignment.
     pub(crate) members: Vec<(MemberId, ConsumerMember, Arc<PartitionSet>)>,
 }
 
 impl Coordinator {
-    /// One group of the new protocol. `Ok(None)` when there is none of that name.
+    /// Describes a consumer group. Returns `Ok(None)` if no consumer group has that id.
     pub(crate) fn describe_consumer(&self, group: &GroupId) -> Result<Option<DescribedConsumerGroup>, ErrorCode> {
         self.check_active(group)?;
         let default = self.fx.settings.consumer.default_assignor();

@@ -1,5 +1,6 @@
-//! ConsumerGroupHeartbeat: the one request of the new protocol. It joins, tells what changed, acknowledges what was given up, stays
-//! alive and leaves.
+//! ConsumerGroupHeartbeat, the only membership request of the consumer protocol. A member uses it to join, change its
+//! subscription, acknowledge revocations, keep its session alive and leave. The rebalance that it drives is in
+//! `advance`.
 
 use super::describe::TYPE;
 use super::member::{Facts, sorted_names};
@@ -26,51 +27,51 @@ use protocol::ErrorCode;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A ConsumerGroupHeartbeat request. `None` stands for "as before".
+/// A ConsumerGroupHeartbeat request. `None` means that a field is unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerHeartbeat {
-    /// Version of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
-    /// What the client does while it is not answered.
+    /// Whether the client tolerates a held response.
     pub(crate) heartbeat_wait: HeartbeatWait,
-    /// From the request's header.
+    /// The client id in the request header.
     pub(crate) client_id: Arc<str>,
-    /// The peer's address, as Java prints it.
+    /// The client's address, formatted as Java prints it.
     pub(crate) client_host: Arc<str>,
-    /// Whose rights a pattern is matched with, where there is an authorizer.
+    /// The client whose ACLs limit the topics that a regular expression matches, if there is an authorizer.
     pub(crate) viewer: Option<Box<crate::Client>>,
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// Chosen by the member; in version 0 empty for one that wants to be told.
+    /// Chosen by the member. In version 0 it may be empty, and the coordinator then generates one.
     pub(crate) member: MemberId,
-    /// The epoch that it was told; 0 joins, -1 leaves, -2 leaves for a while.
+    /// The member epoch from the last response, or 0 to join, -1 to leave and -2 to leave temporarily.
     pub(crate) epoch: i32,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// Where it is.
+    /// The member's rack id.
     pub(crate) rack: Option<Arc<str>>,
-    /// Longest wait for it to give partitions up; -1 as before.
+    /// How long the member may take to revoke partitions, or -1 if unchanged.
     pub(crate) rebalance_timeout_ms: i32,
-    /// Topics it subscribes to by name.
+    /// The topics that the member subscribes to by name.
     pub(crate) names: Option<Vec<Arc<str>>>,
-    /// Topics it subscribes to by pattern.
+    /// The regular expression that the member subscribes to.
     pub(crate) regex: Option<Arc<str>>,
-    /// The assignor that it wants.
+    /// The server-side assignor that the member prefers.
     pub(crate) assignor: Option<Arc<str>>,
-    /// What it uses.
+    /// The partitions that the member currently owns.
     pub(crate) owned: Option<PartitionSet>,
 }
 
-/// The answer to ConsumerGroupHeartbeat if all is well.
+/// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HeartbeatReply {
-    /// Who is answered.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Its epoch from now on.
+    /// The member epoch from now on.
     pub(crate) epoch: i32,
-    /// When it is to be heard of again.
+    /// The interval until the next heartbeat.
     pub(crate) interval_ms: i32,
-    /// What it may use from now on, where that changed or it asked.
+    /// The member's whole assignment, if it has changed or the request was a full one.
     pub(crate) assignment: Option<PartitionSet>,
 }
 
@@ -122,7 +123,7 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// What the member says about itself now, if before it said this.
+    /// The member's metadata after this heartbeat. Unchanged fields come from `before`.
     fn facts(&self, before: Option<&Facts>) -> Facts {
         let unknown = Facts::default();
         let before = before.unwrap_or(&unknown);
@@ -152,7 +153,7 @@ impl ConsumerHeartbeat {
         self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
     }
 
-    /// Who sent it and nothing that it told.
+    /// A copy without the subscription and the owned partitions, to keep in memory while the heartbeat is held.
     fn identity_only(&self) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
             group: self.group.clone(),
@@ -170,7 +171,8 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// Whether it tells everything, so that it is to be told everything.
+    /// Whether the request has all fields. A client sends such a request when it joins or may have missed a response,
+    /// so it gets its whole assignment back.
     fn is_full(&self) -> bool {
         let subscribes = self.names.is_some() || self.regex.is_some();
         self.epoch == JOIN_EPOCH || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
@@ -178,7 +180,7 @@ impl ConsumerHeartbeat {
 }
 
 impl Coordinator {
-    /// Handles ConsumerGroupHeartbeat. Its answer waits for the disk where something changed.
+    /// Handles ConsumerGroupHeartbeat. The response waits until any change is durable.
     pub(crate) fn consumer_heartbeat(&mut self, now: Now, to: RequestTicket, mut request: ConsumerHeartbeat) {
         self.fx.now = now;
         let checked = request.check(&self.fx).and_then(|()| Ok(self.check_active(&request.group)?));
@@ -214,20 +216,27 @@ impl Coordinator {
         memory::check_subscription(&mut self.fx, &request.group, state, &facts, request.viewer.as_deref())
     }
 
+    /// Handles a heartbeat of a current member.
     fn consumer_regular_heartbeat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
+
+        // Validate first, so that a refused heartbeat changes nothing.
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
         let mut step = Step::new(&mut self.fx, id);
         let reply = state.heartbeat(&mut step, request);
         let records = step.records;
+
+        // A response with nothing new may be held, so that the member learns of the next change at once.
         let has_update = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
         if !has_update && let Some(ms) = self.consumer_hold_ms(request) {
             self.hold_heartbeat(to, HeldHeartbeat::Consumer(request.identity_only()), ms);
             return Ok(());
         }
+
+        // This step may have computed new targets, or released partitions that other members wait for.
         if !records.is_empty() {
             self.holds.mark_changed(&request.group);
         }
@@ -236,6 +245,7 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Handles a join. It creates the group if necessary, or converts a classic one.
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.check_room_for_group(&request.group)?;
         let members_max = self.fx.settings.consumer.members_max;
@@ -243,7 +253,7 @@ impl Coordinator {
         let group = self.groups.get(&request.group);
         let is_convertible = group.is_none_or(Group::is_convertible);
 
-        // A member that is refused leaves the group as it was.
+        // Check before converting, so that a refused member leaves the group as it was.
         let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
         } else if is_convertible {
@@ -260,6 +270,8 @@ impl Coordinator {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         let mut step = Step { fx: &mut self.fx, group: id, records };
+
+        // A static member that returns inherits its assignment, so that its restart needs no rebalance.
         match joining {
             JoinKind::Replacing(old) => state.replace(&mut step, &old, &request.member),
             JoinKind::Direct => state.rejoin_static(&request.member),
@@ -267,7 +279,7 @@ impl Coordinator {
         let reply = state.heartbeat(&mut step, request);
         let mut records = step.records;
 
-        // A first member without topics raises no epoch, so nothing has recorded the initial one.
+        // A first member without topics does not bump the epoch, so nothing has recorded the initial one yet.
         if is_convertible && state.epoch == INITIAL_EPOCH {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
@@ -276,6 +288,7 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Handles a member that leaves, permanently or temporarily.
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.holds.mark_changed(&request.group);
         let group = find_group(&mut self.groups, &request.group)?;
@@ -299,7 +312,8 @@ impl Coordinator {
 }
 
 impl Coordinator {
-    /// What a member is to be told whose heartbeat waits, and what has to be written for it; none if nothing has changed for it.
+    /// Advances a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
+    /// response, or `None` if nothing has changed.
     pub(crate) fn recheck_consumer_heartbeat(
         &mut self,
         waiting: &ConsumerHeartbeat,
@@ -319,7 +333,7 @@ impl Coordinator {
         Ok(Some(state.reply(&self.fx, id, &waiting.member, assignment_changed)))
     }
 
-    /// The answer to a heartbeat that waited for nothing.
+    /// The response to a held heartbeat for which nothing has changed.
     pub(crate) fn unchanged_reply(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
         let state = self.groups.get(&waiting.group).and_then(Group::consumer);
         let interval_ms = state.map_or(0, |state| state.interval_ms(&self.fx, &waiting.group, &waiting.member));
@@ -352,10 +366,11 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// A checked heartbeat of a member that is there, or joins.
+    /// Applies a validated heartbeat of a current or joining member.
     ///
-    /// What it says that it uses counts only with its current epoch: a heartbeat that was long under way, or a member that joins
-    /// anew, may have been given partitions since. It learns its epoch now, and says so with it.
+    /// The owned partitions count only if the heartbeat has the member's current epoch. A delayed heartbeat, or one
+    /// that rejoins, may predate partitions that were assigned since. The response carries the current epoch, with
+    /// which the member then reports again.
     fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.viewer.clone_from(&request.viewer);
         let id = &request.member;
@@ -369,14 +384,14 @@ impl ConsumerGroup {
         self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
     }
 
-    /// When a member is to be heard of again: soon while others have partitions of its to give up.
+    /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
         if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
-    /// What a member is told; its whole share where that is news.
+    /// Builds the response, with the member's whole assignment if `sends_assignment` is set.
     fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
         let interval_ms = self.interval_ms(fx, group, id);
         let member = self.members.get(id);
@@ -390,7 +405,7 @@ impl ConsumerGroup {
 }
 
 impl Group {
-    /// Its id and state, if it is a group of the new protocol.
+    /// The group's id and state, if it is a consumer group.
     fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
         let id = &self.id;
         Ok((id, self.kind.of_mut().ok_or_else(|| Refused::other_type(id, TYPE))?))

@@ -1,4 +1,4 @@
-//! One member of a consumer group: what it said about itself, and how far it is on the way to its target.
+//! A member of a consumer group: its metadata, and its current assignment.
 
 use super::partitions::{self, PartitionSet};
 use crate::group::classic::member::{Protocol, memory_of};
@@ -9,43 +9,43 @@ use crate::group::modern::MemberState;
 use protocol::Uuid;
 use std::sync::Arc;
 
-/// Bytes of a name of a topic in memory besides its letters: reference counts, and the pointer to it.
+/// The memory of a topic name besides its characters: the reference counts and the pointer.
 const NAME_OVERHEAD_BYTES: usize = 32;
 
-/// What a member said about itself; one record.
+/// A member's metadata and subscription, which are stored as one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Facts {
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// Where it is.
+    /// The member's rack id.
     pub(crate) rack: Option<Arc<str>>,
-    /// As in the header of its last request.
+    /// The client id in the header of its last request.
     pub(crate) client_id: Arc<str>,
-    /// `/address`, as Java prints it.
+    /// The client's address, formatted as Java prints it: `/address`.
     pub(crate) client_host: Arc<str>,
-    /// Topics it subscribes to by name. Sorted, each once.
+    /// The topics that it subscribes to by name, sorted and without duplicates.
     pub(crate) names: Arc<[Arc<str>]>,
-    /// Topics it subscribes to by pattern; an empty one is none.
+    /// The regular expression that it subscribes to. An empty one means none.
     pub(crate) regex: Option<Arc<str>>,
-    /// Longest wait for it to give partitions up.
+    /// How long the member may take to revoke partitions.
     pub(crate) rebalance_timeout_ms: i32,
     /// The assignor that it votes for.
     pub(crate) assignor: Option<Arc<str>>,
-    /// Set for a member that speaks the classic protocol.
+    /// Set for a member that uses the classic protocol.
     pub(crate) classic: Option<Classic>,
 }
 
-/// What only members of the classic protocol have.
+/// The metadata that only classic members have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Classic {
-    /// Longest silence.
+    /// How long the member may go without a heartbeat before it is removed.
     pub(crate) session_timeout_ms: i32,
-    /// In order of preference, as it joined with.
+    /// The protocols of its last JoinGroup, in order of preference.
     pub(crate) protocols: Arc<[Protocol]>,
 }
 
 impl Default for Facts {
-    /// Of a member that has said nothing yet.
+    /// The metadata of a member before its first heartbeat.
     fn default() -> Self {
         Facts {
             instance: None,
@@ -72,18 +72,18 @@ impl Facts {
         id.as_str().len() * MEMBER_ID_COPIES + strings + names + classic
     }
 
-    /// Whether the other one subscribes to something else.
+    /// Whether `other` has a different subscription.
     pub(crate) fn subscription_differs(&self, other: &Facts) -> bool {
         self.names != other.names || self.pattern() != other.pattern()
     }
 
-    /// Its pattern, if that is one.
+    /// Its regular expression, unless that is empty.
     pub(crate) fn pattern(&self) -> Option<&Arc<str>> {
         self.regex.as_ref().filter(|regex| !regex.is_empty())
     }
 }
 
-/// Topic names as [`Facts`] keep them.
+/// Sorts and deduplicates topic names, as [`Facts`] stores them.
 pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc<str>]> {
     let mut sorted: Vec<Arc<str>> = names.map(Arc::from).collect();
     sorted.sort_unstable();
@@ -91,42 +91,43 @@ pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc
     sorted.into()
 }
 
-/// A member.
+/// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerMember {
-    /// What it said.
+    /// Its metadata and subscription.
     pub(crate) facts: Facts,
-    /// The target it has reached; 0 before the first, `STATIC_LEAVE_EPOCH` while it is away.
+    /// The member epoch: the assignment epoch that it has reached. It is 0 before the first assignment, and
+    /// `STATIC_LEAVE_EPOCH` while a static member is away.
     pub(crate) epoch: i32,
-    /// The epoch before: what a member says that missed an answer.
+    /// The previous member epoch, which a member still sends if it has missed a response.
     pub(crate) previous_epoch: i32,
-    /// How far it is.
+    /// The member's reconciliation state.
     pub(crate) state: MemberState,
-    /// What it may use.
+    /// The partitions that the member may consume.
     pub(crate) assigned: PartitionSet,
-    /// What it has to give up, and may still be using.
+    /// The partitions that it must revoke, and may still be consuming.
     pub(crate) revoking: PartitionSet,
-    /// What it costs.
+    /// The memory that is charged for the member.
     pub(crate) charge: Charge,
 }
 
 impl ConsumerMember {
-    /// It costs what it says now.
+    /// Charges the member for its current metadata, in place of its previous charge.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
         self.charge = memory.charge(self.facts.bytes(id));
     }
 
-    /// Whether it has all of the target of that epoch.
+    /// Whether it has its whole target assignment of that epoch.
     pub(crate) fn has_reached(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// Whether it speaks the classic protocol.
+    /// Whether it uses the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.facts.classic.is_some()
     }
 
-    /// Everything it may be using.
+    /// All partitions that it may be consuming, whether assigned or pending revocation.
     pub(crate) fn held(&self) -> impl Iterator<Item = (Uuid, i32)> {
         partitions::iter(&self.assigned).chain(partitions::iter(&self.revoking))
     }

@@ -1,4 +1,4 @@
-//! Who comes and who goes: new members, static members under a new id, members that leave or fall silent.
+//! Changes of membership: new members, static members that return, and members that leave or are fenced.
 
 use super::describe::TYPE;
 use super::member::{ConsumerMember, Facts};
@@ -32,15 +32,17 @@ impl ConsumerGroup {
             return Ok(JoinKind::Direct);
         };
         let Some(member) = self.members.get(current) else { return Ok(JoinKind::Direct) };
-        // Members of the classic protocol never say that they will be back, so that their instance is taken over without.
+
+        // A classic member cannot announce a temporary leave, so the rule applies only if both use the consumer
+        // protocol.
         if !is_classic && !member.is_classic() && member.epoch != STATIC_LEAVE_EPOCH {
             return Err(modern::unreleased_instance(id, instance, current));
         }
         Ok(JoinKind::Replacing(current.clone()))
     }
 
-    /// Whether a heartbeat of this epoch is of the member as it is. An answer may have been lost: the epoch before is fine as long
-    /// as the member uses nothing that is not its own.
+    /// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as
+    /// long as the member owns only assigned partitions.
     pub(super) fn check_epoch(
         member: &ConsumerMember,
         epoch: i32,
@@ -50,18 +52,24 @@ impl ConsumerGroup {
         modern::check_epoch(TYPE, epoch, member.epoch, member.previous_epoch, owns_only_assigned)
     }
 
-    /// A static member comes back under another id, and has what it had.
+    /// Moves a static member to a new member id, with its target and current assignment. The group epoch stays.
     pub(super) fn replace(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
         let target = self.targets.get(old).cloned();
+
+        // Removing the member forgets the epoch in which it got each partition, which commit validation still needs.
         let since: Vec<_> =
             self.owners.iter().filter(|(_, owner)| owner.member == *old).map(|(at, o)| (*at, o.since)).collect();
         let Some(mut member) = self.take(old) else { return };
         cancel_timers(step.fx, step.group, old);
         step.records.extend(records::TYPES.member_tombstones(step.group, old));
+
+        // The new process starts at epoch 0, and is reconciled from there.
         member.epoch = 0;
         member.previous_epoch = 0;
         member.charge_to(new, &step.fx.memory);
         let facts = member.facts.clone();
+
+        // Insert it without metadata first, so that `put_facts` adds the subscription to the indexes exactly once.
         self.members.insert(new.clone(), ConsumerMember { facts: Facts::default(), ..member });
         self.put_facts(new, facts.clone());
         self.owners.extend(since.into_iter().map(|(at, since)| (at, Owner { member: new.clone(), since })));
@@ -73,7 +81,7 @@ impl ConsumerGroup {
         step.records.extend(records::current(step.group, new, self));
     }
 
-    /// A static member comes back under its own id: it uses nothing, like one under a new id.
+    /// Resets a static member that returns under its old member id. Like one with a new id, it starts at epoch 0.
     pub(super) fn rejoin_static(&mut self, id: &MemberId) {
         if let Some(member) = self.members.get_mut(id).filter(|member| member.epoch == STATIC_LEAVE_EPOCH) {
             member.epoch = 0;
@@ -81,7 +89,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes over what a member says about itself. Returns whether the group needs a new target assignment.
+    /// Adds the member or updates its metadata. Returns whether the group needs a new target assignment.
     pub(super) fn update(&mut self, step: &mut Step<'_>, id: &MemberId, facts: Facts) -> bool {
         let before = self.members.get(id).map(|member| &member.facts);
         if before == Some(&facts) {
@@ -102,23 +110,29 @@ impl ConsumerGroup {
         subscription_differs.unwrap_or(has_names || resolved.is_some_and(|resolved| !resolved.topics.is_empty()))
     }
 
-    /// A member is gone for good: what it had is free.
+    /// Removes a member permanently, which releases its partitions.
     pub(super) fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
         cancel_timers(step.fx, step.group, id);
         let Some(member) = self.take(id) else { return };
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.update_patterns(step, member.facts.pattern().cloned(), None);
+
+        // The new epoch's record must have the hash of the topics that are still subscribed.
         self.refresh_topics(step, true);
         self.recharge(&step.fx.memory);
+
+        // The next heartbeat of any member computes the target assignment for this epoch.
         self.bump_epoch(step);
     }
 
-    /// A static member goes and says that it will be back: it keeps its share until its session ends.
+    /// Handles a static member that leaves temporarily. It keeps its assignment until its session expires.
     pub(super) fn leave_static(&mut self, step: &mut Step<'_>, id: &MemberId) {
         step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
         let Some(member) = self.members.get_mut(id) else { return };
         member.epoch = STATIC_LEAVE_EPOCH;
         let assigned = member.assigned.clone();
+
+        // The member has stopped consuming, so a pending revocation is complete.
         if member.state == MemberState::Unrevoked {
             member.state = MemberState::Unreleased;
         }
@@ -126,7 +140,7 @@ impl ConsumerGroup {
         step.records.extend(records::current(step.group, id, self));
     }
 
-    /// Begins a member's session anew.
+    /// Restarts a member's session timeout.
     pub(crate) fn restart_session(&self, fx: &mut Effects, group: &GroupId, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
         let session_ms = match &member.facts.classic {

@@ -1,8 +1,8 @@
 //! The memory of a consumer group's assignment, which counts against `group.members.bytes.max`.
 //!
-//! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a request, so
-//! each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it has, and the new ones
-//! wait for room.
+//! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a
+//! request, so each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it
+//! has, and the new ones wait for room.
 
 use super::member::Facts;
 use super::partitions;
@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Reservation {
     /// The number of partitions by topic.
     pub(super) topics: BTreeMap<Uuid, i32>,
-    /// What they cost once they are assigned.
+    /// Their memory once they are assigned, in bytes.
     bytes: usize,
     /// Some subscribed partitions may be missing.
     is_partial: bool,
@@ -58,7 +58,8 @@ fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize)
 }
 
 impl ConsumerGroup {
-    /// Reserves the subscribed partitions for the next assignment, or else keeps those of them that are reserved.
+    /// Reserves the subscribed partitions for the next assignment. If they do not fit, keeps only those already
+    /// reserved.
     pub(super) fn reserve(&mut self, fx: &mut Effects) {
         let wanted = self.subscribed_partitions(fx);
         if self.has_room_for(fx, &wanted) {

@@ -1,9 +1,11 @@
-//! A group changes its protocol while it has members (`group.consumer.migration.policy`): up when a member of the new protocol
-//! joins a classic group of consumers, down when the last such member goes. An empty group just becomes what its next member speaks.
+//! Online migration between the protocols (`group.consumer.migration.policy`). A classic group of consumers is upgraded
+//! when a member of the consumer protocol joins, and downgraded when the last such member leaves. An empty group simply
+//! takes the protocol of its next member.
 //!
-//! Deviations: librdkafka's sticky assignors send user data with assignments; groups of theirs are upgraded, which Kafka 4.3.1
-//! refuses. A static member of the classic protocol that takes the place of the last member of the new one causes a rebalance, which
-//! Kafka skips. Only the leader of a classic group watches for new partitions, and without a rebalance no member knows that it leads.
+//! Deviations: librdkafka's sticky assignors send user data with their assignments. Such groups are upgraded here,
+//! whereas Kafka 4.3.1 refuses. A static classic member that replaces the last member of the consumer protocol causes a
+//! rebalance, which Kafka skips. Only the leader of a classic group watches for new partitions, and without a rebalance
+//! no member knows that it is the leader.
 
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::partitions::{self, PartitionSet};
@@ -27,14 +29,15 @@ use protocol::{DecodeError, ErrorCode, Reader, Writer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Newest version of what consumers say to each other that is known here; newer ones begin alike.
+/// The newest known version of the embedded consumer protocol. Later versions only add fields at the end.
 const EMBEDDED_VERSION_MAX: i16 = 3;
 
-/// Assignors of clients that tell partitions and nothing else, whatever user data comes with them.
+/// The client-side assignors whose user data an upgrade can safely drop.
 const CLIENT_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 impl Coordinator {
-    /// Replaces a classic group that has members by its [upgraded](ClassicGroup::upgraded) state. Returns the records that this takes.
+    /// Replaces a classic group that has members by its [upgraded](ClassicGroup::upgraded) state. Returns the records
+    /// to append.
     pub(super) fn upgrade(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
         tracing::info!(group = %id, members = state.members.len(), "the group changes to the consumer protocol");
         state.charge_all_to(&self.fx.memory);
@@ -51,7 +54,7 @@ impl Coordinator {
 }
 
 impl ClassicGroup {
-    /// What a classic group with members would be in the new protocol.
+    /// Builds the equivalent consumer group, without changing this one.
     pub(super) fn upgraded(&self, fx: &mut Effects) -> Result<ConsumerGroup, Refused> {
         let settings = &fx.settings.consumer;
         if !settings.migration.upgrades {
@@ -62,10 +65,14 @@ impl ClassicGroup {
             return Err(self.cannot_upgrade("the group size exceeds the consumer group maximum size"));
         }
 
+        // The generation becomes every epoch, so the members' next requests are still valid.
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {
             let (facts, assigned) = self.upgraded_member(member, &fx.image)?;
+
+            // The assignments come from clients and may overlap. The first member keeps a partition, so that it has one
+            // owner.
             let assigned = partitions::collect(partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at)));
             let count = state.owners.len() + partitions::iter(&assigned).count();
             if !fx.memory.pool.has_reserve(count * ASSIGNED_PARTITION_BYTES) {
@@ -87,7 +94,8 @@ impl ClassicGroup {
         Refused::new(ErrorCode::GroupIdNotFound, message)
     }
 
-    /// A member holds what it was assigned last; while assignments are being made again, what it said it owned.
+    /// A member's metadata and partitions: its last assignment or, if it has none, the partitions that it reported as
+    /// owned.
     fn upgraded_member(&self, member: &Member, image: &MetadataImage) -> Result<(Facts, PartitionSet), Refused> {
         let malformed = |_| self.cannot_upgrade("the embedded consumer protocol is malformed");
         let protocol = member.protocols.iter().find(|p| Some(&p.name) == self.protocol()).or(member.protocols.first());
@@ -122,7 +130,8 @@ impl ClassicGroup {
 }
 
 impl Group {
-    /// Writes what a member's going left; the group becomes a classic one again if nobody else speaks the new protocol.
+    /// Stores the records of a member's departure. If only classic members remain and the policy allows it, the group
+    /// is downgraded.
     pub(crate) fn store_and_maybe_downgrade(
         &mut self,
         fx: &mut Effects,
@@ -143,18 +152,22 @@ impl Group {
             joined.protocol = classic.protocol().cloned();
         }
         self.store(fx, records, deferred);
+
+        // A rebalance makes one member the leader, which then assigns the partitions and watches for new ones.
         if let Some(classic) = self.classic_mut() {
             classic.prepare_rebalance(fx, "the last member that uses the consumer protocol has left");
         }
     }
 
-    /// Becomes a classic group with the members that there are, and returns what that takes in records.
+    /// Converts to a classic group with the current members. Returns the records to append.
     fn downgrade(&mut self, fx: &mut Effects) -> Vec<GroupRecord> {
         let Some(state) = self.kind.take::<ConsumerGroup>() else { return Vec::new() };
         tracing::info!(group = %self.id, members = state.members.len(), "the group changes to the classic protocol");
         let mut records = records::group_tombstones(&self.id, &state);
         fx.timers.cancel(Timer::Assign(self.id.clone()));
         let mut classic = ClassicGroup::new(self, None);
+
+        // The generation continues from the group epoch, so that it does not go backwards.
         classic.generation = state.epoch;
         for (id, member) in &state.members {
             cancel_timers(fx, &self.id, id);
@@ -204,7 +217,7 @@ fn classic_member(member: &ConsumerMember, classic: &Classic, image: &MetadataIm
     }
 }
 
-/// What a member of the classic protocol is told to use, in the version that it speaks.
+/// Encodes a classic member's assignment, in the version of its subscription.
 pub(super) fn assignment_bytes(member: &ConsumerMember, classic: &Classic, image: &MetadataImage) -> Arc<[u8]> {
     let version =
         classic.protocols.first().and_then(|p| p.metadata.first_chunk::<2>()).map_or(0, |v| i16::from_be_bytes(*v));
@@ -219,7 +232,7 @@ pub(super) fn assignment_bytes(member: &ConsumerMember, classic: &Classic, image
     crate::group::records::prefixed(version, |w: &mut Writer| value.encode(w, version)).into()
 }
 
-/// What a consumer says that it wants.
+/// Decodes a consumer's subscription from its protocol metadata.
 pub(super) fn subscription(bytes: &[u8]) -> Result<ConsumerProtocolSubscription<'_>, DecodeError> {
     let mut r = Reader::new(bytes);
     let version = r.i16()?.clamp(0, EMBEDDED_VERSION_MAX);
@@ -232,7 +245,7 @@ fn assignment(bytes: &[u8]) -> Result<ConsumerProtocolAssignment<'_>, DecodeErro
     ConsumerProtocolAssignment::decode(&mut r, version)
 }
 
-/// Partitions by id, of topics that exist.
+/// Converts topic names to ids, and skips topics that do not exist.
 pub(super) fn ids_of(named: &[NamedPartitions<'_>], image: &MetadataImage) -> PartitionSet {
     let known = named.iter().filter_map(|it| Some((image.topic(&it.topic)?.id, &it.partitions)));
     partitions::collect(known.flat_map(|(topic, indexes)| indexes.iter().map(move |&index| (topic, index))))

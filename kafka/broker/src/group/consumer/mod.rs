@@ -1,12 +1,15 @@
-//! Consumer groups of the new protocol (KIP-848): the coordinator assigns partitions itself and walks each member there by
-//! heartbeats, revoking before it assigns. Offsets, deletion, expiry and the classic protocol are the folder's above; members of
-//! the classic protocol inside such a group are in `classic`, how a group changes between the two in `migrate`.
+//! Consumer groups (KIP-848). The coordinator computes the assignment, and moves each member towards it through
+//! heartbeats. A partition is revoked from one member before it is assigned to the next. Offsets, deletion and expiry
+//! are in the parent module. Classic members of a consumer group are in `classic`, and the conversion between the two
+//! group types is in `migrate`.
 //!
 //! ```text
 //! subscriptions, topics ──change──▶ group epoch ──assignor──▶ target assignment ──heartbeats──▶ each member's assignment
 //! ```
-//! A group epoch names one set of members, subscriptions and topics; the assignment epoch is that of the last computed target; a
-//! member's epoch is that of the target it has reached.
+//! The group epoch identifies one set of members, subscriptions and topics. The assignment epoch is the group epoch of
+//! the last target assignment. A member epoch is the assignment epoch that the member has reached.
+//!
+//! To follow a rebalance, read [`heartbeat`], then [`advance`], then [`reconcile`].
 
 pub(crate) mod advance;
 pub(crate) mod assignor;

@@ -1,4 +1,4 @@
-//! Who may commit and read offsets of a consumer group: its members, in their epoch.
+//! Validates the member and epoch of offset commits and fetches in a consumer group.
 
 use super::state::ConsumerGroup;
 use crate::group::commit::CommitRequest;

@@ -1,9 +1,9 @@
-//! Sets of partitions by topic id, as assignments are made of.
+//! Sets of partitions by topic id, which represent assignments.
 
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Partitions of topics. Invariant, kept by [`insert`]: no inner set is empty.
+/// Partition indexes by topic id. Invariant, kept by [`insert`]: no inner set is empty.
 pub(crate) type PartitionSet = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// Adds one partition.
@@ -18,7 +18,7 @@ pub(crate) fn collect(partitions: impl Iterator<Item = (Uuid, i32)>) -> Partitio
     all
 }
 
-/// Whether a partition is in it.
+/// Whether the set contains a partition.
 pub(crate) fn contains(partitions: &PartitionSet, topic: Uuid, partition: i32) -> bool {
     partitions.get(&topic).is_some_and(|of| of.contains(&partition))
 }

@@ -1,5 +1,5 @@
-//! Regular expressions with the syntax and semantics of RE2: no backreferences, no lookaround, time linear in the text whatever the
-//! pattern. A topic name or transactional id must match as a whole.
+//! Regular expressions with the syntax and semantics of RE2: no backreferences, no lookaround, time linear in the text
+//! whatever the pattern. A topic name or transactional id must match as a whole.
 //!
 //! Deviation: some of what Rust's `regex` accepts beyond RE2, such as `(?x)`, is accepted.
 
@@ -22,10 +22,10 @@ pub(crate) enum BadPattern {
     /// It is malformed, is nested too deeply, or is too long for its Unicode classes.
     #[error("the regular expression cannot be parsed: {why}")]
     Syntax {
-        /// What is wrong.
+        /// The parser's error message.
         why: String,
     },
-    /// Its repetitions multiply to too much.
+    /// Its repetition counts make the compiled program too large.
     #[error("the regular expression compiles to more than {bytes_max} bytes; lower its repetition counts")]
     Large { bytes_max: usize },
 }
@@ -47,9 +47,10 @@ impl Pattern {
         let compile = |translated: &str| compile(translated, text.len());
         let text = re2::translate(text, alphabet);
 
-        // By itself first: within the brackets below, `a)(b` would be balanced.
+        // Compile it alone first, because inside the parentheses below, `a)(b` would be balanced.
         compile(&text)?;
-        // With `(?x)` a comment may run up to the end, and would take the bracket along.
+
+        // With `(?x)` the pattern may end in a comment, which would swallow the closing parenthesis.
         let whole = compile(&format!(r"\A(?:{text})\z")).or_else(|_| compile(&format!("\\A(?:{text}\n)\\z")))?;
         Ok(Pattern(whole))
     }
@@ -77,7 +78,7 @@ fn compile(translated: &str, pattern_bytes: usize) -> Result<Regex, BadPattern> 
     })
 }
 
-/// The reason, behind the picture of the pattern that the error begins with.
+/// The reason of a syntax error, without the excerpt of the pattern that precedes it.
 fn last_line(text: &str) -> String {
     text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }

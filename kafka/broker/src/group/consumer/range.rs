@@ -1,6 +1,6 @@
-//! The `range` assignor: each topic is cut into one run of partitions for each subscriber, longer ones first. Subscribers are
-//! taken in one order for all topics, so that topics with equal numbers of partitions are joined up. As in Kafka it follows from the
-//! subscriptions alone, and static members keep their place by their instance.
+//! The `range` assignor. Each topic is split into one contiguous range per subscriber, the longer ranges first. All
+//! topics use the same order of subscribers, so topics with equal partition counts are co-partitioned. As in Kafka, the
+//! result depends only on the subscriptions, and static members are ordered by their instance ids.
 
 use super::assignor::{Spec, SpecMember};
 use super::partitions::{self, PartitionSet};
@@ -26,7 +26,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     all
 }
 
-/// Static members first.
+/// Static members come first, so that dynamic ones do not shift their positions.
 fn sort_key(member: &SpecMember) -> (bool, &str) {
     (!member.is_static, &member.name)
 }

@@ -1,5 +1,6 @@
-//! How a member gets from what it has to its target: it gives up first, reports that it did, and is given what nobody holds any
-//! more. A pure function; who calls it and writes the outcome down is `advance`.
+//! Reconciliation: a member's next step from its current assignment to its target. The member first revokes partitions,
+//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions; `advance`
+//! calls them and stores the result.
 
 use super::member::ConsumerMember;
 use super::partitions::{self, PartitionSet};
@@ -9,18 +10,18 @@ use protocol::Uuid;
 /// A member's next state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
-    /// Its epoch.
+    /// The member epoch.
     pub(crate) epoch: i32,
-    /// How far it is.
+    /// The member's reconciliation state.
     pub(crate) state: MemberState,
-    /// What it may use.
+    /// The partitions that the member may consume.
     pub(crate) assigned: PartitionSet,
-    /// What it must give up.
+    /// The partitions that it must revoke.
     pub(crate) revoking: PartitionSet,
 }
 
-/// The member's next state, or `None` when it stays. `owned` is what the member says it uses, where it says so; `is_free` whether
-/// nobody holds a partition.
+/// The member's next state, or `None` if it stays the same. `owned` is what the member reports, if anything. `is_free`
+/// tells whether a partition has no owner.
 pub(crate) fn next(
     member: &ConsumerMember,
     target_epoch: i32,
@@ -31,8 +32,8 @@ pub(crate) fn next(
     let epoch = match member.state {
         MemberState::Stable if member.epoch == target_epoch => return None,
         MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
-        // It gave up what it was asked to, which is a step of its own even if more is asked of it next. After `unsubscribe` it may
-        // have the target's epoch already.
+        // The revocation is acknowledged. That is a step with its own epoch, even if another revocation follows. After
+        // `unsubscribe`, the member may already have the target's epoch.
         MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
         MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
@@ -44,7 +45,8 @@ pub(crate) fn next(
     (!is_same).then_some(next)
 }
 
-/// Revokes the topics that a member no longer subscribes to, within its epoch. For a member to which [`next`] has nothing to say.
+/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when [`next`]
+/// returns `None`.
 pub(crate) fn unsubscribe(
     member: &ConsumerMember,
     owned: Option<&PartitionSet>,
@@ -65,6 +67,7 @@ pub(crate) fn unsubscribe(
     })
 }
 
+/// Compares the member's assignment with its target. `epoch` is the epoch that it stays in if it has to revoke first.
 fn towards(
     member: &ConsumerMember,
     epoch: i32,
@@ -79,9 +82,13 @@ fn towards(
         let stays = partitions::contains(target, topic, partition);
         partitions::insert(if stays { &mut assigned } else { &mut revoking }, topic, partition);
     }
+
+    // Until it has revoked, the member gets neither new partitions nor the target's epoch.
     if !revoking.is_empty() && still_owns(owned, &revoking) {
         return Next { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }
+
+    // The member takes what is free now, and does not wait for the rest to be released.
     let mut waits = false;
     for (topic, partition) in partitions::iter(target) {
         if partitions::contains(&member.assigned, topic, partition) {
@@ -97,7 +104,7 @@ fn towards(
     Next { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
 }
 
-/// Whether the member may still be using some of these: it does unless it says otherwise.
+/// Whether the member may still own any of these partitions. It does unless it reports otherwise.
 fn still_owns(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
     if marks::planted!("broker: treat a partition as revoked before its owner confirms") {
         return false;
@@ -127,7 +134,8 @@ mod tests {
     fn every_step_of_a_member() {
         use MemberState::{Stable, Unreleased, Unrevoked};
         let nothing: Option<&[i32]> = None;
-        // Before; target epoch and partitions; what the member says it owns; partitions that others hold; after.
+
+        // The member; the target epoch and partitions; what it reports as owned; what others own; the next state.
         let table = [
             (member(2, Stable, &[1], &[]), (2, &[1][..]), nothing, &[][..], None),
             (member(1, Stable, &[], &[]), (2, &[1, 2]), nothing, &[], state(2, Stable, &[1, 2], &[])),

@@ -1,11 +1,11 @@
-//! The records of a consumer group in `__consumer_offsets`, byte for byte Kafka's: key types 3 and 5 to 8, and 16.
+//! The records of a consumer group in `__consumer_offsets`, in Kafka's format: key types 3 and 5 to 8, and 16.
 //!
 //! ```text
-//! 3  group epoch, hash of topics          7  what one member is to have
-//! 5  what one member said about itself    8  what one member has
-//! 6  epoch of the targets                 16 what one pattern matches
+//! 3  group epoch, hash of topics          7  a member's target assignment
+//! 5  a member's metadata                  8  a member's current assignment
+//! 6  assignment epoch                     16 the topics of a regular expression
 //! ```
-//! Key type 4, which Kafka wrote before 4.1, is read over. Values are in version 0, the only one.
+//! Key type 4, which Kafka wrote before 4.1, is skipped. Values have only version 0.
 
 use super::member::{Classic, Facts, sorted_names};
 use super::partitions::{self, PartitionSet};
@@ -35,13 +35,13 @@ pub(crate) const TYPES: RecordTypes = RecordTypes {
     ending: &[EPOCH],
 };
 
-/// The group's epoch.
+/// The record of the group epoch.
 pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord {
     let value = ConsumerGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
     record(group_key(EPOCH, group), |w| value.encode(w, VERSION))
 }
 
-/// What a member said.
+/// The record of a member's metadata.
 pub(super) fn member(group: &GroupId, id: &MemberId, facts: &Facts) -> GroupRecord {
     let classic = facts.classic.as_ref().map(|classic| ClassicMemberMetadata {
         session_timeout_ms: classic.session_timeout_ms,
@@ -65,7 +65,7 @@ fn encode_protocol(protocol: &Protocol) -> ClassicProtocol<'_> {
     ClassicProtocol { name: Cow::Borrowed(&protocol.name), metadata: Bytes::Borrowed(&protocol.metadata) }
 }
 
-/// The epoch of the targets.
+/// The record of the assignment epoch.
 pub(super) fn assignment_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord {
     let value = ConsumerGroupTargetAssignmentMetadataValue {
         assignment_epoch: state.assignment_epoch,
@@ -74,7 +74,7 @@ pub(super) fn assignment_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupR
     record(group_key(ASSIGNMENT_EPOCH, group), |w| value.encode(w, VERSION))
 }
 
-/// What a member is to have.
+/// The record of a member's target assignment.
 pub(super) fn target(group: &GroupId, id: &MemberId, partitions: &PartitionSet) -> GroupRecord {
     let of = |(topic, set): (&Uuid, &std::collections::BTreeSet<i32>)| TopicPartition {
         topic_id: *topic,
@@ -84,7 +84,7 @@ pub(super) fn target(group: &GroupId, id: &MemberId, partitions: &PartitionSet) 
     record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
 }
 
-/// What a member has; none for one that is not there.
+/// The record of a member's current assignment, or `None` if it is not a member.
 pub(super) fn current(group: &GroupId, id: &MemberId, state: &ConsumerGroup) -> Option<GroupRecord> {
     let member = state.members.get(id)?;
     let value = ConsumerGroupCurrentMemberAssignmentValue {
@@ -106,7 +106,7 @@ fn with_epochs(partitions: &PartitionSet, owners: &HashMap<(Uuid, i32), Owner>) 
     partitions.iter().map(of).collect()
 }
 
-/// What a pattern matches.
+/// The record of the topics that a regular expression matches.
 pub(super) fn pattern(group: &GroupId, text: &str, resolved: &Resolved) -> GroupRecord {
     let value = ConsumerGroupRegularExpressionValue {
         topics: resolved.topics.iter().map(|name| Cow::Borrowed(&**name)).collect(),
@@ -116,12 +116,12 @@ pub(super) fn pattern(group: &GroupId, text: &str, resolved: &Resolved) -> Group
     record(pattern_key(group, text), |w| value.encode(w, VERSION))
 }
 
-/// No member has the pattern any more.
+/// The tombstone of a regular expression that no member uses any more.
 pub(super) fn pattern_tombstone(group: &GroupId, text: &str) -> GroupRecord {
     GroupRecord { key: pattern_key(group, text), value: None }
 }
 
-/// The whole group is gone.
+/// The tombstones of the whole group, except its offsets.
 pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> =
         state.members.keys().flat_map(|id| TYPES.member_tombstones(group, id)).collect();
@@ -131,7 +131,7 @@ pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<Gr
     records
 }
 
-/// The whole group as it is.
+/// Records that recreate the whole group.
 pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> = state.members.iter().map(|(id, m)| member(group, id, &m.facts)).collect();
     records.push(group_epoch(group, state));
@@ -152,7 +152,8 @@ pub(super) fn decode_pattern(value: &ConsumerGroupRegularExpressionValue<'_>) ->
     Resolved { topics, version: value.version_, matched_wall_ms: value.timestamp }
 }
 
-/// Texts that only flexible records can carry are refused: the group may have to be written as a classic one.
+/// Refuses strings that only a flexible record can hold, because a downgrade may have to write them to a classic
+/// record.
 pub(super) fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, DecodeError> {
     let ids = [value.instance_id.as_deref(), Some(&*value.client_id), Some(&*value.client_host)];
     ids.into_iter().flatten().try_for_each(check_text)?;
@@ -182,7 +183,7 @@ pub(super) fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Resu
 
 /// Each partition with the epoch in which it was assigned.
 ///
-/// Kafka before 4.3 wrote no epochs of assignment: those count as assigned in the member's epoch.
+/// Kafka before 4.3 wrote no assignment epochs. Such partitions count as assigned in the member's epoch.
 pub(super) fn decode_held(topics: &[TopicPartitions], member_epoch: i32) -> Vec<((Uuid, i32), i32)> {
     let mut all = Vec::new();
     for topic in topics {
@@ -205,7 +206,7 @@ mod tests {
     use super::*;
     use crate::group::records::{Fact, decode, versioned};
 
-    /// A member as Kafka 4.3.1's own class writes it, with and without what a classic one has.
+    /// The bytes are those that Kafka 4.3.1's own class writes, with and without classic metadata.
     #[test]
     fn a_member_byte_for_byte() {
         let facts =

@@ -1,4 +1,4 @@
-//! What records of the log say becomes a consumer group again.
+//! Rebuilds a consumer group from its records.
 
 use super::partitions::{self, PartitionSet};
 use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, PATTERN, TARGET};
@@ -50,9 +50,9 @@ impl Replay for ConsumerGroup {
         Ok(())
     }
 
-    /// All records were read: sessions begin anew, and so do waits that were under way. What only half of a group tells, because
-    /// the rest was lost or is in another's hands, goes.
+    /// Completes the load: restores the invariants, and restarts the sessions and rebalance timeouts.
     fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        // The log may have only part of a change, so drop whatever refers to no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.facts.pattern() == Some(text));
         self.patterns.retain(|text, _| has(text));
@@ -60,7 +60,8 @@ impl Replay for ConsumerGroup {
             self.patterns.entry(text.clone()).or_default();
         }
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
-        // Topics may have changed while nobody looked: the first heartbeat does.
+
+        // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
         self.topics_seen = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(fx, group, id);
@@ -89,7 +90,7 @@ impl ConsumerGroup {
         member.revoking = partitions::collect(revoking.into_iter().map(|(at, _)| at));
     }
 
-    /// The later record is right where two members hold a partition: one in between, in which the first gave it up, was refused.
+    /// If two members own a partition, the later record is right: the append in which the first released it has failed.
     fn replay_held(&mut self, id: &MemberId, at: (Uuid, i32), since: i32) {
         let before = self.owners.insert(at, Owner { member: id.clone(), since });
         let Some(other) = before.filter(|owner| owner.member != *id) else { return };

@@ -1,10 +1,9 @@
-//! What an operator can set about groups of the new protocol: `group.consumer.*` of the broker. Keys that a group may override
-//! are in `config::group`.
+//! The broker's `group.consumer.*` settings. Those that a group may override are in `config::group`.
 
 use super::assignor::Assignor;
 use crate::settings::BrokerSettings;
 
-/// Which way a group may change between the protocols while it has members.
+/// The directions in which a group with members may migrate between the protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MigrationPolicy {
     /// From classic to consumer.
@@ -19,7 +18,7 @@ impl MigrationPolicy {
         !self.upgrades && !self.downgrades
     }
 
-    /// The policy of that name, in any letter case; Kafka's default for another.
+    /// The policy with this name, ignoring case. An unknown name gives Kafka's default.
     fn named(name: &str) -> Self {
         let is = |word: &str| name.trim().eq_ignore_ascii_case(word);
         let none = is("disabled");
@@ -43,12 +42,12 @@ pub(crate) struct ConsumerSettings {
 }
 
 impl ConsumerSettings {
-    /// The first of the list.
+    /// The first configured assignor.
     pub(crate) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 
-    /// Their names, for a client that asked for another.
+    /// The names of the configured assignors, for the error message about an unsupported one.
     pub(crate) fn assignor_names(&self) -> String {
         self.assignors.iter().map(|assignor| assignor.name()).collect::<Vec<_>>().join(", ")
     }

@@ -1,5 +1,5 @@
-//! A consumer group: members, targets, who holds which partition. How it changes is in `membership`, `advance` and
-//! `subscriptions`; what of it is written down, in `records`.
+//! A consumer group: its members, their target assignments, and the owner of each partition. The transitions are in
+//! `membership`, `advance` and `subscriptions`, and the stored form is in `records`.
 
 use super::describe::TYPE;
 use super::member::{ConsumerMember, Facts};
@@ -15,41 +15,42 @@ use protocol::Uuid;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Who holds a partition.
+/// The owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     /// The member.
     pub(crate) member: MemberId,
-    /// Epoch in which it was given it: a commit of an earlier epoch is a former owner's (KIP-1251).
+    /// The member epoch in which it got the partition. A commit with an earlier epoch is stale (KIP-1251).
     pub(crate) since: i32,
 }
 
-/// The part of a group that only the new protocol has.
+/// The membership state of a consumer group.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerGroup {
-    /// Grows with every change of members, subscriptions and topics.
+    /// The group epoch, which is bumped by every change of members, subscriptions or topics.
     pub(crate) epoch: i32,
-    /// What the subscribed topics came to, as a hash, when last looked at.
+    /// The hash of the subscribed topics when they were last checked.
     pub(crate) topics_hash: i64,
-    /// The group epoch that the targets are for. Invariant: at most `epoch`.
+    /// The group epoch that the target assignment was computed for. Invariant: at most `epoch`.
     pub(crate) assignment_epoch: i32,
-    /// When they were computed, in milliseconds of the wall clock; 0 if never.
+    /// When the target assignment was computed, in wall-clock milliseconds, or 0 if never.
     pub(crate) assigned_wall_ms: i64,
-    /// By id.
+    /// Ordered, so that assignments are deterministic.
     pub(crate) members: BTreeMap<MemberId, ConsumerMember>,
-    /// Invariant: exactly the members with an instance, by it.
+    /// Invariant: exactly the members that have an instance id, keyed by it.
     pub(crate) static_members: HashMap<InstanceId, MemberId>,
-    /// What each member is to have; absent is nothing. Invariant: keys are members.
+    /// The target assignment of each member. A missing entry is an empty one. Invariant: every key is a member.
     pub(crate) targets: HashMap<MemberId, Arc<PartitionSet>>,
-    /// Invariant: exactly what the members hold, assigned or being revoked. So no partition has two holders.
+    /// Invariant: exactly the members' partitions, whether assigned or pending revocation. So no partition has two
+    /// owners.
     pub(crate) owners: HashMap<(Uuid, i32), Owner>,
-    /// How many members subscribe to a topic by name.
+    /// The number of members that subscribe to each topic by name.
     pub(crate) names: HashMap<Arc<str>, usize>,
-    /// What the members' patterns match. Invariant: exactly the patterns of members.
+    /// The topics that each regular expression matches. Invariant: exactly the expressions that members use.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
-    /// The member that was heard last. As in Kafka, patterns match only the topics that it may describe.
+    /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that it may describe.
     pub(crate) viewer: Option<Box<crate::Client>>,
-    /// The change of topics up to which the subscriptions were looked at.
+    /// The value of `Effects::topics_changes` when the subscriptions were last checked.
     pub(crate) topics_seen: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
@@ -68,7 +69,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Adds a member, or takes over what it says now.
+    /// Adds a member or replaces its metadata, and updates the indexes of instance ids and topic names.
     pub(crate) fn put_facts(&mut self, id: &MemberId, facts: Facts) {
         self.forget_facts(id);
         if let Some(instance) = &facts.instance {
@@ -97,7 +98,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes a member out, with everything that refers to it but its pattern.
+    /// Removes a member and everything that refers to it, except its regular expression.
     pub(crate) fn take(&mut self, id: &MemberId) -> Option<ConsumerMember> {
         self.forget_facts(id);
         let member = self.members.remove(id)?;
@@ -112,7 +113,8 @@ impl ConsumerGroup {
         Some(member)
     }
 
-    /// Changes what a member has, and who holds what with it. What is new to it, it has since its new epoch.
+    /// Replaces a member's current assignment, and updates `owners`. Partitions that are new to the member count as
+    /// owned since its current epoch, so set that first.
     pub(crate) fn set_assignment(&mut self, id: &MemberId, assigned: PartitionSet, revoking: PartitionSet) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before: Vec<(Uuid, i32)> = member.held().collect();
@@ -129,7 +131,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether there are members, and all of them speak the classic protocol.
+    /// Whether there are members, and all of them use the classic protocol.
     pub(crate) fn is_all_classic(&self) -> bool {
         !self.members.is_empty() && self.members.values().all(ConsumerMember::is_classic)
     }
@@ -139,7 +141,7 @@ impl ConsumerGroup {
         self.members.get(instance.and_then(|i| self.static_members.get(i)).unwrap_or(id))
     }
 
-    /// The member that a request names, by instance where it names one.
+    /// The member that a request names. A static member must be the current holder of its instance id.
     pub(crate) fn find(
         &self,
         group: &GroupId,

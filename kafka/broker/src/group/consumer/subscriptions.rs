@@ -1,5 +1,5 @@
-//! What members subscribe to, turned into topics that exist: patterns are matched again when topics change or time passes, and a
-//! hash tells whether any topic that the group reads came, went or grew.
+//! Resolves subscriptions to existing topics. Regular expressions are matched again periodically, and when topics
+//! change. A hash shows whether a subscribed topic was created, deleted or expanded.
 
 use super::member::{ConsumerMember, Facts};
 use super::pattern::Pattern;
@@ -17,14 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// What a pattern matches.
+/// The result of matching a regular expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resolved {
-    /// Names of topics.
+    /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// Version of the metadata that it was matched with.
+    /// The version of the metadata image that it was matched against.
     pub(crate) version: i64,
-    /// When, in milliseconds of the wall clock.
+    /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,
 }
 
@@ -44,11 +44,14 @@ pub(super) fn matching_topics(
 }
 
 impl ConsumerGroup {
-    /// Looks at patterns and topics again where something may have changed. Whether the topics that the group reads did.
+    /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
+    /// topics did.
     pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
         let topics_changed = self.topics_seen != step.fx.topics_changes;
         let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
         let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
+
+        // Matching scans all topics, so a burst of topic changes must not trigger it for each one.
         let should_rematch =
             !self.patterns.is_empty() && (is_old || (topics_changed && since_ms >= PATTERN_REFRESH_MS_MIN));
         if !(subscription_changed || topics_changed || should_rematch) {
@@ -56,6 +59,8 @@ impl ConsumerGroup {
         }
         // The hash alone misses a pattern that now matches a topic which another member already reads.
         let matches_changed = should_rematch && self.match_all(step);
+
+        // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
         if self.patterns.is_empty() || should_rematch {
             self.topics_seen = step.fx.topics_changes;
         }
@@ -73,10 +78,10 @@ impl ConsumerGroup {
         step.records.len() > written
     }
 
-    /// Matches one pattern against all topics, and writes down what is new.
+    /// Matches one regular expression against all topics, and writes a record if the result has changed.
     fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
-            // Patterns are checked before they are taken; Kafka's log may hold one that we do not take.
+            // Heartbeats are validated, but a log that Kafka wrote may have an expression that is not supported here.
             tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
@@ -97,7 +102,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Keeps the patterns to those that members have: a new one is matched at once, one without members goes.
+    /// Updates `patterns` after a member has changed its regular expression. A new one is matched at once, and one that
+    /// no member uses is removed.
     pub(super) fn update_patterns(
         &mut self,
         step: &mut Step<'_>,
@@ -126,7 +132,7 @@ impl ConsumerGroup {
             || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
-    /// Names of all topics that somebody reads.
+    /// The names of all subscribed topics.
     pub(super) fn topic_names(&self) -> BTreeSet<&str> {
         let matched = self.patterns.values().flat_map(|resolved| resolved.topics.iter());
         self.names.keys().chain(matched).map(|name| &**name).collect_set()

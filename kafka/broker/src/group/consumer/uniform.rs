@@ -1,7 +1,8 @@
-//! The `uniform` assignor: as even as subscriptions allow, and sticky: no partition moves that need not.
+//! The `uniform` assignor. It is as balanced as the subscriptions allow, and sticky: no partition moves needlessly.
 //!
-//! Where all members subscribe to the same topics there are quotas, and one pass does it. Elsewhere partitions go to the least
-//! loaded subscriber, and then move from one that has two more to one that has two fewer until there is no such pair.
+//! If all members subscribe to the same topics, each has a quota and one pass is enough. Otherwise each free partition
+//! goes to its least loaded subscriber, and partitions then move between members whose loads differ by at least two,
+//! until there is no such pair.
 
 use super::assignor::Spec;
 use super::partitions::{self, PartitionSet};
@@ -10,7 +11,7 @@ use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::rc::Rc;
 
-/// A partition.
+/// A topic id and a partition index.
 type At = (Uuid, i32);
 
 pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
@@ -20,8 +21,8 @@ pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     if is_same { homogeneous(spec) } else { heterogeneous(spec) }
 }
 
-/// What each member had and may keep, as far as nobody before it has it: of damage, or of members that were made from classic ones,
-/// two may claim the same.
+/// The partitions that each member may keep from its previous target, and the set of all of them. After corruption or
+/// an upgrade from a classic group, two members may claim the same partition. The first one keeps it.
 fn kept(spec: &Spec) -> (Vec<Vec<At>>, HashSet<At>) {
     let mut taken = HashSet::new();
     let of = |member: &super::assignor::SpecMember, taken: &mut HashSet<(Uuid, i32)>| -> Vec<(Uuid, i32)> {
@@ -40,6 +41,8 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let quota = total / spec.members.len();
     let mut larger = total % spec.members.len();
     let (mut kept, mut taken) = kept(spec);
+
+    // Trim members to the quota. The remainder goes first to members that already have more, which saves moves.
     for own in &mut kept {
         let keeps_one_more = own.len() > quota && larger > 0;
         larger -= usize::from(keeps_one_more);
@@ -53,7 +56,8 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
             own.extend(free.by_ref().take(quota - own.len()));
         }
     }
-    // What is left is at most one each, for those that did not keep one more.
+
+    // The rest is at most one partition each, for members that did not keep an extra one.
     for own in kept.iter_mut().filter(|own| own.len() == quota) {
         own.extend(free.by_ref().take(1));
     }
@@ -65,7 +69,7 @@ fn free<'a>(spec: &'a Spec, taken: &'a HashSet<(Uuid, i32)>) -> impl Iterator<It
     all.filter(|at| !taken.contains(at))
 }
 
-/// A topic with those who subscribe to it, and what each of them has of it.
+/// A topic, with the partitions of each of its subscribers.
 struct Topic {
     id: Uuid,
     /// Partitions by member. Invariant: a key for each subscriber.
@@ -76,14 +80,16 @@ fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let (kept, taken) = kept(spec);
     let mut loads: Vec<usize> = kept.iter().map(Vec::len).collect();
     let mut topics = topics_of(spec, &kept);
-    // Topics that few can take first: the others can make up for them.
+
+    // Start with the topics that have the fewest subscribers, because the others can then even out the load.
     topics.sort_unstable_by_key(|topic| (topic.shares.len(), topic.id));
     for topic in &mut topics {
         let count = spec.topics.get(&topic.id).copied().unwrap_or(0);
         let free: Vec<i32> = (0..count).filter(|partition| !taken.contains(&(topic.id, *partition))).collect();
         spread(topic, &free, &mut loads);
     }
-    // Every move makes the sum of the squares of the loads smaller, so that this ends.
+
+    // Every move reduces the sum of the squared loads, so the loop terminates.
     loop {
         let mut moved = false;
         topics.iter_mut().for_each(|topic| moved |= balance(topic, &mut loads));
@@ -131,7 +137,8 @@ fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
     }
 }
 
-/// Moves partitions of the topic between its subscribers as long as one that has some is two ahead of another. Whether any moved.
+/// Moves partitions of the topic while one of their owners has at least two more than another subscriber. Returns
+/// whether any moved.
 fn balance(topic: &mut Topic, loads: &mut [usize]) -> bool {
     let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
     let mut givers: BTreeSet<(usize, usize)> = topic

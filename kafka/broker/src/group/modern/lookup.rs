@@ -1,4 +1,4 @@
-//! Access to a group's state by its concrete type, and how a group gets such a state.
+//! Access to a modern group's state by its concrete type, and how a group gets that state by conversion or replay.
 
 use super::ModernGroup;
 use super::records::ModernRecord;
@@ -38,7 +38,8 @@ impl Coordinator {
         self.groups.get_mut(id)?.kind.of_mut()
     }
 
-    /// Creates a group with this state, or converts a classic group, which keeps its offsets. Returns the records that this takes.
+    /// Creates a group with this state, or converts a classic group, which keeps its offsets. Returns the records to
+    /// append.
     pub(in crate::group) fn convert(&mut self, id: &GroupId, state: Box<dyn ModernGroup>) -> Vec<GroupRecord> {
         let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
         let mut group = self.take_or_new(id);
@@ -50,7 +51,8 @@ impl Coordinator {
         records
     }
 
-    /// Replays a record of a group of type `G`. After compaction any record may be the group's first, also behind its offsets.
+    /// Replays a record of a group of type `G`. After compaction, any record may be the group's first, and its offsets
+    /// may precede it.
     pub(in crate::group) fn replay_modern<G: ModernGroup>(
         &mut self,
         partition: i32,
@@ -70,7 +72,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Replays the tombstone of the epoch record, which ends a group of type `G`. Its offsets have their own tombstones.
+    /// Replays the tombstone of the epoch record, which ends a group of type `G`. Its offsets have their own
+    /// tombstones.
     fn replay_end<G: ModernGroup>(&mut self, id: &GroupId) {
         let Some(group) = self.groups.get_mut(id) else { return };
         group.kind.take::<G>();

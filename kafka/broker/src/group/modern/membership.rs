@@ -12,35 +12,35 @@ use protocol::types::Str;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first computed one has
-/// epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
+/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first
+/// computed one has epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
 pub(crate) const INITIAL_EPOCH: i32 = 1;
 
-/// Epoch of a member that joins.
+/// The member epoch of a heartbeat that joins the group.
 pub(crate) const JOIN_EPOCH: i32 = 0;
-/// Epoch of a member that leaves.
+/// The member epoch of a heartbeat that leaves the group.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
 
-/// Member epoch of a static member that said it would be back (KIP-848).
+/// The member epoch of a static member that leaves temporarily, and keeps its assignment (KIP-848).
 pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// First version of OffsetCommit that knows STALE_MEMBER_EPOCH.
+/// The first version of OffsetCommit that supports STALE_MEMBER_EPOCH.
 const EPOCHS_SINCE: i16 = 9;
 
-/// How far a member is. The numbers are those of Kafka's record.
+/// A member's reconciliation state. The numbers are those in Kafka's record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It has all of its target.
+    /// The member has its whole target assignment.
     #[default]
     Stable = 0,
-    /// It has to give partitions up first.
+    /// It must revoke partitions before it gets the next epoch. Kafka calls this UNREVOKED_PARTITIONS.
     Unrevoked = 1,
-    /// Others have to give partitions up first.
+    /// It waits for other members to revoke partitions. Kafka calls this UNRELEASED_PARTITIONS.
     Unreleased = 2,
 }
 
 impl From<i8> for MemberState {
-    /// A state that Kafka may have later counts as one in which everything is compared with the target again.
+    /// An unknown state, which a later Kafka may write, maps to one in which the member is reconciled again.
     fn from(code: i8) -> Self {
         match code {
             0 => MemberState::Stable,
@@ -50,17 +50,17 @@ impl From<i8> for MemberState {
     }
 }
 
-/// Why a request is refused.
+/// The error of a refused request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
-    /// The code.
+    /// The error code.
     pub(crate) error: ErrorCode,
-    /// What was got, what was expected, what to do.
+    /// The error message: what was received, what was expected, and what to do.
     pub(crate) message: Option<String>,
 }
 
 impl Refused {
-    /// With words.
+    /// An error with a message.
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Refused { error, message: Some(message.into()) }
     }
@@ -115,8 +115,8 @@ pub(crate) fn find_member<'a, M>(
     members.get(id).ok_or_else(|| Refused::unknown_member(group, id))
 }
 
-/// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as long as the
-/// member owns nothing outside its current assignment.
+/// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as long
+/// as the member owns nothing outside its current assignment.
 pub(crate) fn check_epoch(
     group_type: &str,
     received: i32,
@@ -138,8 +138,9 @@ pub(crate) fn check_epoch(
     Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
 }
 
-/// Validates the member epoch of a commit. The epoch may have risen while the commit was in flight, so an older one is accepted
-/// for partitions that the member has owned ever since (KIP-1251). `owned_since` gives the epoch in which it got a partition.
+/// Validates the member epoch of a commit. The epoch may have risen while the commit was in flight, so an older one is
+/// accepted for partitions that the member has owned ever since (KIP-1251). `owned_since` gives the epoch in which it
+/// got a partition.
 pub(crate) fn check_commit_epoch(
     request: &CommitRequest,
     current: i32,
@@ -171,7 +172,7 @@ pub(crate) fn unreleased_instance(id: &MemberId, instance: &InstanceId, holder: 
     Refused::new(ErrorCode::UnreleasedInstanceId, message)
 }
 
-/// Whether a group of `members` has room for one more.
+/// Checks that a group with this many members has room for one more.
 pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -> Result<(), Refused> {
     if members < members_max {
         return Ok(());
@@ -205,14 +206,14 @@ pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<
     )))
 }
 
-/// Ends whatever is being waited for of a member.
+/// Cancels all of a member's timeouts.
 pub(crate) fn cancel_timers(fx: &mut Effects, group: &GroupId, id: &MemberId) {
     for timer in [Timer::Session, Timer::Rebalance, Timer::MemberSync] {
         fx.timers.cancel(timer(group.clone(), id.clone()));
     }
 }
 
-/// A text, or what was there before where nothing came.
+/// The value in a heartbeat, or the previous one if the field is null. An unchanged value keeps its allocation.
 pub(crate) fn reported_or_previous(reported: Option<&str>, before: &Option<Arc<str>>) -> Option<Arc<str>> {
     match reported {
         Some(reported) if before.as_deref() == Some(reported) => before.clone(),

@@ -1,8 +1,8 @@
-//! What consumer (KIP-848), share (KIP-932) and streams (KIP-1071) groups have in common. Kafka calls them modern groups: the
-//! coordinator computes a target assignment and moves each member towards it through heartbeats.
+//! What consumer (KIP-848), share (KIP-932) and streams (KIP-1071) groups have in common. Kafka calls them modern
+//! groups: the coordinator computes a target assignment and moves each member towards it through heartbeats.
 //!
-//! Each type has its own state, records and heartbeat. Through [`ModernGroup`] the coordinator lists, loads, stores, expires and
-//! deletes all of them alike, and runs their timers.
+//! Each type has its own state, records and heartbeat. Through [`ModernGroup`] the coordinator lists, loads, stores,
+//! expires and deletes all of them alike, and runs their timers.
 
 mod lookup;
 mod membership;
@@ -48,7 +48,7 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     /// Whether a member consumes the topic.
     fn reads(&self, topic: &str) -> bool;
 
-    /// Removes a member and raises the group epoch.
+    /// Removes a member and bumps the group epoch.
     fn fence(&mut self, step: &mut Step<'_>, id: &MemberId);
 
     /// Computes the target assignment if it is stale and may be computed now. Called when `Timer::Assign` fires.

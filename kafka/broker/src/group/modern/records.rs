@@ -26,7 +26,7 @@ pub(crate) struct ModernRecord<'a> {
     pub(crate) group: GroupId,
     /// Empty in a record of the group.
     pub(crate) member: MemberId,
-    /// The fields of the key behind these ids.
+    /// The fields of the key that follow these ids.
     pub(crate) key: Reader<'a>,
     /// `None` is a tombstone.
     pub(crate) value: Option<&'a [u8]>,
@@ -38,7 +38,7 @@ impl RecordTypes {
         self.of_member.contains(&kind) || self.of_group.contains(&kind)
     }
 
-    /// `kind` is one of these types, and `key` is positioned behind it.
+    /// `kind` is one of these types, and `key` is positioned after it.
     pub(crate) fn decode<'a>(
         &self,
         kind: i16,

@@ -1,4 +1,5 @@
-//! One step of a modern group, and the two conditions for a new target assignment: changed topics and an elapsed interval.
+//! One step of a modern group, and the two conditions for a new target assignment: changed topics and an elapsed
+//! interval.
 
 use crate::group::effects::Effects;
 use crate::group::ids::GroupId;
@@ -9,24 +10,25 @@ use crate::metadata::{MetadataImage, TopicImage};
 /// The topics hash of a group that reads no topic: FNV's offset basis.
 pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 
-/// One step of a group: what it may touch, and what it has to write down.
+/// One step of a group: the context that it runs in, and the records that it produces.
 #[derive(Debug)]
 pub(crate) struct Step<'a> {
-    /// Timers, settings, topics, the time.
+    /// The timers, settings, topics and current time.
     pub(crate) fx: &'a mut Effects,
-    /// The group's name.
+    /// The group id.
     pub(crate) group: &'a GroupId,
-    /// Records so far.
+    /// The records to append when the step ends.
     pub(crate) records: Vec<GroupRecord>,
 }
 
 impl<'a> Step<'a> {
-    /// A step that has written nothing yet.
+    /// Starts a step without records.
     pub(crate) fn new(fx: &'a mut Effects, group: &'a GroupId) -> Self {
         Step { fx, group, records: Vec::new() }
     }
 
-    /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for the rest.
+    /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for
+    /// the rest.
     pub(crate) fn is_assignment_due(&mut self, assigned_wall_ms: i64, interval_ms: u64) -> bool {
         // A clock that was set back does not hold assignments up.
         let since_ms = u64::try_from(self.fx.now.wall_ms.saturating_sub(assigned_wall_ms)).unwrap_or(u64::MAX);
@@ -39,15 +41,15 @@ impl<'a> Step<'a> {
     }
 }
 
-/// FNV over the ids and partition counts of those topics that exist; `names` are sorted. Kafka hashes differently, so the epoch
-/// of a group that it wrote is raised once.
+/// An FNV hash of the ids and partition counts of those topics that exist. `names` must be sorted. Kafka uses another
+/// hash, so the epoch of a group that it wrote is bumped once.
 pub(crate) fn hash_topics(image: &MetadataImage, names: impl IntoIterator<Item = impl AsRef<str>>) -> i64 {
     let topics = names.into_iter().filter_map(|name| image.topic(name.as_ref()));
     let bytes = topics.flat_map(|topic| topic.id.0.into_iter().chain(partition_count(topic).to_be_bytes()));
     bytes.fold(NO_TOPICS_HASH, |hash, byte| (hash ^ i64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }
 
-/// Partitions of a topic.
+/// The partition count of a topic.
 pub(crate) fn partition_count(topic: &TopicImage) -> i32 {
     i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }

@@ -1,8 +1,8 @@
-//! How a step of a modern group reaches the log, and its answer the client: behind its records, and behind all records of the
-//! group before them, so that nobody is told what a restart could take back.
+//! Stores the records of a modern group's step, and defers its response. The response waits until those records and all
+//! earlier ones of the group are durable, so a client never sees state that a restart could lose.
 //!
-//! What was refused is not undone in memory: members heard nothing of it, and may repeat themselves. Instead the next step writes the
-//! whole group again.
+//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the next step
+//! writes a snapshot of the whole group.
 
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
@@ -14,17 +14,17 @@ use crate::group::state::{Group, GroupKind};
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 
-/// An answer that waits for records.
+/// A response that waits for records to be durable.
 #[derive(Debug)]
 pub(crate) struct DeferredReply {
     /// The request.
     pub(crate) to: RequestTicket,
-    /// The answer if they become durable.
+    /// The response if the append succeeds.
     pub(crate) reply: Reply,
 }
 
 impl DeferredReply {
-    /// Answers.
+    /// Sends the response, or an error if the append has failed.
     pub(crate) fn complete(self, fx: &mut Effects, result: Result<(), ErrorCode>) {
         let reply = match result {
             Ok(()) => self.reply,
@@ -47,7 +47,7 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
     }
 }
 
-/// How far the log has followed a group's state in memory.
+/// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     /// An append failed: the next step writes the whole group.
@@ -63,7 +63,7 @@ impl Journal {
         self.removed_members.insert(id.clone());
     }
 
-    /// Records are durable, or were refused.
+    /// Records the result of an append.
     pub(crate) fn on_stored(&mut self, group: &GroupId, token: AppendToken, result: Result<(), ErrorCode>) {
         match result {
             Err(error) => {
@@ -77,7 +77,8 @@ impl Journal {
 }
 
 impl dyn ModernGroup {
-    /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such members.
+    /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
+    /// members.
     fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let removed_members = self.journal().removed_members.clone();
         removed_members
@@ -87,7 +88,7 @@ impl dyn ModernGroup {
             .collect()
     }
 
-    /// Every tombstone that deleting or converting the group takes.
+    /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let mut records = if self.journal().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
@@ -96,7 +97,7 @@ impl dyn ModernGroup {
 }
 
 impl Group {
-    /// A member's session or rebalance timeout has passed.
+    /// Fences a member whose session or rebalance timeout has expired.
     pub(crate) fn on_member_timeout(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
         if !state.has_member(id) {
@@ -119,9 +120,12 @@ impl Group {
         self.store(fx, records, None);
     }
 
-    /// Appends records of the group; the answer follows once they are durable, and without records once those before are.
+    /// Appends the group's records, and sends the response once they are durable. Without records, the response still
+    /// waits for the group's last append.
     pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
         let GroupKind::Modern(state) = &mut self.kind else { return self.append_last(fx, records, deferred) };
+
+        // After a failed append the log is behind. The snapshot supersedes this step's values, but not its tombstones.
         if std::mem::take(&mut state.journal().needs_snapshot) {
             records.retain(|record| record.value.is_none());
             records.extend(state.missed_tombstones(&self.id));
@@ -129,6 +133,7 @@ impl Group {
         }
         let last = state.journal().last_append;
         match deferred {
+            // This step changed nothing, but its response may reveal the state of an append that is still in flight.
             Some(deferred) if records.is_empty() => match last.and_then(|token| fx.deferred_replies(token)) {
                 Some(others) => others.push(deferred),
                 None => deferred.complete(fx, Ok(())),
@@ -137,7 +142,7 @@ impl Group {
         }
     }
 
-    /// Appends in as many batches as it takes; the last one carries the answer.
+    /// Appends the records in as many batches as necessary. The response waits for the last one.
     fn append_last(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
         let mut batches = batches(records, fx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else {

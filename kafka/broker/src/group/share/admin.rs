@@ -21,7 +21,8 @@ pub(crate) struct DescribedShareGroup {
     pub(crate) members: Vec<(MemberId, MemberMetadata, Assignment)>,
 }
 
-/// A topic in the response to AlterShareGroupOffsets, which has errors by partition, or DeleteShareGroupOffsets, which has one.
+/// A topic in the response to AlterShareGroupOffsets, which has errors by partition, or DeleteShareGroupOffsets, which
+/// has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicResult {
     pub(crate) name: Arc<str>,

@@ -1,5 +1,5 @@
-//! The steps behind a heartbeat: the group epoch, the target assignment, and the member's own assignment. Epochs rise exactly when
-//! they do in Kafka.
+//! The steps of a heartbeat: the group epoch, the target assignment, and the member's own assignment. Epochs are bumped
+//! exactly when they are in Kafka.
 
 use super::assignor::{self, Topic};
 use super::records;
@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 impl ShareGroup {
     /// Returns whether the member's partitions have changed.
     pub(super) fn advance(&mut self, step: &mut Step<'_>, id: &MemberId, subscription_changed: bool) -> bool {
+        // Compare the subscriptions with the topics only if either may have changed.
         let mut is_stale = subscription_changed;
         if self.topics_seen.replace(step.fx.topics_changes) != Some(step.fx.topics_changes) || is_stale {
             let lacks_state = !self.uninitialized(&step.fx.image).is_empty();
@@ -27,6 +28,7 @@ impl ShareGroup {
         }
         self.assign_if_due(step);
 
+        // Nothing needs to be revoked first, so the member takes its target in one step.
         let epoch = self.assignment_epoch;
         let Some(member) = self.members.get_mut(id).filter(|it| is_stale || it.current.epoch != epoch) else {
             return false;
@@ -66,7 +68,8 @@ impl ShareGroup {
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
         let targets = assignor::assign(&self.assignable(&step.fx.image), &before);
 
-        // An assignment that changes nothing would make the partitions that are being initialized wait another interval.
+        // An assignment that changes nothing would make the partitions that are being initialized wait another
+        // interval.
         if interval_ms > 0 && self.change.is_some() && targets.iter().eq(before) {
             return;
         }

@@ -1,5 +1,6 @@
-//! The `simple` assignor. Topics with the same subscribers form a pool. In a pool of M members and P partitions, every partition gets
-//! ⌈M / P⌉ members, and the members' counts differ by at most one. Within those limits members keep what they have.
+//! The `simple` assignor. Topics with the same subscribers form a pool. In a pool of M members and P partitions, every
+//! partition gets ⌈M / P⌉ members, and the members' counts differ by at most one. Within those limits members keep what
+//! they have.
 
 use crate::group::consumer::partitions::{self, PartitionSet};
 use protocol::Uuid;

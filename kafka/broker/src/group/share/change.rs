@@ -3,8 +3,8 @@
 //! ```text
 //! record the intent ──commit──► share coordinator ──all results──► record the outcome ──commit──► respond
 //! ```
-//! The first commit keeps a replaced group coordinator from touching the state. A group has one change at a time, so retries of
-//! different changes cannot overtake each other.
+//! The first commit keeps a replaced group coordinator from touching the state. A group has one change at a time, so
+//! retries of different changes cannot overtake each other.
 
 use super::admin::TopicResult;
 use super::memory::check_room;
@@ -39,7 +39,7 @@ struct Change {
     operations: Operations,
     open: usize,
     errors: BTreeMap<PartitionKey, ErrorCode>,
-    /// Of an offset reset, from 1.
+    /// The attempt number of an offset reset, from 1.
     attempt: Option<u32>,
 }
 
@@ -53,7 +53,8 @@ impl Change {
         self.operations.iter().filter_map(start).collect()
     }
 
-    /// For a subscription a topic fails as a whole, so that the retry does not take its other partitions for added ones.
+    /// For a subscription, a topic fails as a whole, so that the retry does not mistake its other partitions for added
+    /// ones.
     fn has_initialized(&self, key: &PartitionKey) -> bool {
         match self.cause {
             Cause::Subscription => self.topic_error(key.topic).is_none(),
@@ -113,7 +114,8 @@ impl Coordinator {
     /// Resets start offsets in a new state epoch, which fences leaders that have cached the old state.
     pub(super) fn begin_reset(&mut self, id: &GroupId, cause: Cause, starts: Vec<(PartitionKey, i64)>, attempt: u32) {
         self.begin_change(id, cause, Some(attempt), |state, step| {
-            // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a duplicate.
+            // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a
+            // duplicate.
             if state.epoch % 2 == 0 {
                 state.bump_epoch(step);
             }
@@ -168,9 +170,10 @@ impl Coordinator {
             unreachable!("a change outlives its operations")
         };
         match (result, &change.cause) {
-            // A deleted group of this name has left state with a higher epoch. Retrying would never succeed, and it is usable.
+            // A deleted group of this name has left state with a higher epoch. Retrying would never succeed, and it is
+            // usable.
             (Err(ErrorCode::FencedStateEpoch), Cause::Subscription) | (Ok(()), _) => {}
-            // The state goes with its topic.
+            // The state is deleted together with its topic.
             (Err(ErrorCode::UnknownTopicOrPartition), Cause::Subscription | Cause::DeleteGroup(_)) => {}
             (Err(error), _) => _ = change.errors.insert(key, error),
         }
@@ -192,7 +195,8 @@ impl Coordinator {
         let failure = if is_ours { intent.err() } else { Some(ErrorCode::NotCoordinator) };
         let partial_failure = change.errors.values().next().copied();
 
-        // Rewinds have raised a state epoch beyond the group's. A new intent proves that this coordinator has not been replaced.
+        // Rewinds have raised a state epoch beyond the group's. A new intent proves that this coordinator has not been
+        // replaced.
         if let Some(attempt) = change.attempt.filter(|attempt| failure.is_none() && *attempt < SHARE_RESET_ATTEMPTS_MAX)
             && change.errors.values().any(|error| *error == ErrorCode::FencedStateEpoch)
         {
@@ -235,8 +239,8 @@ impl Coordinator {
 }
 
 impl ShareGroup {
-    /// A partition that is added to a topic in use starts at 0. With `share.auto.offset.reset` (-1), the records before its first fetch
-    /// could be lost (KAFKA-20742).
+    /// A partition that is added to a topic in use starts at 0. With `share.auto.offset.reset` (-1), the records before
+    /// its first fetch could be lost (KAFKA-20742).
     fn first_offset(&self, key: PartitionKey) -> i64 {
         let is_added = |topic: &StateTopic| {
             !topic.initialized.is_empty() || topic.initializing.last().is_some_and(|last| *last < key.index)

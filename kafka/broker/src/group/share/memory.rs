@@ -1,5 +1,5 @@
-//! The memory of share groups themselves, without their members. A share group never expires, so it has a budget of its own:
-//! unused groups must not lock out the members of other groups.
+//! The memory of share groups themselves, without their members. A share group never expires, so it has a budget of its
+//! own: unused groups must not lock out the members of other groups.
 
 use super::state::{ShareGroup, StateTopic};
 use crate::group::effects::Effects;

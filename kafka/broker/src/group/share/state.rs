@@ -26,7 +26,8 @@ pub(crate) struct MemberMetadata {
 }
 
 impl MemberMetadata {
-    /// Approximate memory, with the assignment that the subscription can lead to. So an assignment never needs to be refused.
+    /// Approximate memory, with the assignment that the subscription can lead to. So an assignment never needs to be
+    /// refused.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().chain(&self.rack).chain([&self.client_id, &self.client_host]);
         texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum::<usize>()
@@ -38,7 +39,7 @@ impl MemberMetadata {
     }
 }
 
-/// What a member was last sent.
+/// The assignment that a member was last sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) epoch: i32,
@@ -74,14 +75,15 @@ pub(crate) struct ShareGroup {
     pub(super) assigned_wall_ms: i64,
     pub(super) members: BTreeMap<MemberId, ShareMember>,
     pub(super) topics: BTreeMap<Uuid, StateTopic>,
-    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a comparison.
+    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a
+    /// comparison.
     pub(super) topics_seen: Option<u64>,
     /// The token of the [change](super::change) in progress.
     pub(super) change: Option<u64>,
     /// No initialization is attempted before this, in monotonic milliseconds; `None` if none is needed.
     pub(super) initialize_ms: Option<u64>,
     pub(super) journal: Journal,
-    /// For its id and `topics`.
+    /// The memory of its id and `topics`.
     pub(super) charge: Charge,
 }
 

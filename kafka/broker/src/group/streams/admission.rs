@@ -15,11 +15,11 @@ use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
 use std::sync::Arc;
 
-/// What an accepted heartbeat makes of its member and its group.
+/// The state of the member and the group after an accepted heartbeat.
 pub(super) struct Admitted {
-    /// The static member whose place it takes.
+    /// The static member that it replaces.
     pub(super) replaces: Option<MemberId>,
-    /// With the metadata and offsets that it reports.
+    /// The member, with the metadata and offsets that it reports.
     pub(super) member: StreamsMember,
     pub(super) topology: Arc<Topology>,
     pub(super) layout: Arc<Layout>,
@@ -130,8 +130,8 @@ impl StreamsGroup {
     }
 }
 
-/// Refuses tasks that the topology does not have. Unlike Kafka it accepts those that the member was given before a topic was
-/// recreated with fewer partitions.
+/// Refuses tasks that the topology does not have. Unlike Kafka it accepts those that the member was given before a
+/// topic was recreated with fewer partitions.
 fn check_owned(owned: &Tasks, member: &StreamsMember, topology: &Topology, layout: &Layout) -> Result<(), Refused> {
     let is_held =
         |task: &Task| member.current.assigned.contains_key(task) || member.current.revoking.contains_key(task);

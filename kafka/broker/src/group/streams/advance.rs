@@ -1,4 +1,4 @@
-//! The three steps behind a heartbeat: the group epoch, the target assignment, and the member's way to its target.
+//! The three steps of a heartbeat: bump the group epoch, compute the target assignment, and reconcile the member.
 
 use super::reconcile::Promotion;
 use super::state::StreamsGroup;

@@ -1,5 +1,5 @@
-//! When a group's missing internal topics are requested, and what members learn of a failure. The shard sends the request, as the
-//! client whose heartbeat caused it.
+//! When a group's missing internal topics are requested, and what members learn of a failure. The shard sends the
+//! request, as the client whose heartbeat caused it.
 
 use super::state::StreamsGroup;
 use super::status::{Status, summarize};
@@ -20,7 +20,7 @@ pub(super) struct Creation {
 }
 
 impl StreamsGroup {
-    /// The status of a group whose topics do not fit, and the topics to be created now.
+    /// The status of a group whose topics do not match its topology, and the topics to create now.
     pub(super) fn review_topics(
         &mut self,
         step: &Step<'_>,

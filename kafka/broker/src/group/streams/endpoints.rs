@@ -1,7 +1,7 @@
 //! Which application instance serves which partitions, for interactive queries.
 //!
-//! Deviation: Kafka has an entry per member. Here the members of an endpoint are merged, because a 4.3 client keeps only the last
-//! entry of each endpoint and so loses the partitions of its other threads.
+//! Deviation: Kafka has an entry per member. Here the members of an endpoint are merged, because a 4.3 client keeps
+//! only the last entry of each endpoint and so loses the partitions of its other threads.
 
 use super::member::Endpoint;
 use super::state::StreamsGroup;

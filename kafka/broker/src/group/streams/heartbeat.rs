@@ -1,4 +1,5 @@
-//! StreamsGroupHeartbeat: a member joins, reports its tasks, stays alive and leaves. The checks are in `request` and `admission`.
+//! StreamsGroupHeartbeat: a member joins, reports its tasks, stays alive and leaves. The checks are in `request` and
+//! `admission`.
 
 use super::admission::Admitted;
 use super::creation::Creation;
@@ -32,10 +33,10 @@ pub(crate) struct StreamsReply {
     /// `None` for a member that left.
     pub(crate) config: Option<ClientConfig>,
     pub(crate) statuses: Vec<Status>,
-    /// Its assignment, unless it is known to have it.
+    /// The member's assignment, unless it is known to have it already.
     pub(crate) tasks: Option<Tasks>,
     pub(crate) endpoint_epoch: i32,
-    /// Unless the member has it.
+    /// The endpoint directory, unless the member has the current one.
     pub(crate) directory: Option<Arc<Directory>>,
 }
 
@@ -52,7 +53,8 @@ type Creatable = Vec<CreatableTopic<'static>>;
 impl Coordinator {
     /// Handles StreamsGroupHeartbeat. The response waits until what changed is durable.
     ///
-    /// Returns the internal topics that the caller has to create on behalf of the client; `may_create` holds for all of them.
+    /// Returns the internal topics that the caller has to create on behalf of the client; `may_create` holds for all of
+    /// them.
     pub(crate) fn streams_heartbeat(
         &mut self,
         now: Now,
@@ -129,6 +131,9 @@ impl StreamsGroup {
         may_create: &dyn Fn(&str) -> bool,
     ) -> (StreamsReply, Creatable) {
         let (id, now_ms) = (&request.member, step.fx.now.mono_ms);
+
+        // The first member starts the initial delay, so that the threads of a starting application share one
+        // assignment.
         if self.members.is_empty() && self.delayed_until_ms <= now_ms {
             self.delayed_until_ms = now_ms + step.fx.group_number(step.group, "streams.initial.rebalance.delay.ms");
         }
@@ -155,7 +160,8 @@ impl StreamsGroup {
             member.epoch_confirms_tasks = !has_epoch;
         }
 
-        // Kafka sends an assignment once. After a lost response the client reports its tasks again, and here it then gets a repeat.
+        // Kafka sends an assignment once. After a lost response the client reports its tasks again, and here it then
+        // gets a repeat.
         let assigned = &member.current.assigned;
         let may_be_lost =
             !(has_epoch && member.epoch_confirms_tasks) && request.owned.as_ref().is_some_and(|it| it != assigned);
@@ -179,7 +185,7 @@ impl StreamsGroup {
         (reply, creatable.unwrap_or_default())
     }
 
-    /// Adds or updates the member. Returns whether that takes a new assignment.
+    /// Adds or updates the member. Returns whether the group needs a new assignment.
     fn update_member(&mut self, step: &mut Step<'_>, id: &MemberId, admitted: &Admitted) -> bool {
         if let Some(old) = &admitted.replaces {
             self.replace(step, old, id);
@@ -197,7 +203,7 @@ impl StreamsGroup {
         before.is_none_or(|before| reported.metadata.needs_assignment(&before))
     }
 
-    /// Adopts the topology, its layout and the group configs. Returns whether that takes a new assignment.
+    /// Adopts the topology, its layout and the group configs. Returns whether the group needs a new assignment.
     fn update_inputs(&mut self, step: &mut Step<'_>, Admitted { topology, layout, config, .. }: Admitted) -> bool {
         if self.topology.is_none() {
             step.records.push(records::topology(step.group, &topology));

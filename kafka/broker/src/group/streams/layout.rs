@@ -1,5 +1,5 @@
-//! What a topology amounts to with the topics that exist: the partition counts of its internal topics, and its tasks. A pure function
-//! with the results of Kafka's `InternalTopicManager`, in O(n log n) of the topology's size.
+//! Derives a topology's tasks, and the partition counts of its internal topics, from the existing topics. This is a
+//! pure function with the results of Kafka's `InternalTopicManager`, in O(n log n) of the topology's size.
 
 use super::status::{Status, StatusCode, summarize};
 use super::topology::{Subtopology, Topology};
@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
-    /// Of the topics that it was derived from.
+    /// The hash of the topics that it was derived from.
     pub(super) topics_hash: i64,
-    /// The number of tasks of each subtopology, by index. Empty if source topics are missing or incorrectly partitioned.
+    /// The number of tasks of each subtopology, by index. Empty if source topics are missing or incorrectly
+    /// partitioned.
     pub(super) task_counts: Vec<i32>,
     /// The sum over all tasks of their input and changelog partitions.
     pub(super) task_partitions: usize,
@@ -110,7 +111,8 @@ impl Counts<'_> {
         self.actual(topic).or_else(|| self.decided.get(topic).copied()).unwrap_or(0)
     }
 
-    /// A repartition topic without a fixed count gets that of the largest known input of the first subtopology that writes to it.
+    /// A repartition topic without a fixed count gets that of the largest known input of the first subtopology that
+    /// writes to it.
     fn decide_repartition_topics(&mut self) -> Result<(), Failure> {
         let Topology { subtopologies, readers, .. } = self.topology;
         let repartitions = || subtopologies.iter().flat_map(|it| &it.repartition_sources);
@@ -118,7 +120,8 @@ impl Counts<'_> {
             repartitions().filter(|(_, it)| it.partitions != 0).map(|(name, it)| (name.clone(), it.partitions)),
         );
 
-        // Kafka sweeps over all subtopologies until nothing changes. This queue makes only those visits that can decide something.
+        // Kafka sweeps over all subtopologies until nothing changes. This queue makes only those visits that can decide
+        // something.
         let mut visits = (0..subtopologies.len()).map(|index| (0, index)).collect_set();
         let mut is_done = vec![false; subtopologies.len()];
         while let Some((sweep, index)) = visits.pop_first() {
@@ -153,7 +156,8 @@ impl Counts<'_> {
         }
     }
 
-    /// Gives the repartition topics of a group the count of its source topics, or else of its fixed ones, or else the largest.
+    /// Gives the repartition topics of a group the count of its source topics, or else of its fixed ones, or else the
+    /// largest.
     fn copartition(&mut self, subtopology: &Subtopology, group: &BTreeSet<Arc<str>>) -> Result<(), Failure> {
         let declared = |topic: &Arc<str>| subtopology.repartition_sources.get(topic).map(|it| it.partitions);
         let (internal, external): (Vec<_>, Vec<_>) = group.iter().partition(|topic| declared(topic).is_some());

@@ -22,7 +22,8 @@ pub(crate) struct StreamsMember {
     pub(crate) end_offsets: TaskOffsets,
     /// Its endpoint epoch may come from a previous coordinator, and equal ours by chance.
     pub(super) has_foreign_endpoints: bool,
-    /// Its assigned tasks last changed together with its epoch, so a heartbeat with that epoch proves that it received them.
+    /// Its assigned tasks last changed together with its epoch, so a heartbeat with that epoch proves that it received
+    /// them.
     pub(super) epoch_confirms_tasks: bool,
     pub(super) charge: Charge,
 }
@@ -63,7 +64,8 @@ pub(crate) struct Current {
 }
 
 impl StreamsMember {
-    /// Estimated bytes in memory. Its target and assigned tasks are charged to the group, which knows their sum in advance.
+    /// Estimated bytes in memory. Its target and assigned tasks are charged to the group, which knows their sum in
+    /// advance.
     pub(super) fn bytes(&self, id: &MemberId) -> usize {
         let Metadata { instance, rack, client_id, process, endpoint, tags, .. } = &*self.metadata;
         let texts = [

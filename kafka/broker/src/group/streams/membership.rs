@@ -9,7 +9,7 @@ use crate::group::modern::{JOIN_EPOCH, MemberState, STATIC_LEAVE_EPOCH, Step, ca
 use crate::group::timers::Timer;
 
 impl StreamsGroup {
-    /// A member is gone for good, and its tasks are free.
+    /// Removes a member permanently, which releases its tasks.
     pub(super) fn remove_member(&mut self, step: &mut Step<'_>, id: &MemberId) {
         if self.erase(step, id).is_none() {
             return;

@@ -1,5 +1,5 @@
-//! Streams groups (KIP-1071): the coordinator knows the topology of a Kafka Streams application, has its internal topics created,
-//! and assigns its tasks. Storage, timers and epoch checks are in [`modern`](super::modern).
+//! Streams groups (KIP-1071): the coordinator knows the topology of a Kafka Streams application, has its internal
+//! topics created, and assigns its tasks. Storage, timers and epoch checks are in [`modern`](super::modern).
 //!
 //! ```text
 //! topology + topics ──▶ layout ──┐

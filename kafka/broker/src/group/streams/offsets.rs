@@ -14,8 +14,9 @@ impl OffsetRules for StreamsGroup {
         let active_since = |topic: &str, partition| current.active_since.get(&self.task_of(topic, partition)?).copied();
         check_commit_epoch(request, current.epoch, active_since)?;
 
-        // Kafka accepts any partition from the current epoch. But a task is released as soon as a report lacks it, and the client may
-        // send that report just before it starts the task. Its commits would then race with those of the new owner.
+        // Kafka accepts any partition from the current epoch. But a task is released as soon as a report lacks it, and
+        // the client may send that report just before it starts the task. Its commits would then race with those of the
+        // new owner.
         let has_moved = |topic: &CommitTopic| {
             let mut tasks = topic.partitions.iter().filter_map(|it| self.task_of(&topic.name, it.index));
             tasks.any(|task| self.other_holders(&task, &request.member).any(|(_, role)| *role == Role::Active))

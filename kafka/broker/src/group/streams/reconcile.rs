@@ -1,7 +1,8 @@
-//! A member's next step towards its target, as a pure function: it revokes first, and then gets what others have released.
+//! A member's next step towards its target, as a pure function: it revokes first, and then gets what others have
+//! released.
 //!
-//! As in Kafka 4.4, a task that only changes its role stays with the member throughout, so the client keeps its state stores open.
-//! The exception is in [`Promotion`].
+//! As in Kafka 4.4, a task that only changes its role stays with the member throughout, so the client keeps its state
+//! stores open. The exception is in [`Promotion`].
 
 use super::member::Current;
 use super::tasks::{Role, Task, Tasks};
@@ -10,7 +11,8 @@ use crate::group::modern::MemberState;
 /// How a member's standby task becomes active. Each client gets the behavior of the Kafka release that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Promotion {
-    /// Kafka 4.3: the member revokes the standby, and gets the active task with the heartbeat after the one that reports that.
+    /// Kafka 4.3: the member revokes the standby, and gets the active task with the heartbeat after the one that
+    /// reports that.
     AfterRevocation,
     /// Kafka 4.4: the standby keeps replicating until its promotion is granted.
     InPlace,
@@ -22,8 +24,8 @@ impl Promotion {
     }
 }
 
-/// The member's next assignment, or `None` if it stays. `owned` is what the member reports, if anything. `is_free` says whether the
-/// other members leave room for a task in a role.
+/// The member's next assignment, or `None` if it stays. `owned` is what the member reports, if anything. `is_free` says
+/// whether the other members leave room for a task in a role.
 pub(super) fn next(
     current: &Current,
     target_epoch: i32,

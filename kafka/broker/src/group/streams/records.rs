@@ -37,8 +37,8 @@ const FIRST_STATE: i8 = 1;
 const STANDBYS_CONFIG: &str = "num.standby.replicas";
 const RACK_TAGS_CONFIG: &str = "rack.aware.assignment.tags";
 
-/// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of their keys. So
-/// each of them stands for the whole removal, whichever compaction leaves.
+/// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of
+/// their keys. So each of them stands for the whole removal, whichever compaction leaves.
 pub(crate) const TYPES: RecordTypes =
     RecordTypes { of_member: [CURRENT, TARGET, MEMBER], of_group: &OF_GROUP, ending: &OF_GROUP };
 const OF_GROUP: [i16; 3] = [ASSIGNMENT, GROUP, TOPOLOGY];

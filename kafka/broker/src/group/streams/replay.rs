@@ -67,7 +67,8 @@ impl Replay for StreamsGroup {
 }
 
 impl StreamsGroup {
-    /// If two members have an active task, the later record is right: the append in which the first released it has failed.
+    /// If two members have an active task, the later record is right: the append in which the first released it has
+    /// failed.
     fn replay_current(&mut self, id: &MemberId, current: Current) {
         let holders = current.actives().flat_map(|task| self.other_holders(task, id));
         let outdated =

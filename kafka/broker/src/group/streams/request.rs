@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Who sent a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Sender {
-    /// Of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
@@ -33,7 +33,7 @@ pub(crate) struct Sender {
 #[derive(Debug)]
 pub(crate) struct StreamsHeartbeat<'a> {
     pub(super) sender: Sender,
-    /// Without its topology.
+    /// The request, without its topology.
     pub(super) body: StreamsGroupHeartbeatRequest<'a>,
     pub(crate) group: GroupId,
     pub(super) member: MemberId,

@@ -27,7 +27,7 @@ pub(crate) struct StreamsGroup {
     pub(super) assigned_wall_ms: i64,
     /// When the initial rebalance delay ends, in monotonic milliseconds.
     pub(super) delayed_until_ms: u64,
-    /// That of the first member. `None` only if its record was lost.
+    /// The topology of the first member. It is `None` only if its record was lost.
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) layout: Option<Arc<Layout>>,
     /// `Effects::topics_changes` when `layout` was last verified.
@@ -41,7 +41,7 @@ pub(crate) struct StreamsGroup {
     pub(super) shutdown_requester: Option<MemberId>,
     pub(super) endpoints: Endpoints,
     pub(super) creation: Creation,
-    /// For the topology and the tasks.
+    /// The memory of the topology and the tasks.
     pub(super) charge: Charge,
     journal: Journal,
 }

@@ -92,7 +92,8 @@ fn place_actives(placements: &mut [Placement<'_>], loads: &mut Loads) {
     let quota = placements.len() / loads.of_member.len();
     let mut extras = placements.len() % loads.of_member.len();
 
-    // In partition order, a member above its quota sheds tasks of every subtopology instead of one subtopology as a whole.
+    // In partition order, a member above its quota sheds tasks of every subtopology instead of one subtopology as a
+    // whole.
     placements.sort_unstable_by_key(|it| (it.task.partition, it.task));
     for weakest in [Claim::Active, Claim::Standby, Claim::State(Reverse(i64::MIN))] {
         for placement in placements.iter_mut().filter(|it| it.holders.is_empty()) {

@@ -16,7 +16,8 @@ pub(crate) enum Role {
     Active,
     /// It replicates the state.
     Standby,
-    /// It restores the state in order to take over. Requests and records have this role, but as in Kafka 4.4 it is never assigned.
+    /// It restores the state in order to take over. Requests and records have this role, but as in Kafka 4.4 it is
+    /// never assigned.
     Warmup,
 }
 

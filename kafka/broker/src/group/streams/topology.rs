@@ -1,4 +1,4 @@
-//! The topology that an application declares. What it amounts to with the topics that exist is in `layout`.
+//! The topology that an application declares. `layout` derives its tasks from the existing topics.
 
 use crate::group::limits::TOPOLOGY_ENTRY_BYTES;
 use crate::group::modern::records::VERSION;
@@ -53,7 +53,8 @@ impl Topology {
     pub(crate) fn new(value: &StreamsGroupTopologyValue<'_>) -> Self {
         let mut subtopologies: Vec<Subtopology> = value.subtopologies.iter().map(Subtopology::new).collect();
 
-        // The partition counts that Kafka derives depend on the iteration order of its HashMap. Topics that it created must fit ours.
+        // The partition counts that Kafka derives depend on the iteration order of its HashMap. Topics that it created
+        // must fit ours.
         let buckets = (subtopologies.len() * 4).div_ceil(3).next_power_of_two().max(16);
         subtopologies.sort_by_cached_key(|subtopology| {
             let hash = java_hash(&subtopology.id).cast_unsigned();

@@ -1,5 +1,5 @@
-//! Properties of both assignors over random members, subscriptions and histories: everything is assigned, to one member each, to one
-//! that subscribes; `uniform` is even and moves no more than it must, `range` is what Kafka's formula says.
+//! Properties of both assignors over random members, subscriptions and histories. Every partition is assigned to
+//! exactly one subscriber. `uniform` is balanced and moves no more than it must, and `range` follows Kafka's formula.
 
 use super::model::Rng;
 use crate::group::consumer::assignor::{Assignor, Spec, SpecMember};
@@ -26,7 +26,7 @@ fn member(name: u64, topics: &[Uuid], before: PartitionSet) -> SpecMember {
     }
 }
 
-/// Some topics, some members; each subscribes to all of them, or to some.
+/// Draws random topics and members. Each member subscribes to all topics if `is_same`, and otherwise to some.
 fn draw(rng: &mut Rng, is_same: bool) -> Spec {
     let topics: BTreeMap<Uuid, i32> = (0..1 + rng.below(5)).map(|t| (topic(t), 1 + rng.below(12) as i32)).collect();
     let all: Vec<Uuid> = topics.keys().copied().collect();
@@ -37,7 +37,7 @@ fn draw(rng: &mut Rng, is_same: bool) -> Spec {
     of_read_topics(members.collect(), topics)
 }
 
-/// As the coordinator makes it: topics that somebody reads, subscriptions to topics that are there.
+/// Builds a spec as the coordinator does, with only subscribed topics and only subscriptions to existing ones.
 fn of_read_topics(mut members: Vec<SpecMember>, mut topics: BTreeMap<Uuid, i32>) -> Spec {
     topics.retain(|topic, _| members.iter().any(|member| member.topics.contains(topic)));
     for member in &mut members {
@@ -46,7 +46,7 @@ fn of_read_topics(mut members: Vec<SpecMember>, mut topics: BTreeMap<Uuid, i32>)
     Spec { members, topics }
 }
 
-/// The same a while later: members went and came, topics grew, went and came.
+/// The next spec of a history: members have left and joined, and topics were expanded, deleted or created.
 fn change(rng: &mut Rng, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bool) -> Spec {
     let mut topics = spec.topics.clone();
     match rng.below(4) {
@@ -71,7 +71,7 @@ fn change(rng: &mut Rng, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bool
     of_read_topics(members, topics)
 }
 
-/// Every partition of a topic that somebody reads, once, at somebody who reads it.
+/// Checks that every partition is assigned to exactly one of its subscribers.
 fn check_complete(spec: &Spec, assigned: &[PartitionSet]) {
     assert_eq!(assigned.len(), spec.members.len());
     let mut seen = BTreeSet::new();
@@ -87,7 +87,7 @@ fn check_complete(spec: &Spec, assigned: &[PartitionSet]) {
     assert_eq!(seen.len(), total as usize, "partitions are left over");
 }
 
-/// Nobody has two more than another who could take one of them.
+/// Checks that no member has two more partitions than another that could take one of them.
 fn check_even(spec: &Spec, assigned: &[PartitionSet]) {
     let loads: Vec<usize> = assigned.iter().map(|own| partitions::iter(own).count()).collect();
     for (giver, own) in assigned.iter().enumerate() {
@@ -100,7 +100,7 @@ fn check_even(spec: &Spec, assigned: &[PartitionSet]) {
     }
 }
 
-/// With one subscription for all, exactly as many move as new sizes make necessary.
+/// Checks that, with identical subscriptions, only as many partitions move as the new quotas require.
 fn check_sticky(spec: &Spec, assigned: &[PartitionSet]) {
     let valid =
         |own: &PartitionSet| partitions::iter(own).filter(|(t, p)| spec.topics.get(t).is_some_and(|c| p < c)).count();

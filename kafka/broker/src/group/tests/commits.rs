@@ -1,4 +1,4 @@
-//! OffsetCommit and OffsetFetch. Broken, this means records read twice or never.
+//! OffsetCommit and OffsetFetch. A bug here makes consumers process records twice or skip them.
 
 use super::*;
 
@@ -97,7 +97,7 @@ fn each_partition_has_its_own_outcome() {
     assert_eq!((s.committed(0), s.committed(1), s.committed(2)), (Some(1), None, None));
 }
 
-/// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
+/// Flexible requests allow strings of any length, but records do not. The result must be an error, not a panic.
 #[test]
 fn strings_too_long_for_a_record_are_refused() {
     let long = "x".repeat(32_768);

@@ -1,4 +1,4 @@
-//! Members of the new protocol, request by request: what they are told, what is refused, and what a restart keeps.
+//! ConsumerGroupHeartbeat, request by request: the responses, the errors, and what survives a restart.
 
 use super::consumers::{Beat, Client, SESSION, id_of, partition_record};
 use super::*;
@@ -14,7 +14,7 @@ fn one_member_gets_everything_at_once() {
     let reply = s.beat_now(Beat::join("a")).unwrap();
     assert_eq!((reply.epoch, reply.interval_ms), (2, 5_000));
     assert_eq!(reply.assignment, Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0, 1, 2]))])));
-    assert_eq!(s.beat_now(Beat::at("a", 2)).unwrap().assignment, None, "nothing new, nothing told");
+    assert_eq!(s.beat_now(Beat::at("a", 2)).unwrap().assignment, None, "an unchanged assignment is not sent");
     assert_eq!(s.consumer_state(), "Stable");
     let written = s.log.len();
     (0..10).for_each(|_| _ = s.beat_now(Beat::at("a", 2)));
@@ -30,11 +30,11 @@ fn a_second_member_waits_until_the_first_has_revoked() {
     assert_eq!(clients[1].count(), 0);
     assert_eq!(s.consumer_state(), "Reconciling");
     clients[1].cycle(&mut s);
-    assert_eq!(clients[1].count(), 0, "the first has not heard yet");
+    assert_eq!(clients[1].count(), 0, "the first has not been asked to revoke yet");
     clients[0].cycle(&mut s);
-    assert_eq!(clients[0].count(), 2, "it was told to give two up");
+    assert_eq!(clients[0].count(), 2, "it must revoke two partitions");
     clients[1].cycle(&mut s);
-    assert_eq!(clients[1].count(), 0, "it has not said that it did");
+    assert_eq!(clients[1].count(), 0, "the revocation is not acknowledged yet");
     s.settle(&mut clients);
     assert_eq!(clients.each_ref().map(Client::count), [2, 2]);
     assert_eq!(s.consumer_state(), "Stable");
@@ -78,7 +78,8 @@ fn a_member_that_does_not_revoke_in_time_is_fenced() {
     first.cycle(&mut s);
     for _ in 0..7 {
         assert_eq!(second.count(), 0);
-        // It stays alive but keeps what it has.
+
+        // It keeps sending heartbeats, but does not revoke.
         _ = s.beat_now(Beat::at("a", first.epoch));
         second.cycle(&mut s);
         s.wait(REBALANCE_MS as u64 / 6);
@@ -137,7 +138,8 @@ pub(super) fn epochs_are_fenced() {
     let current = clients[0].epoch;
     assert_eq!(s.beat_now(Beat::at("a", current + 1)), Err(ErrorCode::FencedMemberEpoch));
     assert_eq!(s.beat_now(Beat::at("a", current - 1)), Err(ErrorCode::FencedMemberEpoch));
-    // It missed the answer that told it the epoch: fine as long as it uses nothing else.
+
+    // It missed the response with the new epoch, which is accepted as long as it owns only assigned partitions.
     let missed = s.beat_now(Beat::at("a", current - 1).owns(&clients[0].owned)).unwrap();
     assert_eq!(missed.epoch, current);
     assert_eq!(s.beat_now(Beat::at("a", current - 1).owns(&clients[1].owned)), Err(ErrorCode::FencedMemberEpoch));
@@ -150,7 +152,8 @@ fn a_rejoin_does_not_acknowledge_a_revocation() {
     clients[0].cycle(&mut s);
     clients[1].cycle(&mut s);
     clients[0].cycle(&mut s);
-    // A request of an earlier life, long under way: it says that nothing is owned.
+
+    // A delayed join from before its assignment, which reports no owned partitions.
     s.beat_now(Beat::join("a")).unwrap();
     clients[1].cycle(&mut s);
     assert_eq!(clients[1].count(), 0);
@@ -174,7 +177,7 @@ fn a_static_member_returns_to_its_assignment() {
     assert_eq!(s.beat_now(Beat::at("a", 2).instance("i")), Err(ErrorCode::FencedInstanceId));
     assert_eq!(s.beat_now(Beat::at("z", 2).instance("none")), Err(ErrorCode::UnknownMemberId));
     clients[1].cycle(&mut s);
-    assert_eq!(clients[1].epoch, epoch, "nobody else noticed");
+    assert_eq!(clients[1].epoch, epoch, "the other member is not affected");
 }
 
 #[test]
@@ -185,7 +188,8 @@ fn a_static_member_may_come_back_under_its_own_id() {
     clients[0].cycle(&mut s);
     assert_eq!(s.beat_now(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
     clients[1].cycle(&mut s);
-    // It is to have less than it had, and uses nothing: there is nothing to be given up.
+
+    // Its target has shrunk, but it owns nothing, so it has nothing to revoke.
     let back = s.beat_now(Beat::join("a").instance("i")).unwrap();
     assert_eq!((back.epoch, back.assignment.map(|all| all[&id_of("t")].len())), (3, Some(2)));
     clients[1].cycle(&mut s);
@@ -230,7 +234,7 @@ fn patterns_follow_the_topics() {
     s.restart();
     let reply = s.beat_now(Beat::at("a", reply.epoch).regex("other")).unwrap();
     let changed = reply.clone();
-    assert_eq!(changed.assignment.unwrap().len(), 0, "what it has to give up comes first");
+    assert_eq!(changed.assignment.unwrap().len(), 0, "the revocation comes first");
     let reply = s.beat_now(Beat::at("a", reply.epoch).owns(&PartitionSet::new())).unwrap();
     assert_eq!(reply.assignment.unwrap().keys().copied().collect::<Vec<_>>(), [id_of("other")]);
     let reply = s.beat_now(Beat::at("a", reply.epoch).regex("")).unwrap();
@@ -297,7 +301,8 @@ fn responses_wait_until_their_records_are_durable() {
     s.disk(Disk::Stalled);
     let join = s.beat(Beat::join("a"));
     assert!(s.is_waiting(join));
-    // It asks again, on another connection: what it is told is not durable either.
+
+    // It retries on another connection. That response depends on the same records, so it waits too.
     let again = s.beat(Beat::join("a"));
     assert!(s.is_waiting(again));
     s.disk(Disk::Fine);
@@ -353,7 +358,7 @@ fn a_full_consumer_group_refuses_new_members() {
     s.coordinator.fx.settings.consumer.members_max = 1;
     s.beat_now(Beat::join("a")).unwrap();
     assert_eq!(s.beat_now(Beat::join("b")), Err(ErrorCode::GroupMaxSizeReached));
-    assert!(s.beat_now(Beat::join("a")).is_ok(), "who is in is in");
+    assert!(s.beat_now(Beat::join("a")).is_ok(), "a current member may rejoin");
 }
 
 #[test]

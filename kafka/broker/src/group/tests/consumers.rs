@@ -1,5 +1,5 @@
-//! The door for tests of groups of the new protocol: [`Beat`] builds heartbeats, [`Client`] behaves as a consumer does, and [`Scene`]
-//! has topics.
+//! The harness for consumer groups: [`Beat`] builds heartbeats, [`Client`] behaves like a consumer, and [`Scene`] gains
+//! topics.
 
 use super::*;
 use crate::client::HeartbeatWait;
@@ -38,7 +38,7 @@ impl Beat {
         })
     }
 
-    /// Of a member that joins and reads `t`.
+    /// The heartbeat of a member that joins and subscribes to `t`.
     pub(super) fn join(member: &str) -> Self {
         Beat::at(member, 0).names(&["t"]).owns(&PartitionSet::new()).rebalance_ms(REBALANCE_MS)
     }
@@ -68,7 +68,7 @@ impl Beat {
     }
 }
 
-/// A consumer as far as it knows.
+/// The client-side state of a consumer.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) id: String,
@@ -76,7 +76,7 @@ pub(super) struct Client {
     pub(super) owned: PartitionSet,
     pub(super) instance: Option<&'static str>,
     pub(super) names: &'static [&'static str],
-    /// It missed an answer: as real ones do, it tells everything next time, so that it is told everything.
+    /// It missed a response. Like a real client it then sends a full request, which gets it the whole assignment.
     pub(super) missed: bool,
     pub(super) rebalance_ms: i32,
 }
@@ -94,7 +94,7 @@ impl Client {
         }
     }
 
-    /// Its next heartbeat: everything when it joins, what it owns afterwards.
+    /// Its next heartbeat: a full one when it joins, and afterwards the owned partitions.
     pub(super) fn beat(&self) -> Beat {
         let beat = match self.epoch {
             0 => Beat::join(&self.id).names(self.names).rebalance_ms(self.rebalance_ms),
@@ -107,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Takes an answer in: it stops using what it has not, and begins to use what is new. Whether anything was.
+    /// Applies a response, with any revocation and assignment. Returns whether anything changed.
     pub(super) fn apply(&mut self, reply: &HeartbeatReply) -> bool {
         let before = (self.epoch, self.owned.clone());
         self.epoch = reply.epoch;
@@ -119,7 +119,7 @@ impl Client {
     }
 
     pub(super) fn cycle(&mut self, scene: &mut Scene) -> bool {
-        let reply = scene.beat_now(self.beat()).expect("a member is welcome");
+        let reply = scene.beat_now(self.beat()).expect("the heartbeat is accepted");
         self.apply(&reply)
     }
 
@@ -128,7 +128,7 @@ impl Client {
     }
 }
 
-/// A topic's id, of its name.
+/// Derives a topic id from its name.
 pub(super) fn id_of(name: &str) -> Uuid {
     let mut id = [0; 16];
     id[..name.len()].copy_from_slice(name.as_bytes());
@@ -139,7 +139,7 @@ pub(super) fn partition_record(topic: &str, partition: i32) -> MetadataRecord {
     record::partition(id_of(topic), partition, vec![1], 0)
 }
 
-/// Nobody owns what somebody else owns.
+/// Checks that no partition has two owners.
 #[track_caller]
 pub(super) fn check_disjoint<'a>(clients: impl Iterator<Item = &'a Client>) {
     let mut seen = BTreeSet::new();
@@ -151,7 +151,7 @@ pub(super) fn check_disjoint<'a>(clients: impl Iterator<Item = &'a Client>) {
 }
 
 impl Scene {
-    /// A broker with these topics, which assigns at every change.
+    /// A broker with these topics, and without an assignment interval.
     pub(super) fn with_topics(topics: &[(&str, i32)]) -> Self {
         let mut scene = Scene::new();
         scene.set_assignment_interval(0);
@@ -194,7 +194,7 @@ impl Scene {
         self.beat_reply(ticket)
     }
 
-    /// Heartbeats of all in turn until nothing changes; at no time does a partition have two owners.
+    /// Sends the clients' heartbeats in turn until nothing changes, and checks that no partition ever has two owners.
     #[track_caller]
     pub(super) fn settle(&mut self, clients: &mut [Client]) {
         for _ in 0..30 {
@@ -210,7 +210,7 @@ impl Scene {
         panic!("the group does not settle: {clients:?}");
     }
 
-    /// Members with these ids, once they have joined and nothing changes any more.
+    /// Joins members with these ids, and returns them once the group has converged.
     #[track_caller]
     pub(super) fn settled(&mut self, ids: &[&str]) -> Vec<Client> {
         let mut clients: Vec<Client> = ids.iter().map(|id| Client::new(id)).collect();

@@ -1,5 +1,5 @@
-//! Deleting groups and offsets, by hand, by topic and by age (KIP-211, 496). Broken, this means consumers that start from the
-//! beginning, or offsets that outlive what they point into.
+//! Deletion of groups and offsets: on request, with their topic, and by expiry (KIP-211, 496). A bug here makes
+//! consumers start from the beginning, or lets offsets outlive their topic.
 
 use super::*;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
@@ -202,7 +202,8 @@ fn a_partly_failed_deletion_restores_the_remaining_offsets() {
     commit_many(&mut s, "t", 100);
     s.disk(Disk::Stalled);
     let ticket = s.delete();
-    // The first batch is refused, the others are not.
+
+    // The first batch fails, and the others succeed.
     let (token, records) = s.waiting.pop_front().unwrap();
     s.coordinator.appended(s.now, token, Err(ErrorCode::KafkaStorageError));
     s.disk(Disk::Fine);
@@ -248,5 +249,5 @@ fn a_group_whose_deletion_fails_with_its_partition_does_not_come_back() {
     assert_eq!(s.deleted(ticket), ErrorCode::NotCoordinator);
     s.coordinator.begin_load(0);
     s.coordinator.finish_load(s.now, 0);
-    assert_eq!(s.committed(0), None, "the log that was read says nothing of it");
+    assert_eq!(s.committed(0), None, "the reloaded log does not have the offset");
 }

@@ -1,8 +1,8 @@
-//! What an administrator sees of a classic group while it is rebalanced: tools that show lag by owner read it all the time.
+//! DescribeGroups during a classic rebalance. Tools that show consumer lag by owner poll it constantly.
 
 use super::*;
 
-/// State, and what each member is shown with.
+/// The group's state, and the assignment of each member.
 fn shown(s: &Scene) -> (&'static str, Vec<Vec<u8>>) {
     let group = s.coordinator.describe(&"g".into()).unwrap().unwrap();
     (group.state, group.members.iter().map(|member| member.assignment.to_vec()).collect())
@@ -24,7 +24,8 @@ fn members_keep_their_last_assignment_during_a_rebalance() {
     let (state, during) = shown(&s);
     assert_eq!(state, "CompletingRebalance");
     assert!(during.contains(&before[0]) && during.contains(&Vec::new()), "{during:?}");
-    // Once a generation ends without an assignment nobody has one.
+
+    // A generation that ends without an assignment clears those of all members.
     s.leave(&[(&second, None)]).unwrap();
     assert_eq!(shown(&s), ("PreparingRebalance", vec![Vec::new()]), "generation {generation}");
 }

@@ -1,4 +1,5 @@
-//! Heartbeats that wait for news: who waits, what ends each wait and what is told then, and that sessions run as if nobody waited.
+//! Held heartbeats: which ones are held, what ends a hold and with which response, and that holds do not affect
+//! sessions.
 
 use super::consumers::{Beat, Client, SESSION, id_of};
 use super::*;
@@ -7,7 +8,7 @@ use crate::client::heartbeat_wait::Ending;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 
 impl Scene {
-    /// A classic heartbeat as the broker treats it: the ticket if it waits.
+    /// Handles a classic heartbeat as the broker does. Returns the ticket if it is held, and otherwise the error code.
     fn waiting_heartbeat(
         &mut self,
         member: &str,
@@ -44,7 +45,7 @@ fn holdable(beat: Beat) -> Beat {
     Beat(ConsumerHeartbeat { heartbeat_wait: HeartbeatWait::Both, ..beat.0 })
 }
 
-/// Members of the consumer protocol that have everything, each with a heartbeat that waits.
+/// The members of a stable consumer group, each with a held heartbeat.
 fn waiting_clients(s: &mut Scene, ids: &[&str]) -> (Vec<Client>, Vec<RequestTicket>) {
     let clients = s.settled(ids);
     let tickets: Vec<RequestTicket> = clients.iter().map(|client| s.beat(holdable(client.beat()))).collect();
@@ -63,7 +64,7 @@ pub(super) fn held_heartbeats_report_a_rebalance_when_it_begins() {
     let waiting: Vec<RequestTicket> =
         ids.iter().map(|id| s.waiting_heartbeat(id, 1, HeartbeatWait::Both).unwrap()).collect();
     s.wait(1_000);
-    assert!(waiting.iter().all(|ticket| s.is_waiting(*ticket)), "there is nothing to tell");
+    assert!(waiting.iter().all(|ticket| s.is_waiting(*ticket)), "there is nothing to report");
     s.enter(Join::new());
     for ticket in waiting {
         assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress);
@@ -98,7 +99,7 @@ fn a_held_heartbeat_reports_the_removal_of_its_member() {
     s.leave(&[(&ids[1], None)]).unwrap();
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::UnknownMemberId);
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both);
-    assert_eq!(ticket, Err(ErrorCode::RebalanceInProgress), "while the group is prepared nobody waits");
+    assert_eq!(ticket, Err(ErrorCode::RebalanceInProgress), "no heartbeat is held in the join phase");
 }
 
 #[test]
@@ -106,26 +107,31 @@ fn a_hold_can_end_without_a_group_change() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let hold = |s: &mut Scene| s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
-    // Its time is over: a third of the session, here less than `group.heartbeat.hold.ms`.
+
+    // The hold times out after a third of the session, which here is less than `group.heartbeat.hold.ms`.
     let ticket = hold(&mut s);
     s.wait(SESSION_MS as u64 / 3 - 1);
     assert!(s.is_waiting(ticket));
     s.wait(1);
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
-    // The client sent something else.
+
+    // The client sends another request.
     let ticket = hold(&mut s);
     s.end(ticket, Ending::NextRequest);
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
-    // The member sent its next one on another connection.
+
+    // The member sends its next heartbeat on another connection.
     let ticket = hold(&mut s);
     let next = hold(&mut s);
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
-    // The process stops: nobody waits any more.
+
+    // The broker shuts down, after which nothing is held.
     s.coordinator.end_all_holds(s.now);
     s.pump();
     assert_eq!(s.heartbeat_reply(next), ErrorCode::None);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both), Err(ErrorCode::None));
-    // Its group is not served here any more.
+
+    // The group's partition is unloaded.
     let mut s = Scene::new();
     let ids = s.stable(1);
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
@@ -139,7 +145,8 @@ fn some_clients_are_never_held() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     assert_eq!(s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::None), Err(ErrorCode::None), "an unknown client");
-    // One whose connection ended while it waited may be one that waits for a shorter time only.
+
+    // A client that disconnected during a hold may have a shorter request timeout.
     let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
     s.end(ticket, Ending::Closed);
     s.heartbeat_reply(ticket);
@@ -179,7 +186,7 @@ fn a_heartbeat_with_long_ids_is_not_held() {
     s.sync_now(&id, 1, &[]);
     assert_eq!(s.waiting_heartbeat(&id, 1, HeartbeatWait::Both), Err(ErrorCode::None));
 
-    // The first heartbeat stores the new client id; the second has no news.
+    // The first heartbeat stores the new client id, and the second changes nothing.
     let mut s = Scene::with_topics(&[("t", 2)]);
     let clients = s.settled(&["a"]);
     for _ in 0..2 {
@@ -197,7 +204,7 @@ fn a_hold_does_not_extend_a_session() {
     s.heartbeat(&ids[1], 1).unwrap();
     assert_eq!(s.state(), "Stable");
     s.wait(1);
-    assert_eq!(s.state(), "PreparingRebalance", "from the heartbeat on, not from its answer");
+    assert_eq!(s.state(), "PreparingRebalance", "the session counts from the request");
 }
 
 #[test]
@@ -207,13 +214,15 @@ fn held_heartbeats_report_revocations_and_assignments_at_once() {
     let mut second = Client::new("b");
     second.cycle(&mut s);
     assert_eq!(second.count(), 0);
-    let reply = take_reply(&mut s, tickets[0]).expect("there is something to give up");
+    let reply = take_reply(&mut s, tickets[0]).expect("there are partitions to revoke");
     clients[0].apply(&reply);
     assert_eq!(clients[0].count(), 2);
-    // The second says that it has nothing, and waits for the first to give up.
+
+    // The second member owns nothing, and is held until the first has revoked.
     let waiting = s.beat(holdable(second.beat()));
     assert!(s.is_waiting(waiting));
-    // While the first is about to give up it is answered at once: its next words must not wait.
+
+    // While the first member is revoking it is not held, because that would delay its acknowledgement.
     let reply = s.beat_now(holdable(Beat::at("a", clients[0].epoch))).unwrap();
     assert_eq!(reply.assignment, None);
     clients[0].cycle(&mut s);
@@ -228,7 +237,7 @@ fn the_heartbeat_interval_is_short_while_partitions_are_unreleased() {
     let (mut clients, tickets) = waiting_clients(&mut s, &["a"]);
     let joined = s.beat_now(Client::new("b").beat()).unwrap();
     assert_eq!((joined.assignment.is_none_or(|all| all.is_empty()), joined.interval_ms), (true, 500));
-    clients[0].apply(&take_reply(&mut s, tickets[0]).expect("there is something to give up"));
+    clients[0].apply(&take_reply(&mut s, tickets[0]).expect("there are partitions to revoke"));
     let waiting = s.beat(holdable(Beat::at("b", joined.epoch)));
     assert!(s.is_waiting(waiting));
     clients[0].cycle(&mut s);
@@ -242,11 +251,11 @@ fn a_leave_completes_all_held_consumer_heartbeats() {
     s.beat_now(Beat::at("c", -1)).unwrap();
     let written = s.log.len();
     for (client, ticket) in clients.iter_mut().zip(&tickets).take(2) {
-        client.apply(&take_reply(&mut s, *ticket).expect("there is a share more"));
+        client.apply(&take_reply(&mut s, *ticket).expect("its assignment has grown"));
     }
     assert_eq!(clients[0].count() + clients[1].count(), 6);
     assert_eq!(s.beat_reply(tickets[2]), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(s.log.len(), written, "what they were told was written before");
+    assert_eq!(s.log.len(), written, "their assignments were already written");
 }
 
 #[test]
@@ -285,7 +294,7 @@ fn the_first_heartbeat_after_new_partitions_completes_the_held_ones() {
     s.change_topics(&[2, 3].map(|p| super::consumers::partition_record("t", p)));
     clients[0].cycle(&mut s);
     assert_eq!(clients[0].count(), 2);
-    clients[1].apply(&take_reply(&mut s, tickets[1]).expect("its share has grown"));
+    clients[1].apply(&take_reply(&mut s, tickets[1]).expect("its assignment has grown"));
     assert_eq!(clients[1].count(), 2);
 }
 

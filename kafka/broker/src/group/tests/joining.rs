@@ -1,5 +1,5 @@
-//! JoinGroup, the join phase, heartbeats and leaving. Broken, this means endless rebalances, ghosts in groups, or consumers
-//! that hang.
+//! JoinGroup, the join phase, Heartbeat and LeaveGroup. A bug here causes endless rebalances, orphaned members, or
+//! consumers that hang.
 
 use super::*;
 
@@ -81,7 +81,7 @@ fn invalid_joins_are_refused() {
     ]);
 }
 
-/// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
+/// Flexible requests allow strings of any length, but records do not. The result must be an error, not a panic.
 #[test]
 fn strings_too_long_for_a_record_are_refused() {
     let long = "x".repeat(32_768);
@@ -96,7 +96,7 @@ fn strings_too_long_for_a_record_are_refused() {
     ]);
 }
 
-/// The longest texts that are let in do fit, all the way to the record of the formed group.
+/// The longest accepted strings also fit the record that stores the assignment.
 #[test]
 fn the_longest_accepted_strings_fit_the_record() {
     let name = "n".repeat(32_730);

@@ -1,4 +1,4 @@
-//! What a broker that starts knows of its groups, what it says before it knows, and what it lists.
+//! Loading groups from the log, requests during a load, and listing and describing groups.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn an_emptied_group_survives_a_restart_with_its_generation() {
     assert_eq!(s.join_alone(Join::new()).generation, 3);
 }
 
-/// A log may say any generation: the next one counts on from it, and is never one that stands for none.
+/// The log may have any generation. The next one follows it, but is always positive.
 #[test]
 fn the_generation_wraps_around_to_1() {
     for (stored, next) in [(i32::MAX, 1), (i32::MIN, 1), (-1, 1), (5, 6)] {
@@ -41,7 +41,7 @@ fn the_generation_wraps_around_to_1() {
     }
 }
 
-/// Version 4 of a group's value has texts of any length; a group with one that version 3 cannot carry is passed over.
+/// Version 4 of a group's value allows strings of any length. A record that version 3 could not hold is skipped.
 #[test]
 fn strings_that_could_not_be_rewritten_are_not_loaded() {
     let value = |len: usize| {
@@ -157,5 +157,5 @@ fn a_topic_deleted_during_a_load_loses_its_offsets() {
     s.pump();
     assert_eq!((s.committed(0), s.coordinator.committed_offsets(&"g".into()).len()), (None, 1));
     s.restart();
-    assert_eq!(s.committed(0), None, "it is written down");
+    assert_eq!(s.committed(0), None, "the tombstone is durable");
 }

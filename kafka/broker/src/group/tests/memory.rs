@@ -1,5 +1,5 @@
-//! Memory of members: what all of them say about themselves together is bounded. Broken, this means a broker that anybody ends with
-//! large subscriptions, or members that are locked out for good.
+//! The memory limit for the metadata of all members. A bug here lets any client exhaust the broker's memory with large
+//! subscriptions, or locks members out permanently.
 
 use super::consumers::Beat;
 use super::*;
@@ -18,7 +18,7 @@ fn used(scene: &Scene) -> usize {
     scene.coordinator.fx.memory.used()
 }
 
-/// A member of a group of its own that has so much to say, of a version that joins in one step.
+/// A join of the numbered group with `bytes` of metadata, in a version that needs no MEMBER_ID_REQUIRED.
 fn large_join(group: usize, bytes: usize) -> Join {
     let join = Join::new().version(3).group(&format!("g{group}"));
     join.protocols(&[("range", &vec![b'x'; bytes])]).protocol_type("connect")
@@ -39,7 +39,8 @@ fn ten_thousand_members_with_large_metadata_stay_within_the_limit() {
     let ids = "client".len() + ("client".len() + MEMBER_ID_SUFFIX_BYTES) * MEMBER_ID_COPIES;
     let protocol = 20_000 + "range".len() + PROTOCOL_OVERHEAD_BYTES;
     assert_eq!(10_000 - refused, MAX / (ids + protocol + MEMBER_OVERHEAD_BYTES));
-    // They time out, as nobody sends SyncGroup, and all of it is given back.
+
+    // No member sends SyncGroup, so they all time out and release their memory.
     s.wait(3_600_000);
     assert_eq!(used(&s), 0);
     assert_eq!(s.join_alone(large_join(1, 20_000)).error, ErrorCode::None, "there is room again");
@@ -53,9 +54,9 @@ fn at_the_limit_existing_members_stay_but_may_not_grow() {
     assert!(s.is_waiting(filler));
     let larger = Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])]);
     assert_eq!(s.join_now(larger).error, ErrorCode::GroupMaxSizeReached);
-    assert_eq!(s.heartbeat(&ids[1], 1), Ok(()), "what it says next is as before");
+    assert_eq!(s.heartbeat(&ids[1], 1), Ok(()), "the member is unchanged");
     let ticket = s.join(Join::new().member(&ids[0]));
-    assert!(s.is_waiting(ticket), "who says no more than before may always join again");
+    assert!(s.is_waiting(ticket), "a member that does not grow may always rejoin");
 }
 
 #[test]
@@ -89,7 +90,8 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     let before = used(&s);
     s.restart();
     assert_eq!(used(&s), before);
-    // Heartbeats that say nothing new are not held up.
+
+    // Heartbeats that add no metadata are accepted at the limit.
     assert_ne!(s.beat_now(Beat::at("m0", 2)), Err(ErrorCode::GroupMaxSizeReached));
     for n in 0..7 {
         drop(s.beat_now(Beat::at(&format!("m{n}"), -1)));

@@ -1,4 +1,4 @@
-//! A group between the two protocols, without stopping it.
+//! Online migration between the classic and the consumer protocol.
 
 use super::consumers::{Beat, Client, SESSION, id_of};
 use super::*;
@@ -47,11 +47,12 @@ pub(super) fn classic(s: &mut Scene) -> String {
     id
 }
 
-/// The classic member is told to join again, does so with what it kept, and syncs: generation and share.
+/// The classic member gets REBALANCE_IN_PROGRESS, rejoins with `owned`, and syncs. Returns its generation and
+/// assignment.
 fn rejoin(s: &mut Scene, id: &str, generation: i32, owned: &[i32]) -> (i32, Vec<i32>) {
     assert_eq!(s.heartbeat(id, generation), Err(ErrorCode::RebalanceInProgress));
     let joined = s.join_now(join(owned).member(id));
-    assert_eq!((joined.error, &*joined.leader), (ErrorCode::None, ""), "nobody leads");
+    assert_eq!((joined.error, &*joined.leader), (ErrorCode::None, ""), "there is no leader");
     let synced = s.sync_now(id, joined.generation, &[]);
     assert_eq!(synced.error, ErrorCode::None);
     (joined.generation, read(&synced.assignment))
@@ -61,14 +62,16 @@ fn rejoin(s: &mut Scene, id: &str, generation: i32, owned: &[i32]) -> (i32, Vec<
 fn a_group_is_upgraded_and_downgraded_online() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let old = classic(&mut s);
-    // A consumer of the new protocol joins: the group changes, and the classic member keeps what it has until it says otherwise.
+
+    // A member of the consumer protocol upgrades the group. The classic member keeps its partitions until it revokes
+    // them.
     let mut new = Client::new("n");
     new.cycle(&mut s);
     assert_eq!((s.consumer_state(), s.state(), new.count()), ("Reconciling", "Dead", 0));
     let (generation, assigned) = rejoin(&mut s, &old, 1, &[0, 1, 2, 3]);
-    assert_eq!(assigned.len(), 2, "it is told what it may keep");
+    assert_eq!(assigned.len(), 2, "it gets the partitions that it keeps");
     new.cycle(&mut s);
-    assert_eq!(new.count(), 0, "it has not said that it gave the others up");
+    assert_eq!(new.count(), 0, "the revocation is not acknowledged yet");
     s.restart();
     let (generation, assigned) = rejoin(&mut s, &old, generation, &assigned);
     assert_eq!(assigned.len(), 2);
@@ -78,7 +81,7 @@ fn a_group_is_upgraded_and_downgraded_online() {
     assert_eq!(s.consumer_state(), "Stable");
     assert_eq!(s.commit_now(&old, generation, 7), ErrorCode::None);
 
-    // The last consumer of the new protocol goes: the group is a classic one, with its offsets, and rebalances.
+    // The last member of the consumer protocol leaves. The group is downgraded, keeps its offsets, and rebalances.
     s.beat_now(Beat::at("n", -1)).unwrap();
     assert_eq!((s.consumer_state(), s.state()), ("none", "PreparingRebalance"));
     assert_eq!(s.committed(0), Some(7));
@@ -171,7 +174,7 @@ fn the_policy_and_unsupported_protocols_prevent_a_migration() {
     s.beat_now(Beat::join("n")).unwrap();
     s.beat_now(Beat::at("n", -1)).unwrap();
     assert_ne!(s.consumer_state(), "none");
-    assert_eq!(s.heartbeat(&old, 1), Err(ErrorCode::RebalanceInProgress), "it goes on in the new protocol");
+    assert_eq!(s.heartbeat(&old, 1), Err(ErrorCode::RebalanceInProgress), "it stays a consumer group");
 }
 
 #[test]
@@ -194,11 +197,13 @@ fn a_static_member_changes_its_protocol_and_keeps_its_assignment() {
     let id = joined.member.clone();
     let sync = s.sync_as(&id, Some("i"), joined.generation, &[(&id, &assignment(&[0, 1, 2, 3]))]);
     s.synced(sync);
-    // Up: restarted as a consumer of the new protocol, it takes its own place.
+
+    // It restarts with the consumer protocol, which upgrades the group, and replaces its old member.
     let back = s.beat_now(Beat::join("n").instance("i")).unwrap();
     assert_eq!(back.assignment, Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0, 1, 2, 3]))])));
     assert_eq!(s.heartbeat_as(&id, Some("i"), joined.generation), Err(ErrorCode::FencedInstanceId));
-    // Down again: it is the last of the new protocol, and the group is classic.
+
+    // It restarts with the classic protocol, which downgrades the group.
     let ticket = s.join(join(&[]).instance("i"));
     s.wait(2 * DELAY_MS);
     assert_eq!(s.joined(ticket).error, ErrorCode::None);

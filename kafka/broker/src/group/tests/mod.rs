@@ -1,5 +1,5 @@
-//! The coordinator under a virtual clock, with a disk that can be stalled or refuse. [`Scene`] is the one door: members are
-//! what they sent and what they were told.
+//! Tests of the coordinator with a virtual clock, and a disk that can stall or fail. [`Scene`] is the harness: tests
+//! send requests through it, and check the responses.
 
 mod assignors;
 mod commits;
@@ -52,7 +52,7 @@ enum Disk {
     Failing(ErrorCode),
 }
 
-/// A coordinator of one partition, its clock, its disk and its answers.
+/// A coordinator of one partition, with its clock, its disk and its responses.
 struct Scene {
     coordinator: Coordinator,
     now: Now,
@@ -156,7 +156,7 @@ impl Scene {
         }
     }
 
-    /// The broker after kill -9: a fresh coordinator that reads what was durable.
+    /// Simulates a crash: a new coordinator loads the durable records.
     fn restart(&mut self) {
         self.restart_from(self.log.len());
     }
@@ -183,7 +183,7 @@ impl Scene {
         RequestTicket(self.next_ticket)
     }
 
-    /// Hands a request to the coordinator under a new ticket, and carries out what follows from it.
+    /// Passes a request to the coordinator with a new ticket, and processes the outputs.
     fn submit(&mut self, request: impl FnOnce(&mut Coordinator, Now, RequestTicket)) -> RequestTicket {
         let ticket = self.ticket();
         request(&mut self.coordinator, self.now, ticket);
@@ -191,7 +191,7 @@ impl Scene {
         ticket
     }
 
-    /// Carries outputs out until there is none.
+    /// Processes outputs until there are none.
     fn pump(&mut self) {
         while let Some(output) = self.coordinator.poll_output() {
             match output {
@@ -223,7 +223,7 @@ impl Scene {
         }
     }
 
-    /// Changes the disk; what waited is written or refused.
+    /// Changes the disk's behavior. Stalled appends then succeed or fail accordingly.
     fn disk(&mut self, disk: Disk) {
         self.disk = disk;
         self.write();
@@ -380,7 +380,7 @@ impl Scene {
         described.map_or("Dead", |group| group.state)
     }
 
-    /// Joins with the two steps of KIP-394; the second is not answered yet.
+    /// Joins with the two requests of KIP-394, and returns the member id and the ticket of the second.
     fn enter(&mut self, join: Join) -> (String, RequestTicket) {
         let pending = self.join_now(join.clone());
         assert_eq!(pending.error, ErrorCode::MemberIdRequired);
@@ -388,7 +388,7 @@ impl Scene {
         (pending.member, ticket)
     }
 
-    /// Joins a group that nobody else is joining, and waits out the initial delay.
+    /// Joins a group as its only member, and waits out the initial delay.
     #[track_caller]
     fn join_alone(&mut self, join: Join) -> JoinReply {
         let is_admitted_at_once = join.0.instance.is_some() || join.0.version < MEMBER_ID_REQUIRED_SINCE;
@@ -410,14 +410,14 @@ impl Scene {
         ids
     }
 
-    /// A Stable group of so many members, the leader first, in generation 1. Each has its index as assignment.
+    /// A Stable group of `count` members in generation 1, the leader first. Each member's assignment is its index.
     fn stable(&mut self, count: usize) -> Vec<String> {
         let ids = self.formed(count);
         self.assign(&ids, 1);
         ids
     }
 
-    /// All members send SyncGroup, the leader, who is the first, last.
+    /// Sends SyncGroup for all members. The leader is `ids[0]`, and sends it last.
     fn assign(&mut self, ids: &[String], generation: i32) {
         let bytes: Vec<Vec<u8>> = (0..ids.len()).map(|i| vec![i as u8]).collect();
         let parts: Vec<(&str, &[u8])> = ids.iter().zip(&bytes).map(|(id, b)| (id.as_str(), b.as_slice())).collect();

@@ -1,6 +1,6 @@
-//! Random members, a random disk and random crashes, by seed. What must hold whatever happens: one generation at a time, every
-//! member of a Stable group has an assignment of that very generation, every request is answered once and in time, and
-//! acknowledged offsets are there after a crash at any later point.
+//! A seeded model of a classic group, with random members, disk faults and crashes. The generation never goes
+//! backwards, every member of a Stable group has an assignment of the current generation, every request gets one
+//! response in time, and acknowledged offsets survive any later crash.
 
 use super::*;
 use crate::group::classic::state::{ClassicGroup, State};
@@ -30,7 +30,7 @@ impl Rng {
     }
 }
 
-/// A client as far as it knows.
+/// The client-side state of a member.
 #[derive(Clone, Debug)]
 struct Actor {
     id: String,
@@ -43,7 +43,7 @@ struct Model {
     rng: Rng,
     actors: Vec<Actor>,
     joins: Vec<(RequestTicket, Option<&'static str>)>,
-    /// Requests that are not answered, and when they were sent.
+    /// The requests without a response, and when they were sent.
     open: BTreeMap<RequestTicket, u64>,
     commits: BTreeMap<RequestTicket, i64>,
     next_offset: i64,
@@ -169,7 +169,7 @@ impl Model {
         self.read_replies();
     }
 
-    /// The broker dies; nobody gets an answer, and clients carry on with what they know.
+    /// The broker crashes. Open requests get no response, and clients continue with their state.
     fn crash(&mut self) {
         self.scene.restart();
         self.scene.disk = Disk::Fine;
@@ -181,7 +181,7 @@ impl Model {
 
     fn read_replies(&mut self) {
         for (ticket, reply) in std::mem::take(&mut self.scene.replies) {
-            assert!(self.open.remove(&ticket).is_some(), "{ticket:?} answered without a question");
+            assert!(self.open.remove(&ticket).is_some(), "{ticket:?} got a response without a request");
             match reply {
                 Reply::Join(reply) => self.joined(ticket, reply),
                 Reply::Sync(reply) => self.synced(&reply),
@@ -209,7 +209,7 @@ impl Model {
         }
     }
 
-    /// Nobody is ever told an assignment of another generation than the group's own.
+    /// Checks that no member gets an assignment of a later generation than the group's.
     fn synced(&self, reply: &SyncReply) {
         let text = std::str::from_utf8(&reply.assignment).unwrap();
         if let Some((generation, _)) = text.split_once('/') {
@@ -249,7 +249,8 @@ impl Model {
         }
     }
 
-    /// Everything comes to rest, nothing is left unanswered, and no crash since an acknowledgement loses it.
+    /// Lets the group settle. Then checks that every request has a response, and that no crash loses an acknowledged
+    /// offset.
     fn finish(mut self) -> (usize, usize) {
         self.scene.disk(Disk::Fine);
         self.scene.wait(RESPONSE_MS_MAX);

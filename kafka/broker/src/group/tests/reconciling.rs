@@ -1,5 +1,5 @@
-//! Random members of the new protocol, by seed: they join, go on, leave, fall silent; topics grow; the disk stalls and refuses; the
-//! broker crashes. Whatever happens no partition has two owners among those who are alive, and when peace comes all partitions have one.
+//! A seeded model of a consumer group. Members join, leave and time out, topics grow, the disk stalls and fails, and
+//! the broker crashes. No partition ever has two live owners, and once the faults end every partition has one.
 
 use super::consumers::{Beat, Client, SESSION, check_disjoint, partition_record};
 use super::model::Rng;
@@ -8,7 +8,7 @@ use super::*;
 const STEPS: usize = 250;
 const ALL_TOPICS: [&[&str]; 3] = [&["t"], &["t", "u"], &["u"]];
 
-/// A client, when it asked what it was answered last, and the request that is under way with when it was sent.
+/// A client, the send time of its last acknowledged heartbeat, and its heartbeat in flight with that one's send time.
 type ClientState = (Client, u64, Option<(RequestTicket, u64)>);
 
 struct Model {
@@ -42,14 +42,17 @@ impl Model {
         }
         self.read_replies();
         let now = self.scene.now.mono_ms;
-        // One that was not heard of for its session has stopped by itself.
+
+        // A client whose session has passed without a response stops consuming by itself.
         self.clients.retain(|(_, acked_ms, _)| acked_ms + SESSION > now);
         check_disjoint(self.clients.iter().map(|(client, _, _)| client));
     }
 
     fn add_client(&mut self) {
         let mut client = Client::new(&format!("m{}", self.next));
-        // Who is fenced because it gave nothing up in time goes on until it hears of it: that is not what this is about.
+
+        // A member that is fenced for not revoking in time keeps consuming until it finds out. The model avoids that
+        // case.
         client.rebalance_ms = 10 * REBALANCE_MS;
         client.names = ALL_TOPICS[self.rng.below(3) as usize];
         self.next += 1;
@@ -61,7 +64,8 @@ impl Model {
             return;
         }
         let (client, ..) = self.clients.swap_remove(self.rng.below(self.clients.len() as u64) as usize);
-        // It may also just vanish.
+
+        // Otherwise it disappears without leaving.
         if self.rng.below(2) == 0 {
             self.scene.beat(Beat::at(&client.id, -1));
         }
@@ -93,7 +97,7 @@ impl Model {
         }
     }
 
-    /// Everybody takes in what it was answered.
+    /// Applies the responses that have arrived.
     fn read_replies(&mut self) {
         for (client, acked_ms, ticket) in &mut self.clients {
             let Some((pending, sent)) = ticket.filter(|(pending, _)| !self.scene.is_waiting(*pending)) else {
@@ -105,7 +109,7 @@ impl Model {
                     client.apply(&reply);
                     *acked_ms = sent;
                 }
-                // It stops using everything and begins anew.
+                // It abandons all its partitions, and rejoins under a new id.
                 Err(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound) => {
                     client.epoch = 0;
                     client.owned = Default::default();
@@ -118,7 +122,8 @@ impl Model {
         }
     }
 
-    /// Peace: all are heard in turn until nothing changes, and every topic that is read has its owners.
+    /// Ends the faults, and sends heartbeats until the group converges. Every subscribed partition must then have an
+    /// owner.
     fn end(&mut self) {
         self.scene.disk(Disk::Fine);
         for _ in 0..60 {
@@ -157,7 +162,7 @@ fn no_partition_has_two_owners_and_all_are_eventually_assigned() {
     }
 }
 
-/// Each bug that is planted in these groups is noticed by the model, or by the test of what it breaks.
+/// Each planted bug of consumer groups is caught by the model, or by the test of the behavior that it breaks.
 #[cfg(planted)]
 #[test]
 fn planted_bugs_are_caught() {

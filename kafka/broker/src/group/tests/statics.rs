@@ -1,4 +1,5 @@
-//! Static members (KIP-345, 814): a restart within the session timeout disturbs nobody, and an impostor is fenced.
+//! Static members (KIP-345, 814): a restart within the session timeout causes no rebalance, and the old member id is
+//! fenced.
 
 use super::*;
 
@@ -145,8 +146,8 @@ fn an_administrator_removes_by_instance() {
     assert_eq!(s.heartbeat_as(&ids[0].0, Some(ids[0].1), 1), Err(ErrorCode::RebalanceInProgress));
 }
 
-/// A static member that does not rejoin keeps its group in the join phase until its session ends. With a rebalance timeout of 0
-/// that phase ended again and again without time passing: one client kept a core busy for as long as its session.
+/// A static member that does not rejoin keeps its group in the join phase until its session expires. With a rebalance
+/// timeout of 0, that phase must not end over and over without time passing, which would keep a core busy.
 #[test]
 fn waiting_for_a_static_member_with_a_rebalance_timeout_of_0_takes_time() {
     let mut s = Scene::new();

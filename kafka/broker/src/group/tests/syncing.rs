@@ -1,4 +1,4 @@
-//! SyncGroup: from the leader's assignment to a Stable group. Broken, this means two consumers on one partition, or none.
+//! SyncGroup: from the leader's assignment to a Stable group. A bug here gives a partition two consumers, or none.
 
 use super::consumers::id_of;
 use super::*;
@@ -121,7 +121,8 @@ fn max_message_bytes_of_the_offsets_topic_limits_a_batch() {
     let mut s = Scene::new();
     s.change_topics(&[record::topic("__consumer_offsets", id_of("offsets"))]);
     let ids = s.formed(1);
-    // More than a batch may have by default, as groups of Connect with many tasks need it.
+
+    // Larger than the default maximum batch size, as the assignment of a Connect group with many tasks can be.
     let large = vec![7; 2 << 20];
     assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], &large)]).error, ErrorCode::UnknownServerError);
     s.change_topics(&[offsets(Some("4000000"))]);

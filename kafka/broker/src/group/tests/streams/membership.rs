@@ -1,4 +1,4 @@
-//! Heartbeats: how tasks move, who is fenced, and what members are told.
+//! Heartbeats: how tasks move, which members are fenced, and what the responses contain.
 
 use super::*;
 use crate::group::tests::consumers::{SESSION, id_of};
@@ -138,7 +138,7 @@ fn members_learn_of_endpoints_with_their_next_heartbeat() {
     scene.streams(b.at_epoch(-1)).unwrap();
     assert_eq!(served(a.beat(&mut scene)), Some(vec![(1, 2)]));
 
-    // A new coordinator counts anew, and may reach the epoch that a member has.
+    // A new coordinator restarts the endpoint epoch, and may reach the one that a member has.
     for _ in 0..2 {
         scene.restart();
         assert_eq!(served(a.beat(&mut scene)), Some(vec![(1, 2)]));

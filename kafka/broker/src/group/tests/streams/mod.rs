@@ -1,5 +1,5 @@
-//! The door for tests of streams groups: [`Thread`] behaves as a stream thread does. The default topology reads `t` in the stateful
-//! subtopology "0", whose changelog is `log`.
+//! The harness for streams groups: [`Thread`] behaves like a stream thread. The default topology reads `t` in the
+//! stateful subtopology "0", whose changelog is `log`.
 
 mod assignor;
 mod lifecycle;

@@ -1,5 +1,6 @@
-//! Random histories by seed: threads join and leave, responses are lost, appends fail, the log is compacted and the broker restarts.
-//! No task is ever active twice or twice in a process, and once the faults end every thread has its target.
+//! Random histories by seed: threads join and leave, responses are lost, appends fail, the log is compacted and the
+//! broker restarts. No task is ever active twice or twice in a process, and once the faults end every thread has its
+//! target.
 
 use super::*;
 use crate::group::tests::model::Rng;

@@ -82,7 +82,8 @@ impl Coordinator {
         }
         let then = Continuation::DeleteGroup { removed: offsets.collect(), ticket };
         self.fx.append(group.partition, last, group.pending(then));
-        self.deleting.insert(group.incarnation, group);
+        let previous = self.deleting.insert(group.incarnation, group);
+        assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
 
     /// Completes a group's deletion with the result of its last batch. If that failed, the group is restored, or merged

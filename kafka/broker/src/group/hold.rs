@@ -90,7 +90,8 @@ impl Holds {
 
     fn take(&mut self, group: &GroupId, member: &MemberId) -> Option<(RequestTicket, HeldHeartbeat)> {
         let held = self.groups.get_mut(group)?.get_mut(member)?.held.take()?;
-        self.tickets.remove(&held.0);
+        let indexed = self.tickets.remove(&held.0);
+        assert!(indexed.is_some(), "every held heartbeat is indexed by its ticket");
         Some(held)
     }
 

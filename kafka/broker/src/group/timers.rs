@@ -40,6 +40,7 @@ impl Timers {
             self.queue.remove(&(old, timer.clone()));
         }
         self.queue.insert((at_ms, timer));
+        assert_eq!(self.queue.len(), self.due_at.len(), "each timer is queued once");
     }
 
     /// Whether a timer is set.
@@ -69,6 +70,7 @@ impl Timers {
         let due = self.queue.first().is_some_and(|(at, _)| *at <= now_ms);
         let (_, timer) = due.then(|| self.queue.pop_first())??;
         self.due_at.remove(&timer);
+        assert_eq!(self.queue.len(), self.due_at.len(), "each timer is queued once");
         Some(timer)
     }
 }

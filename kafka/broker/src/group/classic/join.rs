@@ -397,6 +397,7 @@ impl ClassicGroup {
         old_leader: Option<MemberId>,
         new: MemberId,
     ) {
+        assert!(matches!(self.state, State::Stable(_)), "only a Stable group replaces a member without a rebalance");
         let Some(instance) = request.instance.clone() else { return };
         let record = records::group_metadata(self, &self.assignments());
         let skips_assignment = request.version >= SKIP_ASSIGNMENT_SINCE;

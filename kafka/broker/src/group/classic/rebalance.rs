@@ -52,6 +52,7 @@ impl ClassicGroup {
 
     /// Starts the join phase of an Empty group, which waits `group.initial.rebalance.delay.ms` for further members.
     fn begin_initial_delay(&mut self, fx: &mut Effects) {
+        assert!(self.is_empty(), "only an Empty group has an initial delay");
         let delay_ms = fx.settings.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
         let initial = Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
@@ -124,6 +125,8 @@ impl ClassicGroup {
 
     /// Starts a generation without members. It is stored, so that a reload does not bring the old members back.
     fn become_empty(&mut self, fx: &mut Effects) {
+        assert!(self.members.is_empty(), "an Empty group has no members");
+        assert!(self.leader.is_none(), "a group without members has no leader");
         self.advance_generation();
         self.enter(State::Empty, fx.now.wall_ms);
         tracing::info!(group = %self.id, generation = self.generation, "group is empty");
@@ -134,6 +137,11 @@ impl ClassicGroup {
     /// Starts the sync phase: selects the protocol, and responds to every waiting JoinGroup.
     #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
     fn form_generation(&mut self, fx: &mut Effects) {
+        assert!(self.is_preparing(), "a generation begins at the end of a join phase");
+        debug_assert!(
+            self.members.iter().any(|(id, m)| self.is_leader(id) && m.awaits_join()),
+            "the leader has joined"
+        );
         self.advance_generation();
         let protocol = self.select_protocol().expect("members share a protocol");
         let pending_sync = self.members.keys().cloned().collect_set();
@@ -149,6 +157,7 @@ impl ClassicGroup {
             self.respond_to_join(fx, &id);
             self.restart_session(fx, &id);
         }
+        debug_assert_eq!(self.joined_count(), 0, "no JoinGroup waits after the join phase");
 
         // Heartbeats succeed in the sync phase. Without this deadline, a leader that never sends SyncGroup would block
         // the group.

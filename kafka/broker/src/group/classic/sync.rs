@@ -102,6 +102,7 @@ impl ClassicGroup {
 
     /// Handles a request that has passed `check_sync`.
     fn sync(&mut self, fx: &mut Effects, to: RequestTicket, request: SyncRequest) {
+        assert!(self.protocol().is_some(), "a checked SyncGroup belongs to a generation with members");
         let id = request.member.clone();
         self.mark_synced(fx, &id);
         if let State::Stable(_) = self.state {
@@ -131,6 +132,7 @@ impl ClassicGroup {
 
     /// Appends the leader's assignment, once per generation. Members that it omits get an empty one.
     fn store_assignment(&mut self, fx: &mut Effects, request: SyncRequest) {
+        assert!(self.is_leader(&request.member), "only the leader's assignment is stored");
         let State::CompletingRebalance { is_storing_assignment, .. } = &mut self.state else { return };
 
         // If the leader retries, its first assignment counts.
@@ -198,6 +200,7 @@ impl ClassicGroup {
 
     /// Gives each member its assignment, and responds to the waiting SyncGroup requests.
     fn propagate_assignment(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
+        assert!(matches!(self.state, State::Stable(_)), "members get only a durable assignment");
         let nothing: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };

@@ -62,6 +62,7 @@ impl ConsumerGroup {
         self.reserve(step.fx);
         let assignor = self.assignor(step.fx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(step));
+        assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // Write only the targets that changed, which with a sticky assignor are few.
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();

@@ -162,6 +162,7 @@ impl Group {
     /// Converts to a classic group with the current members. Returns the records to append.
     fn downgrade(&mut self, fx: &mut Effects) -> Vec<GroupRecord> {
         let Some(state) = self.kind.take::<ConsumerGroup>() else { return Vec::new() };
+        debug_assert!(state.is_all_classic(), "a downgrade keeps every member");
         tracing::info!(group = %self.id, members = state.members.len(), "the group changes to the classic protocol");
         let mut records = records::group_tombstones(&self.id, &state);
         fx.timers.cancel(Timer::Assign(self.id.clone()));

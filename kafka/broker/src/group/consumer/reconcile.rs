@@ -38,6 +38,16 @@ pub(crate) fn next(
         MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
     let next = towards(member, epoch, target_epoch, target, owned, is_free);
+    assert_eq!(
+        next.state == MemberState::Unrevoked,
+        !next.revoking.is_empty(),
+        "a member is Unrevoked exactly while it has partitions to revoke"
+    );
+    assert!(
+        next.state == MemberState::Unrevoked || next.epoch == target_epoch,
+        "only a revocation keeps a member from the target epoch"
+    );
+    debug_assert!(partitions::is_subset(&next.assigned, target), "a member is assigned only its target");
     let is_same = next.epoch == member.epoch
         && next.state == member.state
         && next.assigned == member.assigned

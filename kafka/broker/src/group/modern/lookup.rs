@@ -43,6 +43,7 @@ impl Coordinator {
     pub(in crate::group) fn convert(&mut self, id: &GroupId, state: Box<dyn ModernGroup>) -> Vec<GroupRecord> {
         let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
         let mut group = self.take_or_new(id);
+        assert!(group.kind.modern().is_none(), "a modern group is never converted to another modern type");
         if let Some(classic) = group.classic_mut() {
             classic.end(&mut self.fx, ErrorCode::RebalanceInProgress);
         }

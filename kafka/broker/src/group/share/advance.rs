@@ -67,6 +67,7 @@ impl ShareGroup {
 
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
         let targets = assignor::assign(&self.assignable(&step.fx.image), &before);
+        assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // An assignment that changes nothing would make the partitions that are being initialized wait another
         // interval.

@@ -48,6 +48,7 @@ impl StreamsGroup {
             offsets: &member.offsets,
         });
         let targets = sticky::assign(&candidates.collect::<Vec<_>>(), &tasks);
+        assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if *member.target != target {

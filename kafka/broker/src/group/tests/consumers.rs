@@ -184,7 +184,7 @@ impl Scene {
     pub(super) fn beat_reply(&mut self, ticket: RequestTicket) -> Result<HeartbeatReply, ErrorCode> {
         match self.replies.remove(&ticket) {
             Some(Reply::ConsumerHeartbeat(reply)) => reply.map_err(|refused| refused.error),
-            other => panic!("no answer to ConsumerGroupHeartbeat but {other:?}"),
+            other => panic!("expected a response to ConsumerGroupHeartbeat, got {other:?}"),
         }
     }
 

@@ -15,7 +15,7 @@ impl Scene {
     fn deleted(&mut self, ticket: RequestTicket) -> ErrorCode {
         match self.replies.remove(&ticket) {
             Some(Reply::Deleted(error)) => error,
-            other => panic!("no answer to DeleteGroups but {other:?}"),
+            other => panic!("expected a response to DeleteGroups, got {other:?}"),
         }
     }
 
@@ -32,7 +32,7 @@ impl Scene {
             self.submit(|coordinator, now, ticket| coordinator.delete_offsets(now, ticket, &"g".into(), topics));
         match self.replies.remove(&ticket) {
             Some(Reply::OffsetsDeleted(reply)) => reply,
-            other => panic!("no answer to OffsetDelete but {other:?}"),
+            other => panic!("expected a response to OffsetDelete, got {other:?}"),
         }
     }
 }

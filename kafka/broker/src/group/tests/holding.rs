@@ -31,7 +31,7 @@ impl Scene {
     fn heartbeat_reply(&mut self, ticket: RequestTicket) -> ErrorCode {
         match self.replies.remove(&ticket) {
             Some(Reply::Heartbeat(error)) => error,
-            other => panic!("no answer to Heartbeat but {other:?}"),
+            other => panic!("expected a response to Heartbeat, got {other:?}"),
         }
     }
 

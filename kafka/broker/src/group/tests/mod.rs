@@ -196,7 +196,7 @@ impl Scene {
         while let Some(output) = self.coordinator.poll_output() {
             match output {
                 GroupOutput::Reply { to, reply } => {
-                    assert!(self.replies.insert(to, reply).is_none(), "{to:?} answered twice");
+                    assert!(self.replies.insert(to, reply).is_none(), "{to:?} got two responses");
                 }
                 GroupOutput::Append { partition, records, token, .. } => {
                     assert_eq!(partition, 0);
@@ -324,7 +324,7 @@ impl Scene {
     fn joined(&mut self, ticket: RequestTicket) -> JoinReply {
         match self.replies.remove(&ticket) {
             Some(Reply::Join(reply)) => reply,
-            other => panic!("no answer to JoinGroup but {other:?}"),
+            other => panic!("expected a response to JoinGroup, got {other:?}"),
         }
     }
 
@@ -332,7 +332,7 @@ impl Scene {
     fn synced(&mut self, ticket: RequestTicket) -> SyncReply {
         match self.replies.remove(&ticket) {
             Some(Reply::Sync(reply)) => reply,
-            other => panic!("no answer to SyncGroup but {other:?}"),
+            other => panic!("expected a response to SyncGroup, got {other:?}"),
         }
     }
 
@@ -346,7 +346,7 @@ impl Scene {
     fn commit_reply(&mut self, ticket: RequestTicket) -> CommitReply {
         match self.replies.remove(&ticket) {
             Some(Reply::Commit(reply)) => reply,
-            other => panic!("no answer to OffsetCommit but {other:?}"),
+            other => panic!("expected a response to OffsetCommit, got {other:?}"),
         }
     }
 

@@ -229,7 +229,7 @@ impl Model {
         let now_ms = self.scene.now.mono_ms;
         if self.scene.disk == Disk::Fine {
             let late = self.open.iter().find(|(_, sent)| now_ms - **sent > RESPONSE_MS_MAX);
-            assert!(late.is_none(), "{late:?} was not answered");
+            assert!(late.is_none(), "{late:?} got no response");
         }
         let Some(group) = self.scene.coordinator.groups.get("g").and_then(Group::classic) else { return };
         assert!(group.generation >= self.generation, "a generation came back");
@@ -255,7 +255,7 @@ impl Model {
         self.scene.disk(Disk::Fine);
         self.scene.wait(RESPONSE_MS_MAX);
         self.read_replies();
-        assert!(self.open.is_empty(), "unanswered: {:?}", self.open);
+        assert!(self.open.is_empty(), "requests without a response: {:?}", self.open);
         let log = self.scene.log.clone();
         let seen = (self.stable, self.acknowledged.len());
         for (durable, offset) in self.acknowledged {

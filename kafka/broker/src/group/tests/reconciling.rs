@@ -117,7 +117,7 @@ impl Model {
                     *acked_ms = sent;
                 }
                 Err(ErrorCode::NotCoordinator) => client.missed = true,
-                Err(other) => panic!("{} was told {other:?}", client.id),
+                Err(other) => panic!("{} got {other:?}", client.id),
             }
         }
     }

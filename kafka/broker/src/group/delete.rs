@@ -1,8 +1,8 @@
-//! DeleteGroups, OffsetDelete (KIP-496), and what a deleted topic takes along. A deletion writes tombstones; until they are
-//! durable a deleted group is out of sight but not forgotten, so that a failure brings it back.
+//! DeleteGroups, OffsetDelete (KIP-496), and the removal of a deleted topic's offsets. A deletion writes tombstones.
+//! Until they are durable, a deleted group is hidden but kept, so that it can be restored if the append fails.
 
 use super::coordinator::Coordinator;
-use super::effects::{Effects, Reply, Then, append_error};
+use super::effects::{Continuation, Effects, Reply, append_error};
 use super::ids::{GroupId, RequestTicket};
 use super::offsets::TopicPartition;
 use super::records;
@@ -17,13 +17,13 @@ use std::sync::Arc;
 /// Partitions of one topic whose offsets are to be deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetDeleteTopic {
-    /// Its name.
+    /// The topic name.
     pub(crate) name: Arc<str>,
-    /// Its partitions; those that the caller knows not to exist carry their error.
+    /// The partitions, each with an error if the caller has already refused it.
     pub(crate) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// The answer to OffsetDelete: an error for all, and the outcome of each partition in the order of the request.
+/// An OffsetDelete response: a top-level error, or the result of each partition in the order of the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetDeleteReply {
     /// For the whole request.
@@ -39,7 +39,7 @@ impl OffsetDeleteReply {
 }
 
 impl Coordinator {
-    /// Handles DeleteGroups for one group. Its answer waits for the disk.
+    /// Handles DeleteGroups for one group. The response waits until the tombstones are durable.
     pub(crate) fn delete_group(&mut self, now: Now, to: RequestTicket, id: &GroupId) {
         self.fx.now = now;
         let outcome = self.check_active(id).and_then(|()| match self.groups.get(id) {
@@ -49,39 +49,47 @@ impl Coordinator {
         });
         match outcome {
             Ok(()) if self.modern_mut::<ShareGroup>(id).is_some() => self.delete_share_group(to, id),
-            Ok(()) => self.bury_group(id, Some(to)),
+            Ok(()) => self.write_group_tombstones(id, Some(to)),
             Err(error) => self.fx.reply(to, Reply::Deleted(error)),
         }
     }
 
-    /// Writes the tombstones of an Empty group and of all its offsets, also of those that are still being written.
-    pub(crate) fn bury_group(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
+    /// Writes the tombstones of an Empty group and of all its offsets, including those that are still being written.
+    pub(crate) fn write_group_tombstones(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
         let Some(mut group) = self.groups.remove(id) else { return };
         assert!(group.is_empty(), "only an Empty group is deleted");
-        let offsets = group.offsets.names();
+        let offsets = group.offsets.keys();
         let mut tombstones: Vec<_> = offsets.iter().map(|at| records::offset_tombstone(id, at)).collect();
         match &mut group.kind {
             GroupKind::Modern(state) => tombstones.extend(state.all_tombstones(id)),
             GroupKind::OffsetsOnly | GroupKind::Classic(_) => tombstones.push(records::group_tombstone(id)),
         }
-        for member in group.classic().iter().flat_map(|classic| classic.expected.keys()) {
+        for member in group.classic().iter().flat_map(|classic| classic.pending_members.keys()) {
             self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
         }
+
+        // The group's own tombstones come after those of its offsets, and only the last batch completes the deletion.
         let mut batches = records::batches(tombstones, self.fx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else { unreachable!("a group has a tombstone of its own") };
         let mut offsets = offsets.into_iter();
         for batch in batches {
             let removed = offsets.by_ref().take(batch.len()).collect();
-            self.fx.append(group.partition, batch, group.pending(Then::Remove { removed, ticket: None }));
+            self.fx.append(
+                group.partition,
+                batch,
+                group.pending(Continuation::DeleteOffsets { removed, ticket: None }),
+            );
         }
-        let then = Then::Forget { removed: offsets.collect(), ticket };
+        let then = Continuation::DeleteGroup { removed: offsets.collect(), ticket };
         self.fx.append(group.partition, last, group.pending(then));
-        self.buried.insert(group.incarnation, group);
+        let previous = self.deleting.insert(group.incarnation, group);
+        assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
 
-    /// The last tombstones of a group are durable, or not; then it is there again, with a namesake's life if one began meanwhile.
-    /// So are offsets whose tombstones, in a batch before, were refused.
-    pub(crate) fn on_forgotten(
+    /// Completes a group's deletion with the result of its last batch. If that failed, the group is restored, or merged
+    /// into a group that has since been created with the same id. So are offsets whose tombstones failed in an earlier
+    /// batch.
+    pub(crate) fn on_group_deleted(
         &mut self,
         group: Option<Group>,
         removed: &[TopicPartition],
@@ -89,7 +97,7 @@ impl Coordinator {
         mut result: Result<(), ErrorCode>,
     ) {
         let group = group.map(|mut group| {
-            group.forget_offsets(removed, result);
+            group.apply_offset_tombstones(removed, result);
             if result.is_ok() && !group.offsets.is_empty() {
                 result = Err(ErrorCode::CoordinatorNotAvailable);
                 group.kind = GroupKind::OffsetsOnly;
@@ -102,17 +110,18 @@ impl Coordinator {
         }
         let (Err(error), Some(group)) = (result, group) else { return };
         tracing::warn!(group = %group.id, ?error, "a deletion was not stored");
-        // Its partition may be somebody else's by now, or have been read anew with what the group was.
+
+        // The partition may have been unloaded by now, or be loading the group from the log again.
         if self.partitions.get(&group.partition) != Some(&Load::Done) {
             return;
         }
         match self.groups.get_mut(&group.id) {
-            Some(namesake) => namesake.offsets.absorb(group.offsets),
+            Some(successor) => successor.offsets.absorb(group.offsets),
             None => _ = self.groups.insert(group.id.clone(), group),
         }
     }
 
-    /// Handles OffsetDelete. Its answer waits for the disk where something is deleted.
+    /// Handles OffsetDelete. The response waits until any tombstones are durable.
     pub(crate) fn delete_offsets(&mut self, now: Now, to: RequestTicket, id: &GroupId, topics: Vec<OffsetDeleteTopic>) {
         self.fx.now = now;
         let checked = self.check_named_and_active(id);
@@ -127,16 +136,17 @@ impl Coordinator {
             return self.fx.reply(to, Reply::OffsetsDeleted(reply));
         }
         let tombstones = removed.iter().map(|at| records::offset_tombstone(id, at)).collect();
-        let then = Then::Remove { removed, ticket: Some((to, reply)) };
+        let then = Continuation::DeleteOffsets { removed, ticket: Some((to, reply)) };
         self.fx.append(group.partition, tombstones, group.pending(then));
     }
 
-    /// A topic was deleted: no group keeps offsets of it, lest a new topic of that name be read from the middle.
+    /// Removes a deleted topic's offsets from all groups. Otherwise a new topic with the same name would be consumed
+    /// from the middle.
     pub(crate) fn on_topic_deleted(&mut self, now: Now, topic: &str) {
         self.fx.now = now;
         for (&partition, load) in &self.partitions {
             if *load == Load::Reading {
-                self.deleted_meanwhile.entry(partition).or_default().insert(topic.into());
+                self.topics_deleted_during_load.entry(partition).or_default().insert(topic.into());
             }
         }
         for group in self.groups.values_mut() {
@@ -146,9 +156,9 @@ impl Coordinator {
         }
     }
 
-    /// A partition was read: what was deleted meanwhile is gone for its groups, too.
-    pub(super) fn drop_deleted_meanwhile(&mut self, partition: i32) {
-        let deleted = self.deleted_meanwhile.remove(&partition).unwrap_or_default();
+    /// Removes the offsets of topics that were deleted while the partition was loading.
+    pub(super) fn drop_topics_deleted_during_load(&mut self, partition: i32) {
+        let deleted = self.topics_deleted_during_load.remove(&partition).unwrap_or_default();
         for group in self.groups.values_mut().filter(|group| group.partition == partition) {
             for topic in &deleted {
                 group.drop_topic(&mut self.fx, topic);
@@ -156,8 +166,8 @@ impl Coordinator {
         }
     }
 
-    /// Tombstones of offsets are durable, or not.
-    pub(crate) fn on_removed(
+    /// Responds to an OffsetDelete, if there is one, with the result of its append.
+    pub(crate) fn on_offsets_deleted(
         &mut self,
         ticket: Option<(RequestTicket, OffsetDeleteReply)>,
         result: Result<(), ErrorCode>,
@@ -171,10 +181,10 @@ impl Coordinator {
 }
 
 impl Group {
-    /// While members are there, only a consumer group tells which topics nobody reads.
+    /// A group with members allows OffsetDelete only if the coordinator can tell which topics they subscribe to.
     fn check_offset_delete(&self) -> Result<&Self, ErrorCode> {
         match &self.kind {
-            GroupKind::Classic(classic) if !classic.is_empty() && !classic.is_of_consumers() => {
+            GroupKind::Classic(classic) if !classic.is_empty() && !classic.has_consumer_protocol_type() => {
                 Err(ErrorCode::NonEmptyGroup)
             }
             GroupKind::Modern(_) if !self.commits_offsets() => Err(ErrorCode::GroupIdNotFound),
@@ -200,28 +210,29 @@ impl Group {
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
     }
 
-    /// The offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
+    /// Removes a deleted topic's offsets from memory at once, because their tombstones fail while the log is under min
+    /// ISR.
     fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
         self.forget_share_topic(fx, topic);
-        let removed = self.offsets.names_of(topic);
-        self.forget_offsets(&removed, Ok(()));
-        self.drop_offsets(fx, removed);
+        let removed = self.offsets.keys_of(topic);
+        self.apply_offset_tombstones(&removed, Ok(()));
+        self.write_offset_tombstones(fx, removed);
     }
 
-    /// Writes tombstones of offsets for which nobody waits, in as many batches as it takes.
-    pub(crate) fn drop_offsets(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
+    /// Writes the tombstones of offsets in as many batches as necessary. No request waits for them.
+    pub(crate) fn write_offset_tombstones(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
         let tombstones = removed.iter().map(|at| records::offset_tombstone(&self.id, at)).collect();
         let mut removed = removed.into_iter();
         for batch in records::batches(tombstones, fx.settings.batch_bytes_max) {
             let removed = removed.by_ref().take(batch.len()).collect();
-            fx.append(self.partition, batch, self.pending(Then::Remove { removed, ticket: None }));
+            fx.append(self.partition, batch, self.pending(Continuation::DeleteOffsets { removed, ticket: None }));
         }
     }
 
-    /// Offsets that are gone for good.
-    pub(crate) fn forget_offsets(&mut self, removed: &[TopicPartition], result: Result<(), ErrorCode>) {
+    /// Removes offsets from memory if their tombstones are durable.
+    pub(crate) fn apply_offset_tombstones(&mut self, removed: &[TopicPartition], result: Result<(), ErrorCode>) {
         if result.is_ok() {
-            removed.iter().for_each(|at| self.offsets.bury(at));
+            removed.iter().for_each(|at| self.offsets.delete(at));
         }
     }
 }

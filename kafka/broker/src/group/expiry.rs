@@ -1,5 +1,5 @@
-//! When offsets end. A group that is in use keeps what it reads; `offsets.retention.minutes` begins when the group
-//! becomes empty, or, for one without members, with the last commit (KIP-211).
+//! Offset expiry (KIP-211). A group with members keeps the offsets of its subscribed topics.
+//! `offsets.retention.minutes` counts from when a classic group became Empty, and otherwise from the last commit.
 
 use super::classic::state::{ClassicGroup, State};
 use super::coordinator::Coordinator;
@@ -8,22 +8,24 @@ use super::offsets::{Committed, TopicPartition};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 
-/// What retention says about a group.
+/// What the retention check does with a group.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    /// Nothing is due.
+enum ExpiryAction {
+    /// Nothing has expired.
     Keep,
-    /// These offsets are.
-    Drop(Vec<TopicPartition>),
-    /// Nobody is there and nothing is left.
-    Bury,
+    /// These offsets have expired.
+    DeleteOffsets(Vec<TopicPartition>),
+    /// The group is Empty, and has no offsets that are still retained.
+    DeleteGroup,
 }
 
 impl Coordinator {
-    /// Looks at all groups, and sets the timer for the next time.
+    /// Checks all groups for expiry, and schedules the next check.
     pub(crate) fn expire(&mut self) {
         self.fx.set_timer(Timer::Expiry, self.fx.settings.retention_check_interval_ms);
-        // No offset is due at the earliest time, and groups without offsets still go.
+
+        // While expiry is suspended, the earliest possible time keeps all offsets. Groups without offsets are still
+        // deleted.
         let wall_ms = if self.fx.image.permits_expiry() { self.fx.now.wall_ms } else { i64::MIN };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -31,51 +33,51 @@ impl Coordinator {
             if self.check_partition(Some(group.partition)).is_err() || !group.commits_offsets() {
                 continue;
             }
-            match group.judge(self.fx.settings.offsets_retention_ms, wall_ms) {
-                Verdict::Keep => {}
-                Verdict::Bury => self.bury_group(&id, None),
-                Verdict::Drop(removed) => group.drop_offsets(&mut self.fx, removed),
+            match group.decide_expiry(self.fx.settings.offsets_retention_ms, wall_ms) {
+                ExpiryAction::Keep => {}
+                ExpiryAction::DeleteGroup => self.write_group_tombstones(&id, None),
+                ExpiryAction::DeleteOffsets(removed) => group.write_offset_tombstones(&mut self.fx, removed),
             }
         }
     }
 }
 
 impl Group {
-    fn judge(&self, retention_ms: i64, wall_ms: i64) -> Verdict {
+    fn decide_expiry(&self, retention_ms: i64, wall_ms: i64) -> ExpiryAction {
         let expired = self.expired(retention_ms, wall_ms);
-        let is_expected = self.classic().is_some_and(|classic| !classic.expected.is_empty());
-        if self.is_empty() && !is_expected && expired.len() == self.offsets.names().len() {
-            Verdict::Bury
+        let has_pending_members = self.classic().is_some_and(|classic| !classic.pending_members.is_empty());
+        if self.is_empty() && !has_pending_members && expired.len() == self.offsets.keys().len() {
+            ExpiryAction::DeleteGroup
         } else if expired.is_empty() {
-            Verdict::Keep
+            ExpiryAction::Keep
         } else {
-            Verdict::Drop(expired)
+            ExpiryAction::DeleteOffsets(expired)
         }
     }
 
-    /// Offsets whose time is over.
+    /// The offsets that have expired.
     fn expired(&self, retention_ms: i64, wall_ms: i64) -> Vec<TopicPartition> {
         let counts_from = |committed: &Committed| match &self.kind {
-            // A group of the new protocol keeps what it reads, and drops the rest by its age.
+            // A modern group keeps the offsets of subscribed topics. The others expire by their commit time.
             GroupKind::OffsetsOnly | GroupKind::Modern(_) => Some(committed.committed_ms),
             GroupKind::Classic(classic) => classic.age_counts_from(committed),
         };
-        let is_over = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {
+        let is_expired = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {
             (_, None) => false,
             (Some(expires_ms), Some(_)) => wall_ms >= expires_ms,
             (None, Some(from_ms)) => wall_ms.saturating_sub(from_ms) >= retention_ms,
         };
-        self.offsets.settled_if(|topic, committed| is_over(committed) && !self.reads(topic))
+        self.offsets.settled_if(|topic, committed| is_expired(committed) && !self.reads(topic))
     }
 }
 
 impl ClassicGroup {
-    /// From when on the age of an offset counts; none while it has none.
+    /// The time from which an offset's retention counts, or `None` if it cannot expire in this state.
     fn age_counts_from(&self, committed: &Committed) -> Option<i64> {
         match &self.state {
             _ if self.protocol_type.is_none() => Some(committed.committed_ms),
-            State::Empty => Some(self.since_wall_ms.unwrap_or(committed.committed_ms)),
-            State::Stable(_) if self.is_of_consumers() => Some(committed.committed_ms),
+            State::Empty => Some(self.state_since_wall_ms.unwrap_or(committed.committed_ms)),
+            State::Stable(_) if self.has_consumer_protocol_type() => Some(committed.committed_ms),
             State::PreparingRebalance { .. } | State::CompletingRebalance { .. } | State::Stable(_) => None,
         }
     }

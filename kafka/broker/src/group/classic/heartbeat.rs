@@ -1,4 +1,4 @@
-//! Heartbeat: a sign of life, answered with whether the member must join again.
+//! Heartbeat: keeps a member's session alive. Its response is how the member learns of a rebalance.
 
 use super::state::ClassicGroup;
 use crate::Now;
@@ -10,13 +10,13 @@ use protocol::ErrorCode;
 /// A Heartbeat request.
 #[derive(Clone, Debug)]
 pub(crate) struct HeartbeatRequest {
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// The member's generation.
+    /// The generation that the member believes to be current.
     pub(crate) generation: i32,
-    /// Who.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
 }
 
@@ -24,8 +24,10 @@ impl Coordinator {
     /// Handles Heartbeat.
     pub(crate) fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.fx.now = now;
-        let verdict = self.verdict(request);
-        if matches!(verdict, Ok(()) | Err(ErrorCode::RebalanceInProgress))
+        let outcome = self.check_heartbeat(request);
+
+        // REBALANCE_IN_PROGRESS goes to a valid member, which must not time out while it prepares to rejoin.
+        if matches!(outcome, Ok(()) | Err(ErrorCode::RebalanceInProgress))
             && let Some(group) = self.groups.get(&request.group)
         {
             if let Some(classic) = group.classic() {
@@ -34,31 +36,33 @@ impl Coordinator {
                 state.restart_session(&mut self.fx, &group.id, &request.member);
             }
         }
-        verdict
+        outcome
     }
 
-    /// What a member is to be told now.
-    pub(in crate::group) fn verdict(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    /// The result of a heartbeat in the group's current state. It does not restart the session.
+    pub(in crate::group) fn check_heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         match self.check_named_and_active(&request.group) {
-            // Nothing is known about the member yet, and sending it away would only cause a rebalance.
+            // The member cannot be validated yet, and an error would only cause a needless rebalance.
             Err(ErrorCode::CoordinatorLoadInProgress) => return Ok(()),
             other => other?,
         }
         let group = self.groups.get_mut(&request.group).ok_or(ErrorCode::UnknownMemberId)?;
         match &group.kind {
             GroupKind::OffsetsOnly => Err(ErrorCode::UnknownMemberId),
-            GroupKind::Classic(classic) => classic.verdict(request),
-            GroupKind::Modern(_) => group.verdict_in_consumer(&mut self.fx, request),
+            GroupKind::Classic(classic) => classic.check_heartbeat(request),
+            GroupKind::Modern(_) => group.check_classic_heartbeat(&mut self.fx, request),
         }
     }
 }
 
 impl ClassicGroup {
-    fn verdict(&self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    fn check_heartbeat(&self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.check_member(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+
+        // Only the join phase needs the member to act. In the sync phase it already has the new generation.
         if self.is_preparing() { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     }
 }

@@ -1,5 +1,6 @@
-//! The three steps behind every heartbeat: the group epoch where something changed, the target where the group epoch is ahead of
-//! it, and the member towards its target. The first two happen once for each change, not for each heartbeat.
+//! The three steps of a rebalance, which run on every heartbeat: bump the group epoch if something has changed, compute
+//! the target assignment if the group epoch is ahead of it, and reconcile the member with its target. The first two do
+//! their work once per change, and not once per heartbeat.
 
 use super::assignor::{Assignor, Spec, SpecMember};
 use super::member::ConsumerMember;
@@ -9,7 +10,7 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::modern::{Progress, Turn};
+use crate::group::modern::{MemberState, Step};
 use crate::group::timers::Timer;
 use protocol::Uuid;
 use std::borrow::Cow;
@@ -17,61 +18,72 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ConsumerGroup {
-    /// After a member was heard of, and what it said was taken in. Whether it may use other partitions now.
+    /// Runs the three steps, after the member's metadata has been updated. Returns whether its assigned partitions
+    /// changed.
     pub(super) fn advance(
         &mut self,
-        turn: &mut Turn<'_>,
+        step: &mut Step<'_>,
         id: &MemberId,
         subscription_changed: bool,
         owned: Option<&PartitionSet>,
     ) -> bool {
-        if self.look_at_topics(turn, subscription_changed) || subscription_changed || self.has_found_room(turn.fx) {
-            self.bump_epoch(turn);
+        // The target assignment is stale if the subscriptions or their topics have changed, or if partitions that were
+        // left out for lack of memory now fit.
+        if self.refresh_topics(step, subscription_changed) || subscription_changed || self.has_found_room(step.fx) {
+            self.bump_epoch(step);
         }
-        self.assign_if_due(turn);
-        self.reconcile(turn, id, owned)
+        self.assign_if_due(step);
+
+        // Only this member moves. Each of the others does so with its own heartbeat, so there is no group-wide barrier.
+        self.reconcile(step, id, owned)
     }
 
-    /// The next group epoch.
-    pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {
+    /// Bumps the group epoch, which marks the target assignment as stale.
+    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        turn.records.push(records::group_epoch(turn.group, self));
-        tracing::debug!(group = %turn.group, epoch = self.epoch, "the group epoch was raised");
+        step.records.push(records::group_epoch(step.group, self));
+        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
     }
 
-    /// Computes targets if the group epoch is ahead of them. Within `consumer.assignment.interval.ms` of the last time it waits
-    /// for more changes to come (KIP-1263).
-    pub(super) fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+    /// Computes the target assignment if the group epoch is ahead of it. Within `consumer.assignment.interval.ms` of
+    /// the last one it sets a timer instead, so that several changes share one assignment (KIP-1263).
+    pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = turn.fx.group_number(turn.group, "consumer.assignment.interval.ms");
-        if turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
-            self.assign(turn);
+        let interval_ms = step.fx.group_number(step.group, "consumer.assignment.interval.ms");
+        if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+            self.assign(step);
         }
     }
 
-    fn assign(&mut self, turn: &mut Turn<'_>) {
-        self.reserve(turn.fx);
-        let assignor = self.assignor(turn.fx.settings.consumer.default_assignor());
-        let targets = assignor.assign(&self.spec(turn));
+    fn assign(&mut self, step: &mut Step<'_>) {
+        // The assignor only sees partitions whose memory is reserved.
+        self.reserve(step.fx);
+        let assignor = self.assignor(step.fx.settings.consumer.default_assignor());
+        let targets = assignor.assign(&self.spec(step));
+        assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
+
+        // Write only the targets that changed, which with a sticky assignor are few.
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for (id, target) in ids.into_iter().zip(targets) {
             let is_same = self.targets.get(&id).map_or(target.is_empty(), |before| **before == target);
             if !is_same {
-                turn.records.push(records::target(turn.group, &id, &target));
+                step.records.push(records::target(step.group, &id, &target));
                 self.targets.insert(id, Arc::new(target));
             }
         }
+
+        // The epoch's record comes last, so that the log never has the new epoch without its targets.
         self.assignment_epoch = self.epoch;
-        self.assigned_wall_ms = turn.fx.now.wall_ms;
-        turn.records.push(records::assignment_epoch(turn.group, self));
+        self.assigned_wall_ms = step.fx.now.wall_ms;
+        step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(
-            group = %turn.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
+            group = %step.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
         );
     }
 
-    /// The assignor with the most votes; the default without any. Of two with as many, the first by name.
+    /// The assignor with the most votes, or the default if there are none. The first by name wins a tie.
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         for name in self.members.values().filter_map(|member| member.facts.assignor.clone()) {
@@ -82,8 +94,8 @@ impl ConsumerGroup {
         winner.and_then(|(name, _)| Assignor::named(name)).unwrap_or(default)
     }
 
-    fn spec(&self, turn: &Turn<'_>) -> Spec {
-        let image = &turn.fx.image;
+    fn spec(&self, step: &Step<'_>) -> Spec {
+        let image = &step.fx.image;
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
@@ -95,57 +107,63 @@ impl ConsumerGroup {
         Spec { members: self.members.iter().zip(self.topics_by_member(image)).map(of).collect(), topics }
     }
 
-    /// Moves a member towards its target as far as that goes now. Whether it may use other partitions now.
-    pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
+    /// Moves a member towards its target as far as is possible now. Returns whether its assigned partitions changed.
+    pub(super) fn reconcile(&mut self, step: &mut Step<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
         let mut target = Cow::Borrowed(self.targets.get(id).map_or(&nothing, |target| &**target));
 
         // While the next assignment is deferred, the target may be older than the subscription.
         let is_unsubscribed = |topic: &Uuid| {
-            turn.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
+            step.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
         };
         let is_stale = self.epoch > self.assignment_epoch;
         if is_stale && target.keys().any(is_unsubscribed) {
             target.to_mut().retain(|topic, _| !is_unsubscribed(topic));
         }
 
+        // A partition is assigned only once its previous owner has acknowledged the revocation, or has been removed.
         let is_free = |topic, partition| {
             !self.owners.contains_key(&(topic, partition))
                 || marks::planted!("broker: assign a partition that another member holds")
         };
         let next = reconcile::next(member, self.assignment_epoch, &target, owned, is_free);
-        let may_have_unsubscribed = is_stale || member.progress == Progress::Unrevoked;
+
+        // A member that cannot advance must still revoke the topics that it no longer subscribes to.
+        let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
         let Some(next) = next else { return false };
-        if next.progress == Progress::Unreleased {
+        if next.state == MemberState::Unreleased {
             marks::reached!("broker: a member waited for another to revoke partitions");
         }
         let is_classic = member.is_classic();
-        let is_other = next.assigned != member.assigned;
+        let assignment_changed = next.assigned != member.assigned;
         let rebalance_ms = timeout_ms(member.facts.rebalance_timeout_ms);
         if let Some(member) = self.members.get_mut(id) {
+            // The previous epoch stays valid in case this response is lost.
             if member.epoch != next.epoch {
                 member.previous_epoch = member.epoch;
             }
             member.epoch = next.epoch;
-            member.progress = next.progress;
+            member.state = next.state;
         }
-        self.hold(id, next.assigned, next.revoking);
-        self.recharge(&turn.fx.memory);
-        turn.records.extend(records::current(turn.group, id, self));
-        // Members of the classic protocol have their time to join and to sync instead.
-        let timer = Timer::Rebalance(turn.group.clone(), id.clone());
-        match next.progress {
+        self.set_assignment(id, next.assigned, next.revoking);
+        self.recharge(&step.fx.memory);
+        step.records.extend(records::current(step.group, id, self));
+
+        // A member that does not revoke in time blocks the next owner, so it is fenced. Classic members have their
+        // deadlines for JoinGroup and SyncGroup instead.
+        let timer = Timer::Rebalance(step.group.clone(), id.clone());
+        match next.state {
             _ if is_classic => {}
-            Progress::Unrevoked => turn.fx.set_timer(timer, rebalance_ms),
-            Progress::Stable | Progress::Unreleased => turn.fx.timers.cancel(timer),
+            MemberState::Unrevoked => step.fx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::Unreleased => step.fx.timers.cancel(timer),
         }
-        is_other
+        assignment_changed
     }
 
-    /// Whether a member waits for partitions that others still hold.
+    /// Whether the member's target has partitions that other members still own.
     pub(super) fn waits_for_others(&self, id: &MemberId, member: &ConsumerMember) -> bool {
         let target = self.targets.get(id);
         let missing = target.into_iter().flat_map(|target| super::partitions::iter(target));

@@ -1,9 +1,10 @@
-//! ConsumerGroupHeartbeat: the one request of the new protocol. It joins, tells what changed, acknowledges what was given up, stays
-//! alive and leaves.
+//! ConsumerGroupHeartbeat, the only membership request of the consumer protocol. A member uses it to join, change its
+//! subscription, acknowledge revocations, keep its session alive and leave. The rebalance that it drives is in
+//! `advance`.
 
 use super::describe::TYPE;
 use super::member::{Facts, sorted_names};
-use super::membership::Joining;
+use super::membership::JoinKind;
 use super::memory;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
@@ -13,61 +14,64 @@ use crate::Now;
 use crate::client::HeartbeatWait;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
-use crate::group::hold::Beat;
+use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
-use crate::group::modern::{self, Held, INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
+use crate::group::modern::{
+    self, DeferredReply, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, Refused, STATIC_LEAVE_EPOCH, Step,
+    reported_or_previous,
+};
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
 use protocol::ErrorCode;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A ConsumerGroupHeartbeat request. `None` stands for "as before".
+/// A ConsumerGroupHeartbeat request. `None` means that a field is unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerHeartbeat {
-    /// Version of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
-    /// What the client does while it is not answered.
+    /// Whether the client tolerates a held response.
     pub(crate) heartbeat_wait: HeartbeatWait,
-    /// From the request's header.
+    /// The client id in the request header.
     pub(crate) client_id: Arc<str>,
-    /// The peer's address, as Java prints it.
+    /// The client's address, formatted as Java prints it.
     pub(crate) client_host: Arc<str>,
-    /// Whose rights a pattern is matched with, where there is an authorizer.
+    /// The client whose ACLs limit the topics that a regular expression matches, if there is an authorizer.
     pub(crate) viewer: Option<Box<crate::Client>>,
-    /// Which group.
+    /// The group id.
     pub(crate) group: GroupId,
-    /// Chosen by the member; in version 0 empty for one that wants to be told.
+    /// Chosen by the member. In version 0 it may be empty, and the coordinator then generates one.
     pub(crate) member: MemberId,
-    /// The epoch that it was told; 0 joins, -1 leaves, -2 leaves for a while.
+    /// The member epoch from the last response, or 0 to join, -1 to leave and -2 to leave temporarily.
     pub(crate) epoch: i32,
-    /// Of a static member.
+    /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
-    /// Where it is.
+    /// The member's rack id.
     pub(crate) rack: Option<Arc<str>>,
-    /// Longest wait for it to give partitions up; -1 as before.
+    /// How long the member may take to revoke partitions, or -1 if unchanged.
     pub(crate) rebalance_timeout_ms: i32,
-    /// Topics it subscribes to by name.
+    /// The topics that the member subscribes to by name.
     pub(crate) names: Option<Vec<Arc<str>>>,
-    /// Topics it subscribes to by pattern.
+    /// The regular expression that the member subscribes to.
     pub(crate) regex: Option<Arc<str>>,
-    /// The assignor that it wants.
+    /// The server-side assignor that the member prefers.
     pub(crate) assignor: Option<Arc<str>>,
-    /// What it uses.
+    /// The partitions that the member currently owns.
     pub(crate) owned: Option<PartitionSet>,
 }
 
-/// The answer to ConsumerGroupHeartbeat if all is well.
+/// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HeartbeatReply {
-    /// Who is answered.
+    /// The member id.
     pub(crate) member: MemberId,
-    /// Its epoch from now on.
+    /// The member epoch from now on.
     pub(crate) epoch: i32,
-    /// When it is to be heard of again.
+    /// The interval until the next heartbeat.
     pub(crate) interval_ms: i32,
-    /// What it may use from now on, where that changed or it asked.
+    /// The member's whole assignment, if it has changed or the request was a full one.
     pub(crate) assignment: Option<PartitionSet>,
 }
 
@@ -75,9 +79,9 @@ impl ConsumerHeartbeat {
     fn check(&self, effects: &Effects) -> Result<(), Refused> {
         self.check_texts()?;
         match self.epoch {
-            JOINS => self.check_join()?,
-            LEFT_FOR_NOW if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
-            LEFT_FOR_NOW | LEAVES | 1.. => {}
+            JOIN_EPOCH => self.check_join()?,
+            STATIC_LEAVE_EPOCH if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
+            STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
             _ => return Err(Refused::invalid("MemberEpoch is invalid.")),
         }
         let settings = &effects.settings.consumer;
@@ -98,7 +102,7 @@ impl ConsumerHeartbeat {
         let (group, member) = (self.group.as_str(), self.member.as_str());
         let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
         modern::check_not_blank(&[("GroupId", Some(group))])?;
-        if member.is_empty() && (self.version > 0 || self.epoch != JOINS) {
+        if member.is_empty() && (self.version > 0 || self.epoch != JOIN_EPOCH) {
             return Err(Refused::invalid("MemberId can't be empty."));
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
@@ -119,26 +123,27 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// What the member says about itself now, if before it said this.
+    /// The member's metadata after this heartbeat. Unchanged fields come from `before`.
     fn facts(&self, before: Option<&Facts>) -> Facts {
         let unknown = Facts::default();
         let before = before.unwrap_or(&unknown);
-        let keep = |said: &Arc<str>, before: &Arc<str>| if said == before { before.clone() } else { said.clone() };
+        let keep =
+            |reported: &Arc<str>, before: &Arc<str>| if reported == before { before.clone() } else { reported.clone() };
         Facts {
             instance: self.instance.clone().or_else(|| before.instance.clone()),
-            rack: newer(self.rack.as_deref(), &before.rack),
+            rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: keep(&self.client_id, &before.client_id),
             client_host: keep(&self.client_host, &before.client_host),
             names: match &self.names {
                 Some(names) => sorted_names(names.iter().map(|name| &**name)),
                 None => before.names.clone(),
             },
-            regex: newer(self.regex.as_deref(), &before.regex),
+            regex: reported_or_previous(self.regex.as_deref(), &before.regex),
             rebalance_timeout_ms: match self.rebalance_timeout_ms {
                 -1 => before.rebalance_timeout_ms,
                 ms => ms,
             },
-            assignor: newer(self.assignor.as_deref(), &before.assignor),
+            assignor: reported_or_previous(self.assignor.as_deref(), &before.assignor),
             classic: None,
         }
     }
@@ -148,8 +153,8 @@ impl ConsumerHeartbeat {
         self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
     }
 
-    /// Who sent it and nothing that it told.
-    fn bare(&self) -> ConsumerHeartbeat {
+    /// A copy without the subscription and the owned partitions, to keep in memory while the heartbeat is held.
+    fn identity_only(&self) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
             group: self.group.clone(),
             member: self.member.clone(),
@@ -166,15 +171,16 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// Whether it tells everything, so that it is to be told everything.
+    /// Whether the request has all fields. A client sends such a request when it joins or may have missed a response,
+    /// so it gets its whole assignment back.
     fn is_full(&self) -> bool {
         let subscribes = self.names.is_some() || self.regex.is_some();
-        self.epoch == JOINS || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
+        self.epoch == JOIN_EPOCH || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
     }
 }
 
 impl Coordinator {
-    /// Handles ConsumerGroupHeartbeat. Its answer waits for the disk where something changed.
+    /// Handles ConsumerGroupHeartbeat. The response waits until any change is durable.
     pub(crate) fn consumer_heartbeat(&mut self, now: Now, to: RequestTicket, mut request: ConsumerHeartbeat) {
         self.fx.now = now;
         let checked = request.check(&self.fx).and_then(|()| Ok(self.check_active(&request.group)?));
@@ -183,9 +189,9 @@ impl Coordinator {
             request.member = self.fx.ids.next_bare();
         }
         let outcome = checked.and_then(|()| match request.epoch {
-            JOINS => self.consumer_join(to, &request),
-            LEAVES | LEFT_FOR_NOW => self.consumer_leave(to, &request),
-            _ => self.consumer_beat(to, &request),
+            JOIN_EPOCH => self.consumer_join(to, &request),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.consumer_leave(to, &request),
+            _ => self.consumer_regular_heartbeat(to, &request),
         });
         if let Err(refused) = outcome {
             self.fx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
@@ -201,7 +207,7 @@ impl Coordinator {
 
         // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
         let may_grow = || before.is_some_and(|member| request.may_grow(&member.facts));
-        if request.epoch < JOINS || (request.epoch > JOINS && !may_grow()) {
+        if request.epoch < JOIN_EPOCH || (request.epoch > JOIN_EPOCH && !may_grow()) {
             return Ok(());
         }
         let facts = request.facts(before.map(|member| &member.facts));
@@ -210,39 +216,47 @@ impl Coordinator {
         memory::check_subscription(&mut self.fx, &request.group, state, &facts, request.viewer.as_deref())
     }
 
-    fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    /// Handles a heartbeat of a current member.
+    fn consumer_regular_heartbeat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
+
+        // Validate first, so that a refused heartbeat changes nothing.
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
-        let mut turn = Turn::new(&mut self.fx, id);
-        let reply = state.heartbeat(&mut turn, request);
-        let records = turn.records;
-        let is_news = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
-        if !is_news && let Some(ms) = self.consumer_hold_ms(request) {
-            self.let_wait(to, Beat::Consumer(request.bare()), ms);
+        let mut step = Step::new(&mut self.fx, id);
+        let reply = state.heartbeat(&mut step, request);
+        let records = step.records;
+
+        // A response with nothing new may be held, so that the member learns of the next change at once.
+        let has_update = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
+        if !has_update && let Some(ms) = self.consumer_hold_ms(request) {
+            self.hold_heartbeat(to, HeldHeartbeat::Consumer(request.identity_only()), ms);
             return Ok(());
         }
+
+        // This step may have computed new targets, or released partitions that other members wait for.
         if !records.is_empty() {
-            self.holds.stir(&request.group);
+            self.holds.mark_changed(&request.group);
         }
-        let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(held));
+        let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
+        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(deferred));
         Ok(())
     }
 
+    /// Handles a join. It creates the group if necessary, or converts a classic one.
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.check_room_for_group(&request.group)?;
         let members_max = self.fx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);
-        let is_vacant = group.is_none_or(Group::is_vacant);
+        let is_convertible = group.is_none_or(Group::is_convertible);
 
-        // A member that is refused leaves the group as it was.
+        // Check before converting, so that a refused member leaves the group as it was.
         let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
-        } else if is_vacant {
+        } else if is_convertible {
             let state = ConsumerGroup::initial();
             (check(&state)?, self.convert(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
@@ -255,48 +269,52 @@ impl Coordinator {
         // The members' timers share the group's own copy of its id.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let mut turn = Turn { fx: &mut self.fx, group: id, records };
-        match joining {
-            Joining::Replacing(old) => state.replace(&mut turn, &old, &request.member),
-            Joining::AsItself => state.come_back(&request.member),
-        }
-        let reply = state.heartbeat(&mut turn, request);
-        let mut records = turn.records;
+        let mut step = Step { fx: &mut self.fx, group: id, records };
 
-        // A first member without topics raises no epoch, so nothing has recorded the initial one.
-        if is_vacant && state.epoch == INITIAL_EPOCH {
+        // A static member that returns inherits its assignment, so that its restart needs no rebalance.
+        match joining {
+            JoinKind::Replacing(old) => state.replace(&mut step, &old, &request.member),
+            JoinKind::Direct => state.rejoin_static(&request.member),
+        }
+        let reply = state.heartbeat(&mut step, request);
+        let mut records = step.records;
+
+        // A first member without topics does not bump the epoch, so nothing has recorded the initial one yet.
+        if is_convertible && state.epoch == INITIAL_EPOCH {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
-        self.holds.stir(&request.group);
-        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
+        self.holds.mark_changed(&request.group);
+        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
         Ok(())
     }
 
+    /// Handles a member that leaves, permanently or temporarily.
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        self.holds.stir(&request.group);
+        self.holds.mark_changed(&request.group);
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         state.find(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
-        let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let mut turn = Turn::new(&mut self.fx, id);
-        if request.epoch == LEFT_FOR_NOW {
-            state.leave_for_now(&mut turn, &request.member);
-            let records = turn.records;
-            group.store(&mut self.fx, records, Some(held));
+        let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
+        let mut step = Step::new(&mut self.fx, id);
+        if request.epoch == STATIC_LEAVE_EPOCH {
+            state.leave_static(&mut step, &request.member);
+            let records = step.records;
+            group.store(&mut self.fx, records, Some(deferred));
         } else {
-            state.fence(&mut turn, &request.member);
-            let records = turn.records;
-            group.store_and_settle(&mut self.fx, records, Some(held));
+            state.fence(&mut step, &request.member);
+            let records = step.records;
+            group.store_and_maybe_downgrade(&mut self.fx, records, Some(deferred));
         }
         Ok(())
     }
 }
 
 impl Coordinator {
-    /// What a member is to be told whose heartbeat waits, and what has to be written for it; none if nothing has changed for it.
-    pub(crate) fn consumer_news(
+    /// Advances a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
+    /// response, or `None` if nothing has changed.
+    pub(crate) fn recheck_consumer_heartbeat(
         &mut self,
         waiting: &ConsumerHeartbeat,
         records: &mut Vec<GroupRecord>,
@@ -306,17 +324,17 @@ impl Coordinator {
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
-        let mut turn = Turn::new(&mut self.fx, id);
-        let has_more = state.advance(&mut turn, &waiting.member, false, None);
-        if turn.records.is_empty() {
+        let mut step = Step::new(&mut self.fx, id);
+        let assignment_changed = state.advance(&mut step, &waiting.member, false, None);
+        if step.records.is_empty() {
             return Ok(None);
         }
-        records.append(&mut turn.records);
-        Ok(Some(state.reply(&self.fx, id, &waiting.member, has_more)))
+        records.append(&mut step.records);
+        Ok(Some(state.reply(&self.fx, id, &waiting.member, assignment_changed)))
     }
 
-    /// The answer to a heartbeat that waited for nothing.
-    pub(crate) fn no_news(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
+    /// The response to a held heartbeat for which nothing has changed.
+    pub(crate) fn unchanged_reply(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
         let state = self.groups.get(&waiting.group).and_then(Group::consumer);
         let interval_ms = state.map_or(0, |state| state.interval_ms(&self.fx, &waiting.group, &waiting.member));
         HeartbeatReply {
@@ -329,10 +347,10 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<Joining, Refused> {
+    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<JoinKind, Refused> {
         let joining = self.check_instance(&request.member, request.instance.as_ref(), false)?;
-        let is_more = joining == Joining::AsItself && !self.members.contains_key(&request.member);
-        if is_more {
+        let is_new_member = joining == JoinKind::Direct && !self.members.contains_key(&request.member);
+        if is_new_member {
             modern::check_size(TYPE, self.members.len(), members_max)?;
         }
         self.check_pattern(request)?;
@@ -348,45 +366,46 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// A checked heartbeat of a member that is there, or joins.
+    /// Applies a validated heartbeat of a current or joining member.
     ///
-    /// What it says that it uses counts only with its current epoch: a heartbeat that was long under way, or a member that joins
-    /// anew, may have been given partitions since. It learns its epoch now, and says so with it.
-    fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
+    /// The owned partitions count only if the heartbeat has the member's current epoch. A delayed heartbeat, or one
+    /// that rejoins, may predate partitions that were assigned since. The response carries the current epoch, with
+    /// which the member then reports again.
+    fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.viewer.clone_from(&request.viewer);
         let id = &request.member;
         let before = self.members.get(id);
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
         let owned = request.owned.as_ref().filter(|_| is_current);
         let facts = request.facts(before.map(|member| &member.facts));
-        let subscription_changed = self.update(turn, id, facts);
-        let has_more = self.advance(turn, id, subscription_changed, owned);
-        self.restart_session(turn.fx, turn.group, id);
-        self.reply(turn.fx, turn.group, id, has_more || request.is_full())
+        let subscription_changed = self.update(step, id, facts);
+        let assignment_changed = self.advance(step, id, subscription_changed, owned);
+        self.restart_session(step.fx, step.group, id);
+        self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
     }
 
-    /// When a member is to be heard of again: soon while others have partitions of its to give up.
+    /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
-        let awaits_others = self.members.get(id).is_some_and(|member| member.progress == Progress::Unreleased);
+        let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
         if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
-    /// What a member is told; its whole share where that is news.
-    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, has_share: bool) -> HeartbeatReply {
+    /// Builds the response, with the member's whole assignment if `sends_assignment` is set.
+    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
         let interval_ms = self.interval_ms(fx, group, id);
         let member = self.members.get(id);
         HeartbeatReply {
             member: id.clone(),
             epoch: member.map_or(0, |member| member.epoch),
             interval_ms: i32::try_from(interval_ms).unwrap_or(i32::MAX),
-            assignment: member.map(|member| member.assigned.clone()).filter(|_| has_share),
+            assignment: member.map(|member| member.assigned.clone()).filter(|_| sends_assignment),
         }
     }
 }
 
 impl Group {
-    /// Its id and state, if it is a group of the new protocol.
+    /// The group's id and state, if it is a consumer group.
     fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
         let id = &self.id;
         Ok((id, self.kind.of_mut().ok_or_else(|| Refused::other_type(id, TYPE))?))

@@ -1,8 +1,8 @@
 //! The memory of a consumer group's assignment, which counts against `group.members.bytes.max`.
 //!
-//! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a request, so
-//! each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it has, and the new ones
-//! wait for room.
+//! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a
+//! request, so each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it
+//! has, and the new ones wait for room.
 
 use super::member::Facts;
 use super::partitions;
@@ -25,10 +25,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Reservation {
     /// The number of partitions by topic.
     pub(super) topics: BTreeMap<Uuid, i32>,
-    /// What they cost once they are assigned.
+    /// Their memory once they are assigned, in bytes.
     bytes: usize,
     /// Some subscribed partitions may be missing.
-    is_short: bool,
+    is_partial: bool,
     charge: Charge,
 }
 
@@ -58,17 +58,18 @@ fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize)
 }
 
 impl ConsumerGroup {
-    /// Reserves the subscribed partitions for the next assignment, or else keeps those of them that are reserved.
+    /// Reserves the subscribed partitions for the next assignment. If they do not fit, keeps only those already
+    /// reserved.
     pub(super) fn reserve(&mut self, fx: &mut Effects) {
         let wanted = self.subscribed_partitions(fx);
         if self.has_room_for(fx, &wanted) {
-            (self.reservation.topics, self.reservation.is_short) = (wanted, false);
+            (self.reservation.topics, self.reservation.is_partial) = (wanted, false);
         } else {
             let reserved = |(id, count): (&Uuid, &i32)| Some((*id, *self.reservation.topics.get(id)?.min(count)));
             self.reservation.topics = wanted.iter().filter_map(reserved).collect_map();
-            self.reservation.is_short = self.reservation.topics != wanted;
+            self.reservation.is_partial = self.reservation.topics != wanted;
         }
-        if self.reservation.is_short {
+        if self.reservation.is_partial {
             let consequence = "new partitions of a consumer group stay unassigned";
             fx.memory.pool.warn(fx.now.mono_ms, MemoryLimit::Members, consequence);
         }
@@ -79,13 +80,13 @@ impl ConsumerGroup {
 
     /// Whether partitions that were left out can be assigned now.
     pub(super) fn has_found_room(&mut self, fx: &Effects) -> bool {
-        if !self.reservation.is_short || self.epoch != self.assignment_epoch {
+        if !self.reservation.is_partial || self.epoch != self.assignment_epoch {
             return false;
         }
         let wanted = self.subscribed_partitions(fx);
-        self.reservation.is_short =
+        self.reservation.is_partial =
             wanted.iter().any(|(id, count)| self.reservation.topics.get(id).is_none_or(|reserved| reserved < count));
-        self.reservation.is_short && self.has_room_for(fx, &wanted)
+        self.reservation.is_partial && self.has_room_for(fx, &wanted)
     }
 
     /// After a load or a conversion: reserves what is assigned, even beyond the limit.
@@ -101,7 +102,7 @@ impl ConsumerGroup {
         let count: usize = self.targets.values().flat_map(|target| target.values()).map(BTreeSet::len).sum();
         let bytes_max = count * (ASSIGNED_PARTITION_BYTES + ASSIGNED_TOPIC_BYTES);
         let bytes = assignment_bytes(topics.values().copied(), self.members.len()).min(bytes_max);
-        self.reservation = Reservation { topics, bytes, is_short: true, charge: Charge::default() };
+        self.reservation = Reservation { topics, bytes, is_partial: true, charge: Charge::default() };
         self.recharge(memory);
     }
 
@@ -123,7 +124,7 @@ impl ConsumerGroup {
     /// The last member has left. Its offsets may keep the group for days, so its tables must not keep their capacity.
     pub(super) fn shrink(&mut self) {
         (self.members, self.viewer) = (BTreeMap::new(), None);
-        self.statics.shrink_to_fit();
+        self.static_members.shrink_to_fit();
         self.targets.shrink_to_fit();
         self.owners.shrink_to_fit();
         self.names.shrink_to_fit();

@@ -1,4 +1,4 @@
-//! Who may commit and read offsets of a consumer group: its members, in their epoch.
+//! Validates the member and epoch of offset commits and fetches in a consumer group.
 
 use super::state::ConsumerGroup;
 use crate::group::commit::CommitRequest;
@@ -20,7 +20,7 @@ impl OffsetRules for ConsumerGroup {
         })
     }
 
-    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
         match self.members.get(member) {
             None => Err(ErrorCode::UnknownMemberId),
             Some(member) if member.epoch == epoch => Ok(()),

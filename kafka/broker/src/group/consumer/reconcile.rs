@@ -1,26 +1,27 @@
-//! How a member gets from what it has to its target: it gives up first, reports that it did, and is given what nobody holds any
-//! more. A pure function; who calls it and writes the outcome down is `advance`.
+//! Reconciliation: a member's next step from its current assignment to its target. The member first revokes partitions,
+//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions; `advance`
+//! calls them and stores the result.
 
 use super::member::ConsumerMember;
 use super::partitions::{self, PartitionSet};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use protocol::Uuid;
 
 /// A member's next state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
-    /// Its epoch.
+    /// The member epoch.
     pub(crate) epoch: i32,
-    /// How far it is.
-    pub(crate) progress: Progress,
-    /// What it may use.
+    /// The member's reconciliation state.
+    pub(crate) state: MemberState,
+    /// The partitions that the member may consume.
     pub(crate) assigned: PartitionSet,
-    /// What it must give up.
+    /// The partitions that it must revoke.
     pub(crate) revoking: PartitionSet,
 }
 
-/// The member's next state, or `None` when it stays. `owned` is what the member says it uses, where it says so; `is_free` whether
-/// nobody holds a partition.
+/// The member's next state, or `None` if it stays the same. `owned` is what the member reports, if anything. `is_free`
+/// tells whether a partition has no owner.
 pub(crate) fn next(
     member: &ConsumerMember,
     target_epoch: i32,
@@ -28,23 +29,34 @@ pub(crate) fn next(
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
 ) -> Option<Next> {
-    let epoch = match member.progress {
-        Progress::Stable if member.epoch == target_epoch => return None,
-        Progress::Unrevoked if still_uses(owned, &member.revoking) => return None,
-        // It gave up what it was asked to, which is a step of its own even if more is asked of it next. After `unsubscribe` it may
-        // have the target's epoch already.
-        Progress::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
-        Progress::Unrevoked | Progress::Stable | Progress::Unreleased => member.epoch,
+    let epoch = match member.state {
+        MemberState::Stable if member.epoch == target_epoch => return None,
+        MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
+        // The revocation is acknowledged. That is a step with its own epoch, even if another revocation follows. After
+        // `unsubscribe`, the member may already have the target's epoch.
+        MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
+        MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
     let next = towards(member, epoch, target_epoch, target, owned, is_free);
+    assert_eq!(
+        next.state == MemberState::Unrevoked,
+        !next.revoking.is_empty(),
+        "a member is Unrevoked exactly while it has partitions to revoke"
+    );
+    assert!(
+        next.state == MemberState::Unrevoked || next.epoch == target_epoch,
+        "only a revocation keeps a member from the target epoch"
+    );
+    debug_assert!(partitions::is_subset(&next.assigned, target), "a member is assigned only its target");
     let is_same = next.epoch == member.epoch
-        && next.progress == member.progress
+        && next.state == member.state
         && next.assigned == member.assigned
         && next.revoking == member.revoking;
     (!is_same).then_some(next)
 }
 
-/// Revokes the topics that a member no longer subscribes to, within its epoch. For a member to which [`next`] has nothing to say.
+/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when [`next`]
+/// returns `None`.
 pub(crate) fn unsubscribe(
     member: &ConsumerMember,
     owned: Option<&PartitionSet>,
@@ -59,12 +71,13 @@ pub(crate) fn unsubscribe(
     for topic in topics {
         revoking.entry(*topic).or_default().extend(assigned.remove(topic).unwrap_or_default());
     }
-    Some(match still_uses(owned, &revoking) {
-        true => Next { epoch: member.epoch, progress: Progress::Unrevoked, assigned, revoking },
-        false => Next { epoch: member.epoch, progress: member.progress, assigned, revoking: PartitionSet::new() },
+    Some(match still_owns(owned, &revoking) {
+        true => Next { epoch: member.epoch, state: MemberState::Unrevoked, assigned, revoking },
+        false => Next { epoch: member.epoch, state: member.state, assigned, revoking: PartitionSet::new() },
     })
 }
 
+/// Compares the member's assignment with its target. `epoch` is the epoch that it stays in if it has to revoke first.
 fn towards(
     member: &ConsumerMember,
     epoch: i32,
@@ -79,9 +92,13 @@ fn towards(
         let stays = partitions::contains(target, topic, partition);
         partitions::insert(if stays { &mut assigned } else { &mut revoking }, topic, partition);
     }
-    if !revoking.is_empty() && still_uses(owned, &revoking) {
-        return Next { epoch, progress: Progress::Unrevoked, assigned, revoking };
+
+    // Until it has revoked, the member gets neither new partitions nor the target's epoch.
+    if !revoking.is_empty() && still_owns(owned, &revoking) {
+        return Next { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }
+
+    // The member takes what is free now, and does not wait for the rest to be released.
     let mut waits = false;
     for (topic, partition) in partitions::iter(target) {
         if partitions::contains(&member.assigned, topic, partition) {
@@ -93,12 +110,12 @@ fn towards(
             waits = true;
         }
     }
-    let progress = if waits { Progress::Unreleased } else { Progress::Stable };
-    Next { epoch: target_epoch, progress, assigned, revoking: PartitionSet::new() }
+    let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
+    Next { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
 }
 
-/// Whether the member may still be using some of these: it does unless it says otherwise.
-fn still_uses(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
+/// Whether the member may still own any of these partitions. It does unless it reports otherwise.
+fn still_owns(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
     if marks::planted!("broker: treat a partition as revoked before its owner confirms") {
         return false;
     }
@@ -115,19 +132,20 @@ mod tests {
         partitions::collect(partitions.iter().map(|partition| (TOPIC, *partition)))
     }
 
-    fn member(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {
-        ConsumerMember { epoch, progress, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
+    fn member(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {
+        ConsumerMember { epoch, state, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
     }
 
-    fn state(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> Option<Next> {
-        Some(Next { epoch, progress, assigned: set(assigned), revoking: set(revoking) })
+    fn state(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> Option<Next> {
+        Some(Next { epoch, state, assigned: set(assigned), revoking: set(revoking) })
     }
 
     #[test]
     fn every_step_of_a_member() {
-        use Progress::{Stable, Unreleased, Unrevoked};
+        use MemberState::{Stable, Unreleased, Unrevoked};
         let nothing: Option<&[i32]> = None;
-        // Before; target epoch and partitions; what the member says it owns; partitions that others hold; after.
+
+        // The member; the target epoch and partitions; what it reports as owned; what others own; the next state.
         let table = [
             (member(2, Stable, &[1], &[]), (2, &[1][..]), nothing, &[][..], None),
             (member(1, Stable, &[], &[]), (2, &[1, 2]), nothing, &[], state(2, Stable, &[1, 2], &[])),

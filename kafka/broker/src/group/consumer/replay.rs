@@ -1,4 +1,4 @@
-//! What records of the log say becomes a consumer group again.
+//! Rebuilds a consumer group from its records.
 
 use super::partitions::{self, PartitionSet};
 use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, PATTERN, TARGET};
@@ -6,7 +6,7 @@ use super::state::{ConsumerGroup, Owner};
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::records::ModernRecord;
-use crate::group::modern::{Progress, Replay};
+use crate::group::modern::{MemberState, Replay};
 use crate::group::records::versioned;
 use crate::group::timers::Timer;
 use protocol::messages::consumer_group_records::*;
@@ -36,7 +36,7 @@ impl Replay for ConsumerGroup {
             CURRENT if marks::planted!("broker: forget assignments at startup") => {}
             CURRENT => match versioned(value, ConsumerGroupCurrentMemberAssignmentValue::decode)? {
                 Some(value) => self.replay_current(&id, &value),
-                None => self.hold(&id, PartitionSet::new(), PartitionSet::new()),
+                None => self.set_assignment(&id, PartitionSet::new(), PartitionSet::new()),
             },
             PATTERN => {
                 let text = Arc::<str>::from(&*key.string(false)?);
@@ -50,9 +50,9 @@ impl Replay for ConsumerGroup {
         Ok(())
     }
 
-    /// All records were read: sessions begin anew, and so do waits that were under way. What only half of a group tells, because
-    /// the rest was lost or is in another's hands, goes.
+    /// Completes the load: restores the invariants, and restarts the sessions and rebalance timeouts.
     fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        // The log may have only part of a change, so drop whatever refers to no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.facts.pattern() == Some(text));
         self.patterns.retain(|text, _| has(text));
@@ -60,11 +60,12 @@ impl Replay for ConsumerGroup {
             self.patterns.entry(text.clone()).or_default();
         }
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
-        // Topics may have changed while nobody looked: the first heartbeat does.
+
+        // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
         self.topics_seen = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(fx, group, id);
-            if member.progress == Progress::Unrevoked && !member.is_classic() {
+            if member.state == MemberState::Unrevoked && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
                 fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
             }
@@ -76,7 +77,7 @@ impl ConsumerGroup {
     fn replay_current(&mut self, id: &MemberId, value: &ConsumerGroupCurrentMemberAssignmentValue) {
         let assigned = records::decode_held(&value.assigned_partitions, value.member_epoch);
         let revoking = records::decode_held(&value.partitions_pending_revocation, value.member_epoch);
-        self.hold(id, PartitionSet::new(), PartitionSet::new());
+        self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
         for &(at, since) in assigned.iter().chain(&revoking) {
             self.replay_held(id, at, since);
         }
@@ -84,12 +85,12 @@ impl ConsumerGroup {
         let member = self.members.entry(id.clone()).or_default();
         member.epoch = value.member_epoch;
         member.previous_epoch = value.previous_member_epoch;
-        member.progress = Progress::from(value.state);
+        member.state = MemberState::from(value.state);
         member.assigned = partitions::collect(assigned.into_iter().map(|(at, _)| at));
         member.revoking = partitions::collect(revoking.into_iter().map(|(at, _)| at));
     }
 
-    /// The later record is right where two members hold a partition: one in between, in which the first gave it up, was refused.
+    /// If two members own a partition, the later record is right: the append in which the first released it has failed.
     fn replay_held(&mut self, id: &MemberId, at: (Uuid, i32), since: i32) {
         let before = self.owners.insert(at, Owner { member: id.clone(), since });
         let Some(other) = before.filter(|owner| owner.member != *id) else { return };

@@ -1,5 +1,5 @@
-//! What members subscribe to, turned into topics that exist: patterns are matched again when topics change or time passes, and a
-//! hash tells whether any topic that the group reads came, went or grew.
+//! Resolves subscriptions to existing topics. Regular expressions are matched again periodically, and when topics
+//! change. A hash shows whether a subscribed topic was created, deleted or expanded.
 
 use super::member::{ConsumerMember, Facts};
 use super::pattern::Pattern;
@@ -8,7 +8,7 @@ use super::state::ConsumerGroup;
 use crate::Client;
 use crate::access::Access;
 use crate::group::limits::{MATCHED_TOPIC_BYTES, PATTERN_REFRESH_MS_MIN};
-use crate::group::modern::{Turn, hash_topics};
+use crate::group::modern::{Step, hash_topics};
 use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
@@ -17,14 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// What a pattern matches.
+/// The result of matching a regular expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resolved {
-    /// Names of topics.
+    /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// Version of the metadata that it was matched with.
+    /// The version of the metadata image that it was matched against.
     pub(crate) version: i64,
-    /// When, in milliseconds of the wall clock.
+    /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,
 }
 
@@ -44,72 +44,84 @@ pub(super) fn matching_topics(
 }
 
 impl ConsumerGroup {
-    /// Looks at patterns and topics again where something may have changed. Whether the topics that the group reads did.
-    pub(super) fn look_at_topics(&mut self, turn: &mut Turn<'_>, subscription_changed: bool) -> bool {
-        let moved = self.topics_seen != turn.fx.topics_changes;
-        let since_ms = turn.fx.now.mono_ms.saturating_sub(self.matched_ms);
-        let is_old = since_ms >= turn.fx.settings.consumer.regex_refresh_interval_ms;
-        let matches_again = !self.patterns.is_empty() && (is_old || (moved && since_ms >= PATTERN_REFRESH_MS_MIN));
-        if !(subscription_changed || moved || matches_again) {
+    /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
+    /// topics did.
+    pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
+        let topics_changed = self.topics_seen != step.fx.topics_changes;
+        let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
+        let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
+
+        // Matching scans all topics, so a burst of topic changes must not trigger it for each one.
+        let should_rematch =
+            !self.patterns.is_empty() && (is_old || (topics_changed && since_ms >= PATTERN_REFRESH_MS_MIN));
+        if !(subscription_changed || topics_changed || should_rematch) {
             return false;
         }
         // The hash alone misses a pattern that now matches a topic which another member already reads.
-        let matches_changed = matches_again && self.match_all(turn);
-        if self.patterns.is_empty() || matches_again {
-            self.topics_seen = turn.fx.topics_changes;
+        let matches_changed = should_rematch && self.match_all(step);
+
+        // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
+        if self.patterns.is_empty() || should_rematch {
+            self.topics_seen = step.fx.topics_changes;
         }
-        let hash = hash_topics(&turn.fx.image, self.topic_names());
+        let hash = hash_topics(&step.fx.image, self.topic_names());
         std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
     }
 
     /// Returns whether any pattern matches other topics than before.
-    fn match_all(&mut self, turn: &mut Turn<'_>) -> bool {
-        let written = turn.records.len();
-        self.matched_ms = turn.fx.now.mono_ms;
+    fn match_all(&mut self, step: &mut Step<'_>) -> bool {
+        let written = step.records.len();
+        self.matched_ms = step.fx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
-            self.match_one(turn, &text);
+            self.match_one(step, &text);
         }
-        turn.records.len() > written
+        step.records.len() > written
     }
 
-    /// Matches one pattern against all topics, and writes down what is new.
-    fn match_one(&mut self, turn: &mut Turn<'_>, text: &Arc<str>) {
+    /// Matches one regular expression against all topics, and writes a record if the result has changed.
+    fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
-            // Patterns are checked before they are taken; Kafka's log may hold one that we do not take.
-            tracing::warn!(group = %turn.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
+            // Heartbeats are validated, but a log that Kafka wrote may have an expression that is not supported here.
+            tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let Some(topics) = matching_topics(&turn.fx.image, &pattern, self.viewer.as_deref()) else { return };
+        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.viewer.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !turn.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
+        if !step.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
-            return turn.fx.memory.pool.warn(turn.fx.now.mono_ms, MemoryLimit::Members, consequence);
+            return step.fx.memory.pool.warn(step.fx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (turn.fx.image.version(), turn.fx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.fx.image.version(), step.fx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
-            turn.records.push(records::pattern(turn.group, text, &resolved));
+            step.records.push(records::pattern(step.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.recharge(&turn.fx.memory);
+            self.recharge(&step.fx.memory);
         }
     }
 
-    /// Keeps the patterns to those that members have: a new one is matched at once, one without members goes.
-    pub(super) fn follow_patterns(&mut self, turn: &mut Turn<'_>, gone: Option<Arc<str>>, come: Option<Arc<str>>) {
-        if gone == come {
+    /// Updates `patterns` after a member has changed its regular expression. A new one is matched at once, and one that
+    /// no member uses is removed.
+    pub(super) fn update_patterns(
+        &mut self,
+        step: &mut Step<'_>,
+        old_pattern: Option<Arc<str>>,
+        new_pattern: Option<Arc<str>>,
+    ) {
+        if old_pattern == new_pattern {
             return;
         }
-        if let Some(text) = gone {
+        if let Some(text) = old_pattern {
             let has = |member: &ConsumerMember| member.facts.pattern() == Some(&text);
             if !self.members.values().any(has) && self.patterns.remove(&text).is_some() {
-                turn.records.push(records::pattern_tombstone(turn.group, &text));
+                step.records.push(records::pattern_tombstone(step.group, &text));
             }
         }
-        if let Some(text) = come.filter(|text| !self.patterns.contains_key(text)) {
+        if let Some(text) = new_pattern.filter(|text| !self.patterns.contains_key(text)) {
             self.patterns.insert(text.clone(), Resolved::default());
-            self.match_one(turn, &text);
+            self.match_one(step, &text);
         }
     }
 
@@ -120,7 +132,7 @@ impl ConsumerGroup {
             || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
-    /// Names of all topics that somebody reads.
+    /// The names of all subscribed topics.
     pub(super) fn topic_names(&self) -> BTreeSet<&str> {
         let matched = self.patterns.values().flat_map(|resolved| resolved.topics.iter());
         self.names.keys().chain(matched).map(|name| &**name).collect_set()

@@ -21,7 +21,8 @@ pub(crate) struct DescribedShareGroup {
     pub(crate) members: Vec<(MemberId, MemberMetadata, Assignment)>,
 }
 
-/// A topic in the response to AlterShareGroupOffsets, which has errors by partition, or DeleteShareGroupOffsets, which has one.
+/// A topic in the response to AlterShareGroupOffsets, which has errors by partition, or DeleteShareGroupOffsets, which
+/// has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicResult {
     pub(crate) name: Arc<str>,
@@ -101,8 +102,8 @@ impl Coordinator {
                 Some(Refused::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."));
         }
         let wanted = topics.iter().filter(|it| it.error.is_none()).map(|it| it.id).collect_set();
-        self.begin_change(id, Cause::Offsets(to, topics), None, |state, turn| {
-            state.plan_deletion(turn, &|id| wanted.contains(&id))
+        self.begin_change(id, Cause::Offsets(to, topics), None, |state, step| {
+            state.plan_deletion(step, &|id| wanted.contains(&id))
         });
     }
 
@@ -110,7 +111,7 @@ impl Coordinator {
     pub(in crate::group) fn delete_share_group(&mut self, to: RequestTicket, id: &GroupId) {
         match self.find_idle_share_group(id) {
             Ok(_) => {
-                self.begin_change(id, Cause::DeleteGroup(to), None, |state, turn| state.plan_deletion(turn, &|_| true))
+                self.begin_change(id, Cause::DeleteGroup(to), None, |state, step| state.plan_deletion(step, &|_| true))
             }
             Err(refused) => self.fx.reply(to, Reply::Deleted(refused.error)),
         }

@@ -3,8 +3,8 @@
 //! ```text
 //! record the intent ──commit──► share coordinator ──all results──► record the outcome ──commit──► respond
 //! ```
-//! The first commit keeps a replaced group coordinator from touching the state. A group has one change at a time, so retries of
-//! different changes cannot overtake each other.
+//! The first commit keeps a replaced group coordinator from touching the state. A group has one change at a time, so
+//! retries of different changes cannot overtake each other.
 
 use super::admin::TopicResult;
 use super::memory::check_room;
@@ -14,7 +14,7 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
 use crate::group::limits::{SHARE_INITIALIZE_BACKOFF_MS, SHARE_RESET_ATTEMPTS_MAX};
-use crate::group::modern::{Held, Turn, partition_count};
+use crate::group::modern::{DeferredReply, Step, partition_count};
 use crate::group::state::Group;
 use crate::io::{Now, PartitionKey};
 use crate::share_state::{Operation, ShareKey};
@@ -39,7 +39,7 @@ struct Change {
     operations: Operations,
     open: usize,
     errors: BTreeMap<PartitionKey, ErrorCode>,
-    /// Of an offset reset, from 1.
+    /// The attempt number of an offset reset, from 1.
     attempt: Option<u32>,
 }
 
@@ -53,7 +53,8 @@ impl Change {
         self.operations.iter().filter_map(start).collect()
     }
 
-    /// For a subscription a topic fails as a whole, so that the retry does not take its other partitions for added ones.
+    /// For a subscription, a topic fails as a whole, so that the retry does not mistake its other partitions for added
+    /// ones.
     fn has_initialized(&self, key: &PartitionKey) -> bool {
         match self.cause {
             Cause::Subscription => self.topic_error(key.topic).is_none(),
@@ -106,19 +107,20 @@ impl Coordinator {
                 );
             }
         } else {
-            self.begin_change(id, Cause::Subscription, None, |state, turn| state.plan_initialization(turn, starts));
+            self.begin_change(id, Cause::Subscription, None, |state, step| state.plan_initialization(step, starts));
         }
     }
 
     /// Resets start offsets in a new state epoch, which fences leaders that have cached the old state.
     pub(super) fn begin_reset(&mut self, id: &GroupId, cause: Cause, starts: Vec<(PartitionKey, i64)>, attempt: u32) {
-        self.begin_change(id, cause, Some(attempt), |state, turn| {
-            // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a duplicate.
+        self.begin_change(id, cause, Some(attempt), |state, step| {
+            // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a
+            // duplicate.
             if state.epoch % 2 == 0 {
-                state.bump_epoch(turn);
+                state.bump_epoch(step);
             }
-            state.bump_epoch(turn);
-            state.plan_initialization(turn, starts)
+            state.bump_epoch(step);
+            state.plan_initialization(step, starts)
         });
     }
 
@@ -127,16 +129,16 @@ impl Coordinator {
         id: &GroupId,
         cause: Cause,
         attempt: Option<u32>,
-        plan: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Operations,
+        plan: impl FnOnce(&mut ShareGroup, &mut Step<'_>) -> Operations,
     ) {
         self.share_changes.next_token += 1;
         let (token, mut operations) = (self.share_changes.next_token, Vec::new());
-        self.share_step(id, |state, turn| {
+        self.share_step(id, |state, step| {
             assert!(state.change.is_none(), "a group has one change at a time");
             state.change = Some(token);
-            operations = plan(state, turn);
-            turn.records.push(records::state_topics(turn.group, state));
-            Some(Held { to: RequestTicket(token), reply: Reply::ShareIntent(Ok(())) })
+            operations = plan(state, step);
+            step.records.push(records::state_topics(step.group, state));
+            Some(DeferredReply { to: RequestTicket(token), reply: Reply::ShareIntent(Ok(())) })
         });
 
         let change =
@@ -168,9 +170,10 @@ impl Coordinator {
             unreachable!("a change outlives its operations")
         };
         match (result, &change.cause) {
-            // A deleted group of this name has left state with a higher epoch. Retrying would never succeed, and it is usable.
+            // A deleted group of this name has left state with a higher epoch. Retrying would never succeed, and it is
+            // usable.
             (Err(ErrorCode::FencedStateEpoch), Cause::Subscription) | (Ok(()), _) => {}
-            // The state goes with its topic.
+            // The state is deleted together with its topic.
             (Err(ErrorCode::UnknownTopicOrPartition), Cause::Subscription | Cause::DeleteGroup(_)) => {}
             (Err(error), _) => _ = change.errors.insert(key, error),
         }
@@ -192,7 +195,8 @@ impl Coordinator {
         let failure = if is_ours { intent.err() } else { Some(ErrorCode::NotCoordinator) };
         let partial_failure = change.errors.values().next().copied();
 
-        // Rewinds have raised a state epoch beyond the group's. A new intent proves that this coordinator has not been replaced.
+        // Rewinds have raised a state epoch beyond the group's. A new intent proves that this coordinator has not been
+        // replaced.
         if let Some(attempt) = change.attempt.filter(|attempt| failure.is_none() && *attempt < SHARE_RESET_ATTEMPTS_MAX)
             && change.errors.values().any(|error| *error == ErrorCode::FencedStateEpoch)
         {
@@ -202,21 +206,21 @@ impl Coordinator {
 
         match (&change.cause, failure) {
             (Cause::Subscription, Some(_)) => {}
-            (Cause::Subscription, None) => self.share_step(id, |state, turn| {
+            (Cause::Subscription, None) => self.share_step(id, |state, step| {
                 if let Some(error) = partial_failure {
                     let partitions = change.errors.len();
                     tracing::warn!(
                         group = %id, partitions, ?error,
                         "share partitions were not initialized and stay unassigned; check __share_group_state, and delete unused share groups"
                     );
-                    state.initialize_ms = Some(turn.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+                    state.initialize_ms = Some(step.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
                 }
-                state.record_outcome(turn, &change);
+                state.record_outcome(step, &change);
                 None
             }),
             (Cause::Offsets(to, _), Some(error)) => self.fx.reply(*to, Reply::ShareOffsets(Err(error.into()))),
-            (Cause::Offsets(to, topics), None) => self.share_step(id, |state, turn| {
-                state.record_outcome(turn, &change);
+            (Cause::Offsets(to, topics), None) => self.share_step(id, |state, step| {
+                state.record_outcome(step, &change);
                 let mut topics = topics.clone();
                 for topic in &mut topics {
                     topic.error = topic.error.take().or(change.topic_error(topic.id).map(Into::into));
@@ -224,19 +228,19 @@ impl Coordinator {
                         *error = error.or(change.errors.get(&PartitionKey { topic: topic.id, index: *index }).copied());
                     }
                 }
-                Some(Held { to: *to, reply: Reply::ShareOffsets(Ok(topics)) })
+                Some(DeferredReply { to: *to, reply: Reply::ShareOffsets(Ok(topics)) })
             }),
             (Cause::DeleteGroup(to), _) => match failure.or(partial_failure) {
                 Some(error) => self.fx.reply(*to, Reply::Deleted(error)),
-                None => self.bury_group(id, Some(*to)),
+                None => self.write_group_tombstones(id, Some(*to)),
             },
         }
     }
 }
 
 impl ShareGroup {
-    /// A partition that is added to a topic in use starts at 0. With `share.auto.offset.reset` (-1), the records before its first fetch
-    /// could be lost (KAFKA-20742).
+    /// A partition that is added to a topic in use starts at 0. With `share.auto.offset.reset` (-1), the records before
+    /// its first fetch could be lost (KAFKA-20742).
     fn first_offset(&self, key: PartitionKey) -> i64 {
         let is_added = |topic: &StateTopic| {
             !topic.initialized.is_empty() || topic.initializing.last().is_some_and(|last| *last < key.index)
@@ -245,9 +249,9 @@ impl ShareGroup {
     }
 
     /// `starts` are existing partitions with their start offsets.
-    pub(super) fn plan_initialization(&mut self, turn: &Turn<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
+    pub(super) fn plan_initialization(&mut self, step: &Step<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
         let plan = |(key, start_offset): (PartitionKey, i64)| {
-            let new = || StateTopic { name: turn.fx.image.topic_name(key.topic).into(), ..StateTopic::default() };
+            let new = || StateTopic { name: step.fx.image.topic_name(key.topic).into(), ..StateTopic::default() };
             let topic = self.topics.entry(key.topic).or_insert_with(new);
             topic.initializing.insert(key.index);
             topic.is_deleting = false;
@@ -257,17 +261,17 @@ impl ShareGroup {
     }
 
     /// Covers every partition, because an interrupted deletion no longer records which ones had state.
-    pub(super) fn plan_deletion(&mut self, turn: &Turn<'_>, is_wanted: &dyn Fn(Uuid) -> bool) -> Operations {
+    pub(super) fn plan_deletion(&mut self, step: &Step<'_>, is_wanted: &dyn Fn(Uuid) -> bool) -> Operations {
         let mut operations = Vec::new();
         for (id, topic) in self.topics.iter_mut().filter(|(id, _)| is_wanted(**id)) {
             *topic = StateTopic { name: Arc::clone(&topic.name), is_deleting: true, ..StateTopic::default() };
-            let count = turn.fx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
+            let count = step.fx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
             operations.extend((0..count).map(|index| (PartitionKey { topic: *id, index }, Operation::Delete)));
         }
         operations
     }
 
-    fn record_outcome(&mut self, turn: &mut Turn<'_>, change: &Change) {
+    fn record_outcome(&mut self, step: &mut Step<'_>, change: &Change) {
         for (key, operation) in &change.operations {
             match (operation, self.topics.get_mut(&key.topic)) {
                 (Operation::Delete, _) if change.topic_error(key.topic).is_none() => _ = self.topics.remove(&key.topic),
@@ -279,7 +283,7 @@ impl ShareGroup {
             }
         }
         self.topics_seen = None;
-        turn.records.push(records::state_topics(turn.group, self));
+        step.records.push(records::state_topics(step.group, self));
     }
 }
 

@@ -6,7 +6,7 @@ use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Turn};
+use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Step};
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use protocol::Uuid;
@@ -26,7 +26,8 @@ pub(crate) struct MemberMetadata {
 }
 
 impl MemberMetadata {
-    /// Approximate memory, with the assignment that the subscription can lead to. So an assignment never needs to be refused.
+    /// Approximate memory, with the assignment that the subscription can lead to. So an assignment never needs to be
+    /// refused.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().chain(&self.rack).chain([&self.client_id, &self.client_host]);
         texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum::<usize>()
@@ -38,7 +39,7 @@ impl MemberMetadata {
     }
 }
 
-/// What a member was last sent.
+/// The assignment that a member was last sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) epoch: i32,
@@ -74,14 +75,15 @@ pub(crate) struct ShareGroup {
     pub(super) assigned_wall_ms: i64,
     pub(super) members: BTreeMap<MemberId, ShareMember>,
     pub(super) topics: BTreeMap<Uuid, StateTopic>,
-    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a comparison.
+    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a
+    /// comparison.
     pub(super) topics_seen: Option<u64>,
     /// The token of the [change](super::change) in progress.
     pub(super) change: Option<u64>,
     /// No initialization is attempted before this, in monotonic milliseconds; `None` if none is needed.
     pub(super) initialize_ms: Option<u64>,
     pub(super) journal: Journal,
-    /// For its id and `topics`.
+    /// The memory of its id and `topics`.
     pub(super) charge: Charge,
 }
 
@@ -125,21 +127,21 @@ impl ModernGroup for ShareGroup {
         self.members.values().any(|member| member.metadata.subscribes_to(topic))
     }
 
-    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        turn.fx.timers.cancel(Timer::Session(turn.group.clone(), id.clone()));
+    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
+        step.fx.timers.cancel(Timer::Session(step.group.clone(), id.clone()));
         self.members.remove(id);
         if self.members.is_empty() {
             // An empty map keeps its first node.
             self.members = BTreeMap::new();
         }
         self.journal.note_removed(id);
-        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
-        self.bump_epoch(turn);
+        step.records.extend(records::TYPES.member_tombstones(step.group, id));
+        self.bump_epoch(step);
     }
 
-    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+    fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch > self.assignment_epoch {
-            self.try_assign(turn);
+            self.try_assign(step);
         }
     }
 

@@ -4,7 +4,7 @@ use super::tasks::{Role, Task, Tasks};
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::{MEMBER_ID_COPIES, STREAMS_TASK_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ pub(crate) struct StreamsMember {
     pub(crate) end_offsets: TaskOffsets,
     /// Its endpoint epoch may come from a previous coordinator, and equal ours by chance.
     pub(super) has_foreign_endpoints: bool,
-    /// Its assigned tasks last changed together with its epoch, so a heartbeat with that epoch proves that it received them.
+    /// Its assigned tasks last changed together with its epoch, so a heartbeat with that epoch proves that it received
+    /// them.
     pub(super) epoch_confirms_tasks: bool,
     pub(super) charge: Charge,
 }
@@ -54,7 +55,7 @@ pub(crate) struct Endpoint {
 pub(crate) struct Current {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
-    pub(crate) progress: Progress,
+    pub(crate) state: MemberState,
     pub(crate) assigned: Tasks,
     /// What it must revoke and may still be running. A demoted task is active here and a standby in `assigned`.
     pub(crate) revoking: Tasks,
@@ -63,7 +64,8 @@ pub(crate) struct Current {
 }
 
 impl StreamsMember {
-    /// Estimated bytes in memory. Its target and assigned tasks are charged to the group, which knows their sum in advance.
+    /// Estimated bytes in memory. Its target and assigned tasks are charged to the group, which knows their sum in
+    /// advance.
     pub(super) fn bytes(&self, id: &MemberId) -> usize {
         let Metadata { instance, rack, client_id, process, endpoint, tags, .. } = &*self.metadata;
         let texts = [
@@ -100,7 +102,7 @@ impl Metadata {
 
 impl Current {
     pub(super) fn has_reached(&self, epoch: i32) -> bool {
-        self.progress == Progress::Stable && self.epoch == epoch
+        self.state == MemberState::Stable && self.epoch == epoch
     }
 
     /// Every task that the member may be running.

@@ -14,8 +14,9 @@ impl OffsetRules for StreamsGroup {
         let active_since = |topic: &str, partition| current.active_since.get(&self.task_of(topic, partition)?).copied();
         check_commit_epoch(request, current.epoch, active_since)?;
 
-        // Kafka accepts any partition from the current epoch. But a task is released as soon as a report lacks it, and the client may
-        // send that report just before it starts the task. Its commits would then race with those of the new owner.
+        // Kafka accepts any partition from the current epoch. But a task is released as soon as a report lacks it, and
+        // the client may send that report just before it starts the task. Its commits would then race with those of the
+        // new owner.
         let has_moved = |topic: &CommitTopic| {
             let mut tasks = topic.partitions.iter().filter_map(|it| self.task_of(&topic.name, it.index));
             tasks.any(|task| self.other_holders(&task, &request.member).any(|(_, role)| *role == Role::Active))
@@ -23,7 +24,7 @@ impl OffsetRules for StreamsGroup {
         if request.topics.iter().any(has_moved) { Err(ErrorCode::StaleMemberEpoch) } else { Ok(()) }
     }
 
-    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
+    fn check_fetch(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
         let current = &self.members.get(member).ok_or(ErrorCode::UnknownMemberId)?.current;
         if current.epoch == epoch { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }

@@ -12,7 +12,7 @@ use super::state::{AssignmentConfig, GroupMetadata, StreamsGroup};
 use super::tasks::{self, Task, Tasks};
 use super::topology::Topology;
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::Progress;
+use crate::group::modern::MemberState;
 use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
 use crate::group::records::GroupRecord;
 use protocol::btree::CollectBTree;
@@ -37,8 +37,8 @@ const FIRST_STATE: i8 = 1;
 const STANDBYS_CONFIG: &str = "num.standby.replicas";
 const RACK_TAGS_CONFIG: &str = "rack.aware.assignment.tags";
 
-/// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of their keys. So
-/// each of them stands for the whole removal, whichever compaction leaves.
+/// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of
+/// their keys. So each of them stands for the whole removal, whichever compaction leaves.
 pub(crate) const TYPES: RecordTypes =
     RecordTypes { of_member: [CURRENT, TARGET, MEMBER], of_group: &OF_GROUP, ending: &OF_GROUP };
 const OF_GROUP: [i16; 3] = [ASSIGNMENT, GROUP, TOPOLOGY];
@@ -104,7 +104,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, current: &Current) -> Grou
     let value = CurrentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
-        state: current.progress as i8 + FIRST_STATE,
+        state: current.state as i8 + FIRST_STATE,
         active_tasks,
         standby_tasks,
         warmup_tasks,
@@ -200,7 +200,7 @@ pub(super) fn decode_current(value: &CurrentValue<'_>) -> Current {
     Current {
         epoch: value.member_epoch,
         previous_epoch: value.previous_member_epoch,
-        progress: Progress::from(value.state.wrapping_sub(FIRST_STATE)),
+        state: MemberState::from(value.state.wrapping_sub(FIRST_STATE)),
         assigned: tasks::from_lists(assigned, |it| (&it.subtopology_id, &it.partitions)),
         revoking: tasks::from_lists(revoking, |it| (&it.subtopology_id, &it.partitions)),
         active_since: active_since.collect(),

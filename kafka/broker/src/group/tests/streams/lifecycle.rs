@@ -31,7 +31,7 @@ fn an_old_epoch_commits_only_tasks_that_were_held_since() {
     for (member, epoch, partition, expected) in table {
         assert_eq!(commit(&mut scene, member, epoch, partition), expected, "{member} {epoch} {partition}");
     }
-    assert_eq!(scene.coordinator.check_reader(&"g".into(), Some(("a".into(), 3))), Err(ErrorCode::StaleMemberEpoch));
+    assert_eq!(scene.coordinator.check_fetch(&"g".into(), Some(("a".into(), 3))), Err(ErrorCode::StaleMemberEpoch));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_stable_group_loads_as_stable_whichever_record_is_first() {
         let mut scene = Scene::for_streams(2);
         match group_type {
             "streams" => _ = Thread::new("a").beat(&mut scene),
-            _ => _ = scene.ask(Beat::join("a")).unwrap(),
+            _ => _ = scene.beat_now(Beat::join("a")).unwrap(),
         }
         assert_eq!(commit(&mut scene, "a", 2, 0), ErrorCode::None);
 
@@ -95,7 +95,7 @@ fn only_empty_groups_convert_between_classic_and_streams() {
     assert_eq!(scene.join_now(Join::new()).error, ErrorCode::InconsistentGroupProtocol);
 
     scene.streams(a.at_epoch(-1)).unwrap();
-    assert_eq!(scene.ask(Beat::join("c")), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(scene.beat_now(Beat::join("c")), Err(ErrorCode::GroupIdNotFound));
     scene.stable(1);
     scene.restart();
     assert_eq!((listed(&scene), scene.committed(0)), (vec![("classic", "Stable")], Some(7)));

@@ -1,13 +1,12 @@
-//! Where brokers are said to be: `host:port` and lists of them. Whether anybody answers there is found out in
-//! [`connect`](super::connect).
+//! Parses broker addresses: `host:port`, and lists of them. Connecting to them is in [`connect`](super::connect).
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The port of an address that names none.
+/// The port of an address that does not specify one.
 pub const DEFAULT_PORT: u16 = 9092;
 
-/// A broker's host and port, as it was written or as metadata named it.
+/// A broker's host and port, as the user gave it or as metadata advertises it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// A name or an IP address, without brackets.
@@ -22,10 +21,10 @@ impl Address {
         Address { host: host.into(), port }
     }
 
-    /// As the user knows it: the broker's own, where this is the address of a gateway within the program.
+    /// The address to show to the user. For an in-process QUIC gateway, it is the address of the broker behind it.
     #[must_use]
     pub fn shown(&self) -> Address {
-        super::quic::behind(self).unwrap_or_else(|| self.clone())
+        super::quic::broker_behind(self).unwrap_or_else(|| self.clone())
     }
 }
 
@@ -36,22 +35,22 @@ impl fmt::Display for Address {
     }
 }
 
-/// What is wrong with an address.
+/// Why an address is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Nothing between two commas, or nothing at all.
+    /// The list has no address.
     #[error("an address is missing in `{list}`; expected HOST:PORT, or a comma-separated list of them")]
     Empty {
         /// The list as it was given.
         list: String,
     },
-    /// The part behind the last colon is no port.
+    /// The text after the last colon is not a valid port.
     #[error("`{got}` has no usable port; expected HOST:PORT with a port from 1 to 65535")]
     Port {
         /// The address as it was given.
         got: String,
     },
-    /// Characters that no host name has.
+    /// The host is empty or has invalid characters.
     #[error("`{got}` names no host; expected HOST:PORT, an IPv6 host in brackets")]
     Host {
         /// The address as it was given.
@@ -62,12 +61,12 @@ pub enum AddressError {
 impl FromStr for Address {
     type Err = AddressError;
 
-    /// Reads `host`, `host:port`, `[v6]:port` and any of them behind `LISTENER://`, as Kafka does.
+    /// Parses `host`, `host:port` or `[v6]:port`, with an optional `LISTENER://` prefix, as Kafka does.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let bare = text.split_once("://").map_or(text, |(_, rest)| rest);
         let (host, port) = split(bare);
-        let fits = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-        if host.is_empty() || !host.chars().all(fits) {
+        let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+        if host.is_empty() || !host.chars().all(is_host_char) {
             return Err(AddressError::Host { got: text.to_owned() });
         }
         let port = match port {
@@ -80,7 +79,7 @@ impl FromStr for Address {
     }
 }
 
-/// Host and port, brackets off. Colons without brackets around them belong to an IPv6 host only when there are several.
+/// Splits an address into host and port, and strips the brackets. Without brackets, the last colon starts the port.
 fn split(text: &str) -> (&str, Option<&str>) {
     if let Some((host, rest)) = text.strip_prefix('[').and_then(|text| text.split_once(']')) {
         return (host, rest.strip_prefix(':').or(if rest.is_empty() { None } else { Some(rest) }));
@@ -91,7 +90,7 @@ fn split(text: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Reads a list with commas between its addresses.
+/// Parses a comma-separated list of addresses.
 pub fn parse_list(list: &str) -> Result<Vec<Address>, AddressError> {
     let parts: Vec<&str> = list.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     if parts.is_empty() {
@@ -105,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_as_people_write_them() {
+    fn valid_addresses_are_parsed() {
         for (text, host, port) in [
             ("localhost:9092", "localhost", 9092),
             ("localhost", "localhost", 9092),
@@ -120,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_are_none() {
+    fn invalid_addresses_are_rejected() {
         for text in ["localhost:", "localhost:0", "localhost:65536", "localhost:x", "[::1]x"] {
             assert_eq!(text.parse::<Address>(), Err(AddressError::Port { got: text.to_owned() }));
         }
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_shown_as_it_is_read() {
+    fn display_and_parse_round_trip() {
         for text in ["a:1", "[::1]:9093"] {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), text);
         }

@@ -1,5 +1,5 @@
-//! What Metadata says: brokers, topics, partitions, leaders. A [`Cluster`] is a picture of one moment; the caller decides when to
-//! take another.
+//! Cluster metadata: brokers, topics, partitions and leaders. A [`Cluster`] is a snapshot, and the caller decides when
+//! to refresh it.
 
 use super::{Address, Client, Error};
 use protocol::btree::CollectBTree;
@@ -7,33 +7,33 @@ use protocol::messages::metadata::{MetadataRequestTopic, MetadataResponsePartiti
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Uuid};
 
-/// Which topics to ask for.
+/// The topics of a Metadata request.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
     /// Brokers only.
     None,
     /// Every topic.
     All,
-    /// These, which must exist.
+    /// These topics, without automatic creation.
     Named(&'a [&'a str]),
-    /// These; a broker that may create topics on demand creates what is missing.
+    /// These topics. The broker creates missing ones if `auto.create.topics.enable` is set.
     Create(&'a [&'a str]),
 }
 
-/// The cluster at one moment.
+/// A snapshot of the cluster's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     /// The cluster's id.
     pub id: Option<String>,
-    /// The broker that answers for the controller.
+    /// The controller id. KRaft clusters report any broker, which forwards controller requests.
     pub controller: i32,
-    /// By id.
+    /// The brokers, sorted by id.
     pub brokers: Vec<Broker>,
-    /// Topics that exist, by name.
+    /// The topics that exist, sorted by name.
     pub topics: Vec<Topic>,
-    /// Their names in the order of the answer, which shows in the output of some of Kafka's tools.
+    /// The topic names in response order, which some of Kafka's tools keep in their output.
     pub as_answered: Vec<String>,
-    /// Topics that were asked for and cannot be described.
+    /// The requested topics for which the broker returned an error.
     pub failed: Vec<TopicError>,
 }
 
@@ -42,7 +42,7 @@ pub struct Cluster {
 pub struct Broker {
     /// Its id.
     pub id: i32,
-    /// Where it says clients shall connect.
+    /// Its advertised address.
     pub address: Address,
     /// Its rack, if it has one.
     pub rack: Option<String>,
@@ -55,30 +55,30 @@ pub struct Topic {
     pub name: String,
     /// Its id; zero from brokers before Kafka 2.8.
     pub id: Uuid,
-    /// Whether it is the cluster's own.
+    /// Whether it is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
-    /// By index.
+    /// The partitions, sorted by index.
     pub partitions: Vec<Partition>,
 }
 
 /// One partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number within the topic.
+    /// Its index within the topic.
     pub index: i32,
-    /// The broker that serves it; none while nobody leads.
+    /// The leader's broker id, or `None` if the partition is offline.
     pub leader: Option<i32>,
-    /// The leader's epoch; −1 if the broker does not say.
+    /// The leader epoch, or −1 if the broker does not report it.
     pub leader_epoch: i32,
-    /// Brokers that hold it, preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Those that are down.
+    /// The offline replicas.
     pub offline: Vec<i32>,
 }
 
-/// A partition by its topic and number. It is shown as `orders-0`.
+/// A topic name and a partition index. It is displayed as `orders-0`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names are Kafka's terms")]
 pub struct TopicPartition {
@@ -99,25 +99,26 @@ impl std::fmt::Display for TopicPartition {
     }
 }
 
-/// A topic without a description.
+/// A topic for which Metadata returned an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicError {
     /// Its name.
     pub name: String,
-    /// Kafka's error.
+    /// Kafka's error code.
     pub code: i16,
 }
 
 impl Client {
-    /// Asks for brokers and topics. Topics that do not exist are in [`Cluster::failed`], not an error.
+    /// Fetches metadata. A topic that does not exist is listed in [`Cluster::failed`], and does not fail the call.
     pub fn metadata(&mut self, topics: Topics<'_>) -> Result<Cluster, Error> {
         let request = MetadataRequest {
-            topics: topics.rows(),
+            topics: topics.to_request_topics(),
             allow_auto_topic_creation: matches!(topics, Topics::Create(_)),
             include_cluster_authorized_operations: false,
             include_topic_authorized_operations: false,
         };
         let answer = match self.any(&request) {
+            // The lost connection has been dropped, so a second attempt can reach another broker.
             Err(Error::Lost { .. }) if self.has_several_brokers() => self.any(&request)?,
             answer => answer?,
         };
@@ -128,12 +129,13 @@ impl Client {
         Ok(cluster)
     }
 
-    /// The same for the named topics, which may repeat.
+    /// Fetches metadata for the named topics. The names may contain duplicates.
     pub(crate) fn metadata_of(&mut self, names: &mut dyn Iterator<Item = &str>) -> Result<Cluster, Error> {
         self.metadata(Topics::Named(&Vec::from_iter(names.collect_set())))
     }
 
-    /// The topic that was meant by the name of one that does not exist, if a name is near. Who cannot be told is not.
+    /// The existing topic whose name is most similar to `name`, for a "did you mean" hint. Returns `None` if no name is
+    /// close enough, or if the metadata request fails.
     pub fn nearest_topic(&mut self, name: &str) -> Option<String> {
         let all = self.metadata(Topics::All).ok()?;
         let names = all.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.name.as_str());
@@ -142,7 +144,7 @@ impl Client {
 }
 
 impl Topics<'_> {
-    fn rows(&self) -> Option<Vec<MetadataRequestTopic<'_>>> {
+    fn to_request_topics(&self) -> Option<Vec<MetadataRequestTopic<'_>>> {
         let row =
             |name: &&'_ str| MetadataRequestTopic { topic_id: Uuid::default(), name: Some((*name).to_owned().into()) };
         match self {
@@ -179,13 +181,13 @@ impl Cluster {
         self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok().map(|at| &self.topics[at])
     }
 
-    /// Whether a topic that was asked for does not exist.
+    /// Whether a requested topic does not exist.
     pub fn is_missing(&self, name: &str) -> bool {
         let code = ErrorCode::UnknownTopicOrPartition.code();
         self.failed.iter().any(|failed| failed.name == name && failed.code == code)
     }
 
-    /// The topic, or why there is none.
+    /// The topic, or the error that the broker returned for it.
     pub fn require(&self, name: &str) -> Result<&Topic, Error> {
         if let Some(failed) = self.failed.iter().find(|failed| failed.name == name) {
             Error::check(failed.code, None, || format!("topic `{name}`"))?;
@@ -194,7 +196,7 @@ impl Cluster {
         self.topic(name).ok_or_else(missing)
     }
 
-    /// The broker that leads a partition, or why nobody can be asked.
+    /// The leader of a partition. Fails if the partition is unknown or has no leader.
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, Error> {
         let refuse = |code: ErrorCode| Error::refused(code, format!("{topic}-{partition}"));
         let all = &self.require(topic)?.partitions;
@@ -214,7 +216,7 @@ fn brokers(response: &MetadataResponse<'_>) -> Vec<Broker> {
         .iter()
         .map(|broker| Broker {
             id: broker.node_id,
-            // A port outside 16 bits cannot be connected to; 0 makes the attempt fail with the address in its words.
+            // A port outside 16 bits is unusable. With port 0, connecting fails with a message that names the host.
             address: Address::new(broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)),
             rack: broker.rack.as_deref().map(str::to_owned),
         })
@@ -244,7 +246,7 @@ impl Partition {
     }
 }
 
-/// Values under their keys, as requests have partitions under their topics. Keys ascend, and values keep their order.
+/// Groups values by key, as requests group partitions by topic. Keys are sorted, and values keep their order.
 pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut pairs = Vec::from_iter(pairs);
     crate::sort::by(&mut pairs, |a, b| a.0.cmp(&b.0));
@@ -264,7 +266,7 @@ mod tests {
     use super::*;
     use protocol::messages::metadata::MetadataResponseBroker;
 
-    fn answered() -> Cluster {
+    fn sample_cluster() -> Cluster {
         let partition = |partition_index, leader_id| MetadataResponsePartition {
             partition_index,
             leader_id,
@@ -289,14 +291,14 @@ mod tests {
 
     #[test]
     fn brokers_and_partitions_are_in_order() {
-        let cluster = answered();
+        let cluster = sample_cluster();
         assert_eq!(cluster.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(), [1, 2]);
         assert_eq!(cluster.topics[0].partitions.iter().map(|p| p.index).collect::<Vec<_>>(), [0, 1]);
     }
 
     #[test]
-    fn leaders_and_why_there_is_none() {
-        let cluster = answered();
+    fn leader_lookup_returns_the_leader_or_an_error_code() {
+        let cluster = sample_cluster();
         let code = |topic, partition| cluster.leader(topic, partition).map_err(|error| error.code().unwrap());
         assert_eq!(code("z", 0), Ok(2));
         assert_eq!(code("z", 1), Err(ErrorCode::LeaderNotAvailable));

@@ -1,5 +1,6 @@
-//! Conditional appends, a Ringlog extension: a batch is appended only if the log ends where the writer expects, in the leader
-//! epoch in which the writer read it. The offset alone would not do: a log can lose its tail and then have the same length.
+//! Conditional appends, a Ringlog extension: a batch is appended only if the log ends where the writer expects, in the
+//! leader epoch in which the writer read it. The offset alone would not do: a log can lose its tail and then have the
+//! same length.
 //!
 //! The topic must have `ringlog.schema.registry=true`, and the principal needs CLUSTER_ACTION.
 
@@ -24,15 +25,17 @@ pub struct Leader {
 pub enum Appended {
     /// The records are committed, and the first has the expected offset.
     Yes,
-    /// The log ends elsewhere or has another leader epoch, and nothing was appended. Its end may not be committed yet, so back off before trying again.
+    /// The log ends elsewhere or has another leader epoch, and nothing was appended. Its end may not be committed yet,
+    /// so back off before trying again.
     Conflict,
 }
 
-/// Appends keys and values to partition 0 of `topic` as one batch with `acks=all`, if `leader` still leads in its epoch, and its log
-/// ends at `expected_end`.
+/// Appends keys and values to partition 0 of `topic` as one batch with `acks=all`, if `leader` still leads in its
+/// epoch, and its log ends at `expected_end`.
 ///
 /// # Errors
-/// After an error the outcome is unknown. The request is never retried here, because a retry would conflict with its own records.
+/// After an error the outcome is unknown. The request is never retried here, because a retry would conflict with its
+/// own records.
 pub fn append_at(
     client: &mut Client,
     topic: &str,
@@ -47,7 +50,7 @@ pub fn append_at(
     }
     let batch = builder.build();
 
-    // The broker gives up first, so that its reason arrives.
+    // The broker must time out before the client does, so that its error arrives.
     let timeout = client.settings().request_timeout / 2;
     let mut request = produce_request(-1, timeout, &[ProduceTo { topic, partition: 0, batch: &batch }]);
     request.topic_data[0].partition_data[0].mirror_at = expected_end;

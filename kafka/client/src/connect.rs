@@ -1,5 +1,5 @@
-//! From a list of addresses to a connection that is known to lead to a Kafka broker, with the cause for each address that
-//! does not.
+//! Opens a connection and verifies with ApiVersions that the peer is a Kafka broker. Reports a cause for each address
+//! that fails.
 
 use super::address::Address;
 use super::connection::Connection;
@@ -13,21 +13,21 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// What our ApiVersions requests say that we are.
-const SOFTWARE: &str = "ringlog-cli";
+/// The client software name in our ApiVersions requests.
+const CLIENT_SOFTWARE_NAME: &str = "ringlog-cli";
 
-/// Connects to the first address that leads to a broker. All of them together take no longer than `within`.
+/// Connects to the first address at which a broker responds. All addresses share one `timeout`.
 pub(super) fn first(
     addresses: &[Address],
     client_id: &str,
     way: &Way,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Connection, Unreachable> {
-    let end = Instant::now() + within;
+    let deadline = Instant::now() + timeout;
     let mut attempts = Vec::new();
     for (index, address) in addresses.iter().enumerate() {
-        // What is left is shared, so that one address that swallows packets does not keep the others from being tried.
-        let left = end.saturating_duration_since(Instant::now());
+        // The remaining time is divided evenly, so that an address that drops packets cannot starve the others.
+        let left = deadline.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addresses.len() - index).unwrap_or(u32::MAX);
         match one(address, client_id, way, share.max(Duration::from_millis(1))) {
             Ok(connection) => return Ok(connection),
@@ -37,61 +37,62 @@ pub(super) fn first(
     Err(Unreachable { attempts, named_by_cluster: false })
 }
 
-/// Connects to one address and asks what it serves.
-pub(super) fn one(address: &Address, client_id: &str, way: &Way, within: Duration) -> Result<Connection, Cause> {
-    let end = Instant::now() + within;
+/// Connects to one address, and fetches the broker's API versions.
+pub(super) fn one(address: &Address, client_id: &str, way: &Way, timeout: Duration) -> Result<Connection, Cause> {
+    let deadline = Instant::now() + timeout;
     let stream = match &way.door {
         Some(door) => door().map_err(Cause::Io)?,
-        None => open(address, end, within)?,
+        None => open(address, deadline, timeout)?,
     };
     stream.set_nodelay(true).map_err(Cause::Io)?;
-    stream.set_read_timeout(Some(within)).and_then(|()| stream.set_write_timeout(Some(within))).map_err(Cause::Io)?;
-    let stream = way.protection.open(stream, &address.host).map_err(|error| cause(error, within))?;
+    stream.set_read_timeout(Some(timeout)).and_then(|()| stream.set_write_timeout(Some(timeout))).map_err(Cause::Io)?;
+    let stream = way.protection.open(stream, &address.host).map_err(|error| cause(error, timeout))?;
     let connection = Connection::new(stream, address.clone(), client_id);
-    introduce(connection, end, within)
+    fetch_api_versions(connection, deadline, timeout)
 }
 
-/// Tries every address that the name stands for.
-fn open(address: &Address, end: Instant, within: Duration) -> Result<TcpStream, Cause> {
+/// Tries each IP address that the host name resolves to.
+fn open(address: &Address, deadline: Instant, timeout: Duration) -> Result<TcpStream, Cause> {
     let mut last = Cause::Name("it stands for no address".to_owned());
-    for socket in resolve(address, within)? {
-        let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+    for socket in resolve(address, timeout)? {
+        let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         match TcpStream::connect_timeout(&socket, left) {
             Ok(stream) => {
-                super::quic::note_own(&stream);
+                super::quic::register_connection(&stream);
                 return Ok(stream);
             }
-            Err(error) => last = cause(error, within),
+            Err(error) => last = cause(error, timeout),
         }
     }
     Err(last)
 }
 
-/// Resolves a name. The C library has no limit in time for this, hence a thread that is left behind when it takes too long.
-fn resolve(address: &Address, within: Duration) -> Result<Vec<SocketAddr>, Cause> {
+/// Resolves a host name. The C library's resolver has no timeout, so it runs on a thread that is abandoned if it takes
+/// too long.
+fn resolve(address: &Address, timeout: Duration) -> Result<Vec<SocketAddr>, Cause> {
     if let Ok(ip) = address.host.parse() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let target = (address.host.clone(), address.port);
-    std::thread::spawn(move || tell.send(target.to_socket_addrs().map(Iterator::collect)));
-    match told.recv_timeout(within) {
+    std::thread::spawn(move || sender.send(target.to_socket_addrs().map(Iterator::collect)));
+    match receiver.recv_timeout(timeout) {
         Ok(Ok(found)) => Ok(found),
-        Ok(Err(error)) => Err(Cause::Name(plain(&error))),
-        Err(_) => Err(Cause::Name(format!("DNS lookup timed out after {} ms", within.as_millis()))),
+        Ok(Err(error)) => Err(Cause::Name(resolver_message(&error))),
+        Err(_) => Err(Cause::Name(format!("DNS lookup timed out after {} ms", timeout.as_millis()))),
     }
 }
 
-/// The C library's words without the prefix that std puts in front.
-fn plain(error: &io::Error) -> String {
+/// The resolver's message, without the prefix that std adds.
+fn resolver_message(error: &io::Error) -> String {
     let text = error.to_string();
     text.rsplit(": ").next().unwrap_or(&text).to_owned()
 }
 
-fn cause(error: io::Error, within: Duration) -> Cause {
+fn cause(error: io::Error, timeout: Duration) -> Cause {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Cause::RefusedConnection,
-        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => Cause::Timeout(within),
+        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => Cause::Timeout(timeout),
         io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => Cause::Security(error),
         io::ErrorKind::UnexpectedEof => Cause::Security(io::Error::other(
             "it closed the connection during SASL authentication; does its listener use TLS?",
@@ -100,16 +101,19 @@ fn cause(error: io::Error, within: Duration) -> Cause {
     }
 }
 
-/// Asks what the broker serves, which also shows whether it is one.
-fn introduce(mut connection: Connection, end: Instant, within: Duration) -> Result<Connection, Cause> {
-    let request = crate::api_versions_request(SOFTWARE);
+/// Sends ApiVersions, which also verifies that the peer is a broker.
+fn fetch_api_versions(mut connection: Connection, deadline: Instant, timeout: Duration) -> Result<Connection, Cause> {
+    let request = crate::api_versions_request(CLIENT_SOFTWARE_NAME);
     let mut version = 3;
     loop {
-        let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        let asked = if version == 0 { ApiVersionsRequest::default() } else { request.clone() };
-        let answer = connection.ask_in(&asked, version, left).map_err(|error| stranger(error, within))?;
+        let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+        let versioned_request = if version == 0 { ApiVersionsRequest::default() } else { request.clone() };
+        let answer = connection
+            .request_in_version(&versioned_request, version, left)
+            .map_err(|error| handshake_failure(error, timeout))?;
         let response = answer.read();
-        // A broker that is too old for the version answers in version 0, with what it does serve.
+        // A broker that does not support this version responds in version 0, so the request is repeated in that
+        // version.
         if response.error_code == ErrorCode::UnsupportedVersion.code() && version > 0 {
             version = 0;
             continue;
@@ -122,20 +126,20 @@ fn introduce(mut connection: Connection, end: Instant, within: Duration) -> Resu
     }
 }
 
-/// What it means when the first question gets no good answer.
-fn stranger(error: Error, within: Duration) -> Cause {
+/// Diagnoses a failure of the first request on a connection.
+fn handshake_failure(error: Error, timeout: Duration) -> Cause {
     match error {
-        Error::Late { .. } => Cause::Timeout(within),
+        Error::Late { .. } => Cause::Timeout(timeout),
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
             Cause::NotKafka("connection closed; it may require TLS or SASL, see --command-config".to_owned())
         }
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::InvalidData => {
             let text = cause.to_string();
-            // The length of a frame that begins with the four letters of an answer of the web.
+            // An HTTP response starts with "HTTP", which the error reports as an oversized frame length.
             let is_web = text.contains(&u32::from_be_bytes(*b"HTTP").to_string());
             Cause::NotKafka(if is_web { "it responds as a web server or proxy does".to_owned() } else { text })
         }
-        Error::Lost { cause: error, .. } => cause(error, within),
+        Error::Lost { cause: error, .. } => cause(error, timeout),
         Error::Unreadable { cause, .. } => Cause::NotKafka(cause.to_string()),
         other => Cause::NotKafka(other.to_string()),
     }
@@ -155,12 +159,12 @@ mod tests {
     }
 
     /// An address that refuses connections. A port that was merely released could be given to another test.
-    fn closed_beside(listener: &TcpListener) -> Address {
+    fn refusing_address(listener: &TcpListener) -> Address {
         Address::new("127.0.0.2", listener.local_addr().unwrap().port())
     }
 
-    /// A server that says `bytes` to the first that connects, and hangs up.
-    fn says(bytes: &'static [u8]) -> Address {
+    /// Starts a server that sends `bytes` to its first client, and then closes the connection.
+    fn serve_bytes(bytes: &'static [u8]) -> Address {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = address_of(&listener);
         std::thread::spawn(move || {
@@ -173,48 +177,48 @@ mod tests {
     }
 
     #[test]
-    fn a_port_where_nothing_listens() {
+    fn a_closed_port_refuses_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        assert!(matches!(one(&closed_beside(&listener), "t", &Way::default(), HANG), Err(Cause::RefusedConnection)));
+        assert!(matches!(one(&refusing_address(&listener), "t", &Way::default(), HANG), Err(Cause::RefusedConnection)));
     }
 
     #[test]
-    fn a_listener_that_says_nothing() {
+    fn a_silent_listener_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         assert!(matches!(one(&address_of(&listener), "t", &Way::default(), SHORT), Err(Cause::Timeout(_))));
-        // `bench timing` judges this.
+        // `bench timing` checks this measurement.
         println!("timing: connect-timeout {} 0 timeout of {SHORT:?}", start.elapsed().as_micros());
     }
 
     #[test]
-    fn listeners_that_are_no_brokers() {
+    fn other_protocols_are_reported_as_not_kafka() {
         for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", b"\x15\x03\x03\x00\x02\x02\x46", b"\0\0\0\x05\0\0\0\0\x07"]
         {
-            let got = one(&says(bytes), "t", &Way::default(), HANG);
+            let got = one(&serve_bytes(bytes), "t", &Way::default(), HANG);
             let Err(Cause::NotKafka(why)) = &got else { panic!("{bytes:?}: {got:?}") };
             assert_eq!(why.contains("web server"), bytes.starts_with(b"HTTP"), "{why}");
         }
     }
 
     #[test]
-    fn a_name_that_leads_nowhere() {
+    fn an_unresolvable_name_is_reported() {
         // The resolver rejects an empty label without asking a name server.
         let got = one(&Address::new("no-such-host..invalid", 9092), "t", &Way::default(), HANG);
         assert!(matches!(got, Err(Cause::Name(_))), "{got:?}");
     }
 
     #[test]
-    fn every_address_is_tried_in_the_time_for_all() {
+    fn all_addresses_share_one_timeout() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let refused = closed_beside(&silent);
+        let refused = refusing_address(&silent);
         let start = Instant::now();
         let error = first(&[address_of(&silent), refused], "t", &Way::default(), SHORT).unwrap_err();
         assert!(
             matches!(error.attempts[0].1, Cause::Timeout(_)) && matches!(error.attempts[1].1, Cause::RefusedConnection)
         );
-        // `bench timing` judges this.
+        // `bench timing` checks this measurement.
         println!("timing: connect-timeout {} 0 timeout of {SHORT:?}", start.elapsed().as_micros());
     }
 }

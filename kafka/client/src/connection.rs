@@ -1,9 +1,9 @@
-//! One blocking connection to one broker: frames out, frames in, each within a time. How a connection comes about is in
-//! [`connect`](super::connect), which broker to ask in [`Client`](super::Client).
+//! One blocking connection to one broker, which exchanges frames under a timeout. Connection setup is in
+//! [`connect`](super::connect), and request routing in [`Client`](super::Client).
 
 use super::address::Address;
 use super::error::Error;
-use super::versions::{Served, spoken};
+use super::versions::{Served, client_versions};
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
 use protocol::{ApiKey, VersionRange};
 use security::client::Stream;
@@ -11,31 +11,31 @@ use std::io::{self, Read};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Longest answer that is read: what a fetch of a hundred megabytes needs, and room.
-pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// The largest accepted response. It leaves ample room for a fetch of 100 MB.
+pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// See the module.
+/// A blocking connection to one broker, with one request in flight at a time.
 #[derive(Debug)]
 pub struct Connection {
     pub(super) stream: Stream,
     address: Address,
     client_id: String,
     pub(super) served: Served,
-    pub(super) next: i32,
-    /// Until when the broker does not read, because of a quota.
-    pub(super) muted_until: Instant,
+    pub(super) next_correlation_id: i32,
+    /// The end of the broker's quota throttling. It does not read from the connection until then.
+    pub(super) throttled_until: Instant,
 }
 
 impl Connection {
-    /// Takes over a stream on which nothing has been said. Which versions the broker serves is not known yet.
+    /// Wraps a stream on which no request has been sent. The broker's API versions are not known yet.
     pub(super) fn new(stream: Stream, address: Address, client_id: &str) -> Self {
         Connection {
             stream,
             address,
             client_id: client_id.to_owned(),
             served: Served::default(),
-            next: 0,
-            muted_until: Instant::now(),
+            next_correlation_id: 0,
+            throttled_until: Instant::now(),
         }
     }
 
@@ -44,39 +44,39 @@ impl Connection {
         &self.address
     }
 
-    /// What the broker serves.
+    /// The API versions that the broker supports.
     pub fn served(&self) -> &Served {
         &self.served
     }
 
-    /// Sends a request in the newest version that both sides speak and waits for its answer.
-    pub fn ask<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        self.ask_up_to(request, i16::MAX, within)
+    /// Sends a request in the newest version that both sides support, and waits for the response.
+    pub fn ask<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<Answer<Q>, Error> {
+        self.request_up_to(request, i16::MAX, timeout)
     }
 
-    /// The same in `version_max` or lower.
-    pub(super) fn ask_up_to<Q: Api>(
+    /// Like [`ask`](Self::ask), in `version_max` or lower.
+    pub(super) fn request_up_to<Q: Api>(
         &mut self,
         request: &Q,
         version_max: i16,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Answer<Q>, Error> {
-        let ours = spoken::<Q>();
+        let ours = client_versions::<Q>();
         let version = self.negotiate(Q::KEY, VersionRange::new(ours.min, ours.max.min(version_max)))?;
-        self.ask_in(request, version, within)
+        self.request_in_version(request, version, timeout)
     }
 
-    /// Sends a request that has no answer: a Produce with `acks=0`.
-    pub fn tell<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<(), Error> {
+    /// Sends a request that has no response: a Produce with `acks=0`.
+    pub fn tell<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<(), Error> {
         let version = self.version_for::<Q>()?;
-        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        let frame = self.frame(&asked, request)?;
-        self.send(frame, Instant::now() + within)
+        let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next_correlation_id };
+        let frame = self.frame(&in_flight, request)?;
+        self.send(frame, Instant::now() + timeout)
     }
 
     /// The version that a request would be sent in.
     pub fn version_for<Q: Api>(&self) -> Result<i16, Error> {
-        self.negotiate(Q::KEY, spoken::<Q>())
+        self.negotiate(Q::KEY, client_versions::<Q>())
     }
 
     fn negotiate(&self, api: ApiKey, ours: VersionRange) -> Result<i16, Error> {
@@ -87,109 +87,116 @@ impl Connection {
         if version < theirs.min.max(ours.min) { Err(refusal) } else { Ok(version) }
     }
 
-    /// The same in a version of the caller's choice.
-    pub(super) fn ask_in<Q: Api>(&mut self, request: &Q, version: i16, within: Duration) -> Result<Answer<Q>, Error> {
-        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        let frame = self.frame(&asked, request)?;
+    /// Like [`ask`](Self::ask), in exactly this version.
+    pub(super) fn request_in_version<Q: Api>(
+        &mut self,
+        request: &Q,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<Answer<Q>, Error> {
+        let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next_correlation_id };
+        let frame = self.frame(&in_flight, request)?;
         let mut answer = None;
-        self.exchange(Q::KEY, frame, within, &mut |frame| Ok(answer.insert(Answer::new(&asked, frame)?).throttled()))?;
+        self.exchange(Q::KEY, frame, timeout, &mut |frame| {
+            Ok(answer.insert(Answer::new(&in_flight, frame)?).throttled())
+        })?;
         Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
-    /// Sends a frame, and reads until `accept` takes one as the answer and returns its throttle time.
+    /// Sends a frame, and reads frames until `accept` takes one as the response and returns its throttle time.
     fn exchange(
         &mut self,
         api: ApiKey,
         frame: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
         accept: &mut dyn FnMut(Vec<u8>) -> Result<Duration, AnswerError>,
     ) -> Result<(), Error> {
-        // What the broker said it would not read is no part of the time that it has for an answer.
-        let end = Instant::now().max(self.muted_until) + within;
-        self.send(frame, end)?;
+        // The timeout starts when throttling ends, because the broker does not read the request before that.
+        let deadline = Instant::now().max(self.throttled_until) + timeout;
+        self.send(frame, deadline)?;
         let throttled = loop {
-            match accept(self.receive(end).map_err(|cause| self.receive_error(cause, api, within))?) {
+            match accept(self.receive(deadline).map_err(|cause| self.receive_error(cause, api, timeout))?) {
                 Ok(throttled) => break throttled,
-                // It belongs to an earlier request, whose answer nobody waited for.
+                // Skip the response to an earlier request that was sent without waiting.
                 Err(AnswerError::OtherRequest { got, expected }) if (0..expected).contains(&got) => {}
-                Err(error) => return Err(self.no_answer(api, error)),
+                Err(error) => return Err(self.response_error(api, error)),
             }
         };
-        self.muted_until = Instant::now() + throttled;
+        self.throttled_until = Instant::now() + throttled;
         Ok(())
     }
 
-    fn send(&mut self, frame: Vec<u8>, end: Instant) -> Result<(), Error> {
-        self.next += 1;
-        let sent = set_timeouts(&self.stream.socket, end).and_then(|()| {
+    fn send(&mut self, frame: Vec<u8>, deadline: Instant) -> Result<(), Error> {
+        self.next_correlation_id += 1;
+        let sent = set_timeouts(&self.stream.socket, deadline).and_then(|()| {
+            // The SASL session must be renewed before it expires (KIP-368).
             if self.stream.is_expiring() {
                 self.stream.log_in()?;
             }
             self.stream.send(frame)
         });
-        sent.map_err(|cause| self.lost(cause))
+        sent.map_err(|cause| self.disconnect_error(cause))
     }
 
     fn receive_error(&self, cause: io::Error, api: ApiKey, after: Duration) -> Error {
-        if is_timeout(&cause) { self.late(api, after) } else { self.lost(cause) }
+        if is_timeout(&cause) { self.timeout_error(api, after) } else { self.disconnect_error(cause) }
     }
 
-    /// The next frame.
-    fn receive(&mut self, end: Instant) -> io::Result<Vec<u8>> {
-        Incoming::new(ANSWER_BYTES_MAX).read(&mut Timed { stream: &mut self.stream, end })
+    /// Reads the next frame.
+    fn receive(&mut self, deadline: Instant) -> io::Result<Vec<u8>> {
+        Incoming::new(RESPONSE_BYTES_MAX).read(&mut DeadlineReader { stream: &mut self.stream, deadline })
     }
 
-    /// A request's frame.
-    pub(super) fn frame<Q: Api>(&self, asked: &InFlight, request: &Q) -> Result<Vec<u8>, Error> {
-        let InFlight { key: api, version, .. } = *asked;
-        let frame = asked.frame(&self.client_id, |w| request.encode(w, version));
+    /// Encodes a request as a frame.
+    pub(super) fn frame<Q: Api>(&self, in_flight: &InFlight, request: &Q) -> Result<Vec<u8>, Error> {
+        let InFlight { key: api, version, .. } = *in_flight;
+        let frame = in_flight.frame(&self.client_id, |w| request.encode(w, version));
         frame.map_err(|cause| Error::Unsayable { address: self.address.clone(), api, version, cause })
     }
 
-    /// What it means that a frame is not the answer that is due.
-    pub(super) fn no_answer(&self, api: ApiKey, error: AnswerError) -> Error {
+    /// The error for a frame that is not the expected response.
+    pub(super) fn response_error(&self, api: ApiKey, error: AnswerError) -> Error {
         match error {
             AnswerError::Unreadable(cause) => Error::Unreadable { address: self.address.clone(), api, cause },
-            AnswerError::OtherRequest { got, .. } => {
-                self.lost(io::Error::new(io::ErrorKind::InvalidData, format!("a response to request {got}")))
-            }
+            AnswerError::OtherRequest { got, .. } => self
+                .disconnect_error(io::Error::new(io::ErrorKind::InvalidData, format!("a response to request {got}"))),
         }
     }
 
-    pub(super) fn lost(&self, cause: io::Error) -> Error {
+    pub(super) fn disconnect_error(&self, cause: io::Error) -> Error {
         Error::Lost { address: self.address.clone(), cause }
     }
 
-    pub(super) fn late(&self, api: ApiKey, after: Duration) -> Error {
+    pub(super) fn timeout_error(&self, api: ApiKey, after: Duration) -> Error {
         Error::Late { address: self.address.clone(), api, after }
     }
 }
 
-/// A stream that is read until a moment, however many reads that takes.
-struct Timed<'s> {
+/// Applies one deadline to any number of reads.
+struct DeadlineReader<'s> {
     stream: &'s mut Stream,
-    end: Instant,
+    deadline: Instant,
 }
 
-impl Read for Timed<'_> {
+impl Read for DeadlineReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.stream.socket.set_read_timeout(Some(left(self.end)?))?;
+        self.stream.socket.set_read_timeout(Some(time_left(self.deadline)?))?;
         self.stream.read(into)
     }
 }
 
-fn set_timeouts(stream: &TcpStream, end: Instant) -> io::Result<()> {
-    stream.set_read_timeout(Some(left(end)?))?;
-    stream.set_write_timeout(Some(left(end)?))
+fn set_timeouts(stream: &TcpStream, deadline: Instant) -> io::Result<()> {
+    stream.set_read_timeout(Some(time_left(deadline)?))?;
+    stream.set_write_timeout(Some(time_left(deadline)?))
 }
 
-/// The time left until `end`; an error when it has passed, because a socket takes a timeout of zero for none.
-fn left(end: Instant) -> io::Result<Duration> {
-    let left = end.saturating_duration_since(Instant::now());
-    if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
+/// The time until `deadline`. Fails once it has passed, because a socket timeout of zero would mean no timeout.
+fn time_left(deadline: Instant) -> io::Result<Duration> {
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    if time_left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(time_left) }
 }
 
-/// Whether a read ended because its time did; the kernel calls that "would block".
+/// Whether a read timed out. The kernel reports that as `EWOULDBLOCK`.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }

@@ -1,9 +1,9 @@
-//! Which broker coordinates a group or a transactional id.
+//! Finds the coordinator of a group or a transactional id.
 
 use super::{Address, Api, Client, Error, Topics};
 use protocol::messages::FindCoordinatorRequest;
 
-/// What a coordinator coordinates.
+/// The key type of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CoordinatorKind {
     /// A consumer group.
@@ -13,18 +13,19 @@ pub enum CoordinatorKind {
 }
 
 impl Client {
-    /// The id of the broker that coordinates `key`, which [`broker`](Client::broker) then takes. Waits while the cluster is still
-    /// creating or loading the topic behind it.
+    /// The broker id of the coordinator of `key`, for use with [`broker`](Client::broker). Retries while the cluster is
+    /// still creating or loading the coordinator's internal topic.
     pub fn coordinator(&mut self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
-        // The other brokers must be known before the coordinator fails, which may be the only bootstrap address.
+        // Learn the other brokers now. The coordinator may be the only bootstrap address, and may fail later.
         if self.brokers.is_empty() {
             self.metadata(Topics::None)?;
         }
         self.retrying(|client| client.find_coordinator(kind, key))
     }
 
-    /// Sends `request` to the coordinator of `key`, and retries while that, or `read` of its response, fails with a retriable error.
-    pub(crate) fn ask_coordinator<Q: Api, T>(
+    /// Sends `request` to the coordinator of `key`, and retries while that, or `read` of its response, fails with a
+    /// retriable error.
+    pub(crate) fn request_coordinator<Q: Api, T>(
         &mut self,
         kind: CoordinatorKind,
         key: &str,
@@ -40,6 +41,7 @@ impl Client {
     }
 
     fn find_coordinator(&mut self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
+        // Version 4 replaced the single key with a list (KIP-699).
         let batched = self.home()?.version_for::<FindCoordinatorRequest<'_>>()? >= 4;
         let request = FindCoordinatorRequest {
             key: if batched { "".into() } else { key.into() },

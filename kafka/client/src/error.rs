@@ -1,4 +1,4 @@
-//! Why a request has no good answer. What a command makes of it, exit code and hint, is in [`failure`](crate::failure).
+//! Why a request failed. The exit code and hints that a command derives from it are in [`failure`](crate::failure).
 
 use super::address::Address;
 use crate::failure::Failure;
@@ -8,83 +8,83 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-/// What can go wrong between a command and the cluster.
+/// A failed request.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No address of the list led to a broker.
+    /// No broker responded at any of the addresses.
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
-    /// There is no way to brokers over QUIC, or with the properties of TLS and SASL.
+    /// The QUIC gateway could not be started, or the TLS or SASL properties are unusable.
     #[error("{0}")]
     Setup(Failure),
-    /// A connection that worked has broken.
-    #[error("the connection to {address} broke: {}", why_broken(cause))]
+    /// An established connection was lost.
+    #[error("the connection to {address} broke: {}", disconnect_reason(cause))]
     Lost {
         /// The broker.
         address: Address,
-        /// What the kernel says.
+        /// The I/O error.
         cause: io::Error,
     },
-    /// No answer in time.
+    /// The request timed out.
     #[error("{address} did not respond to {api:?} within {} ms", .after.as_millis())]
     Late {
         /// The broker.
         address: Address,
-        /// What was asked.
+        /// The request's API.
         api: ApiKey,
-        /// How long it had.
+        /// The timeout.
         after: Duration,
     },
-    /// The broker does not serve the API in any version that we speak.
+    /// The broker supports no version of the API that this client does.
     #[error("{address} does not serve {api:?}{}", versions(.ours, .theirs))]
     NotServed {
         /// The broker.
         address: Address,
         /// The API.
         api: ApiKey,
-        /// The versions that we speak.
+        /// The versions that this client supports.
         ours: VersionRange,
-        /// The versions that it serves, if it serves any.
+        /// The versions that the broker supports, if any.
         theirs: Option<VersionRange>,
     },
-    /// An answer that is none.
+    /// The response is malformed.
     #[error("{address} sent a malformed {api:?} response: {cause}")]
     Unreadable {
         /// The broker.
         address: Address,
-        /// What was asked.
+        /// The request's API.
         api: ApiKey,
-        /// Where and how.
+        /// The decoding error.
         cause: DecodeError,
     },
-    /// What is asked cannot be said in the version that both sides speak.
+    /// The request cannot be encoded in the negotiated version.
     #[error("{address} supports {api:?} up to version {version}, which cannot express this request: {cause}")]
     Unsayable {
         /// The broker.
         address: Address,
-        /// What was asked.
+        /// The request's API.
         api: ApiKey,
-        /// The version both speak.
+        /// The negotiated version.
         version: i16,
-        /// The field that has no place.
+        /// The field that this version cannot express.
         cause: EncodeError,
     },
-    /// A broker id that metadata does not know.
+    /// The broker id is not in the metadata.
     #[error("the cluster has no broker {id}; it has {}", crate::text::joined(.known, ", "))]
     UnknownBroker {
         /// The id.
         id: i32,
-        /// The ids it has.
+        /// The broker ids in the metadata.
         known: Vec<i32>,
     },
-    /// The cluster understood and said no.
+    /// The response has an error code.
     #[error("{}", refusal(.what, *.code, .message))]
     Refused {
-        /// What was asked, to stand before a colon: `topic "a"`.
+        /// The subject of the request, such as `topic "a"`. It is shown before a colon.
         what: String,
-        /// Kafka's error.
+        /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Option<String>,
     },
 }
@@ -97,17 +97,17 @@ fn versions(ours: &VersionRange, theirs: &Option<VersionRange>) -> String {
 }
 
 fn refusal(what: &str, code: ErrorCode, message: &Option<String>) -> String {
-    let words = message.as_deref().map_or(code.message(), |message| message.trim_end_matches('.'));
-    escaped(if what.is_empty() { format!("{words} ({code})") } else { format!("{what}: {words} ({code})") })
+    let text = message.as_deref().map_or(code.message(), |message| message.trim_end_matches('.'));
+    escaped(if what.is_empty() { format!("{text} ({code})") } else { format!("{what}: {text} ({code})") })
 }
 
 impl Error {
-    /// `Ok` for code 0, otherwise the refusal that a response field stands for.
+    /// Converts a response's error code: `Ok` for 0, and [`Error::Refused`] otherwise.
     pub fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Error> {
         if code == 0 { Ok(()) } else { Err(Error::from_code(code, message, what())) }
     }
 
-    /// A refusal without a message from the broker.
+    /// An [`Error::Refused`] without a message from the broker.
     pub fn refused(code: ErrorCode, what: impl Into<String>) -> Error {
         Error::Refused { what: what.into(), code, message: None }
     }
@@ -119,7 +119,7 @@ impl Error {
     }
 
     fn from_code(code: i16, message: Option<&str>, what: String) -> Error {
-        // A code from a newer Kafka is still an error: it keeps its number in the words.
+        // An unknown code from a newer Kafka is still an error. The message keeps its number.
         let (code, message) = match ErrorCode::try_from(code) {
             Ok(known) => (known, message.map(str::to_owned)),
             Err(unknown) => (ErrorCode::UnknownServerError, Some(unknown.to_string())),
@@ -127,7 +127,7 @@ impl Error {
         Error::Refused { what, code, message }
     }
 
-    /// The cluster's own words for a refusal, which Kafka's tools print as they are.
+    /// The broker's error message without our context, as Kafka's tools print it.
     pub fn words(&self) -> String {
         match self {
             Error::Refused { code, message, .. } => escaped(message.as_deref().unwrap_or(code.message())),
@@ -135,7 +135,7 @@ impl Error {
         }
     }
 
-    /// Kafka's error, where the cluster gave one.
+    /// Kafka's error code, if the broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Error::Refused { code, .. } => Some(*code),
@@ -143,7 +143,8 @@ impl Error {
         }
     }
 
-    /// Whether the same request may succeed a moment later. A topic that does not exist is not waited for.
+    /// Whether the same request may succeed shortly. Unlike in Kafka, `UNKNOWN_TOPIC_OR_PARTITION` is not retriable, so
+    /// that a command fails at once for a missing topic.
     pub fn is_retriable(&self) -> bool {
         match self {
             Error::Lost { .. } => true,
@@ -158,19 +159,19 @@ impl Error {
     }
 }
 
-fn why_broken(cause: &io::Error) -> String {
+fn disconnect_reason(cause: &io::Error) -> String {
     match cause.kind() {
         io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
         _ => cause.to_string(),
     }
 }
 
-/// Every address that was tried, with what stopped it.
+/// Every address that was tried, and why it failed.
 #[derive(Debug)]
 pub struct Unreachable {
     /// In the order they were tried.
     pub attempts: Vec<(Address, Cause)>,
-    /// Whether the cluster gave the address, not the user: a broker answered, and said where others, or itself, are.
+    /// Whether the address was advertised in a broker's response, rather than given by the user.
     pub named_by_cluster: bool,
 }
 
@@ -186,25 +187,25 @@ impl fmt::Display for Unreachable {
 
 impl std::error::Error for Unreachable {}
 
-/// What stopped one address.
+/// Why connecting to one address failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    /// The name leads nowhere.
+    /// The host name cannot be resolved.
     #[error("the name cannot be resolved ({0})")]
     Name(String),
-    /// The machine answers, nothing listens.
+    /// The host is reachable, but the port is closed.
     #[error("connection refused: nothing listens on this port")]
     RefusedConnection,
-    /// No answer at all.
+    /// The connection or the first request timed out.
     #[error("no response within {} ms (wrong address, or a firewall drops packets), or the node is starting or waits for its controllers", .0.as_millis())]
     Timeout(Duration),
-    /// Connected, but what came is no answer of a Kafka broker.
+    /// The peer accepted the connection, but does not speak Kafka's protocol.
     #[error("not a plaintext Kafka listener ({0})")]
     NotKafka(String),
-    /// TLS or the login.
+    /// The TLS handshake or SASL authentication failed.
     #[error("{0}")]
     Security(io::Error),
-    /// Anything else the kernel says.
+    /// Any other I/O error.
     #[error("{0}")]
     Io(io::Error),
 }
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_words_come_first() {
+    fn the_brokers_message_overrides_the_default() {
         let table = [
             (
                 refused(36, Some("Topic 'a' already exists.")),
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_worth_waiting_for() {
+    fn retriable_errors() {
         assert!(refused(6, None).is_retriable(), "a leader that moved");
         assert!(!refused(3, None).is_retriable(), "a topic that is not there");
         assert!(!refused(36, None).is_retriable());

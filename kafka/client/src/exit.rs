@@ -1,4 +1,4 @@
-//! What the exit codes mean. They are the same for every command, in both faces.
+//! Exit codes. They are the same for the `ringlog` commands and the Kafka-compatible tools.
 
 use protocol::ErrorCode;
 
@@ -6,19 +6,19 @@ use protocol::ErrorCode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Everything that was asked was done.
+    /// The command succeeded.
     Done = 0,
     /// The operation failed, in whole or in part.
     Failed = 1,
-    /// The command line makes no sense; nothing was tried.
+    /// The command line is invalid, and nothing was attempted.
     Usage = 2,
     /// No broker can be reached.
     Unreachable = 3,
-    /// The cluster refuses this client.
+    /// Authentication or authorization failed.
     Denied = 4,
-    /// A topic, group, broker or record that was named is not there.
+    /// A named topic, group, broker or record does not exist.
     NotFound = 5,
-    /// The time was up before the answer.
+    /// The operation timed out.
     TimedOut = 6,
 }
 

@@ -1,4 +1,4 @@
-//! Why a command ended badly, in the words that its user reads: what happened, Kafka's name for it, what to do.
+//! A command's failure as the user sees it: an exit code, a message with Kafka's error name, and hints.
 
 use crate::exit::Exit;
 use crate::text::{escaped, escaped_message};
@@ -15,19 +15,19 @@ pub type Outcome = Result<(), Failure>;
 pub struct Failure {
     /// The exit code.
     pub exit: Exit,
-    /// What happened; empty when standard output has said it already.
+    /// What happened. It is empty if the message was already printed to standard output.
     pub message: String,
-    /// What to do about it, a line each.
+    /// What the user can do about it, one line each.
     pub hints: Vec<String>,
 }
 
 impl Failure {
-    /// A failure with its words.
+    /// A failure without hints.
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
         Failure { exit, message: message.into(), hints: Vec::new() }
     }
 
-    /// The command line makes no sense.
+    /// The command line is invalid.
     pub fn usage(message: impl Into<String>) -> Self {
         Failure::new(Exit::Usage, message)
     }
@@ -37,19 +37,19 @@ impl Failure {
         Failure::new(Exit::Failed, message)
     }
 
-    /// Something that was named is not there.
+    /// A named resource does not exist.
     pub fn not_found(message: impl Into<String>) -> Self {
         Failure::new(Exit::NotFound, message)
     }
 
-    /// Adds a line on what to do.
+    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
     }
 
-    /// Adds "did you mean" if a known name is near.
+    /// Adds a "did you mean" hint if one of the `known` names is similar.
     #[must_use]
     pub fn did_you_mean<'a>(self, got: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         match crate::suggest::nearest(got, known) {
@@ -58,19 +58,20 @@ impl Failure {
         }
     }
 
-    /// The same, in this file.
+    /// Prefixes the message with a file's path.
     #[must_use]
     pub fn within(self, path: &Path) -> Self {
         Failure { message: format!("{}: {}", path.display(), self.message), ..self }
     }
 
-    /// Keeps exit code and hints: the words stand on standard output, where Kafka's tool has them.
+    /// Clears the message, and keeps the exit code and hints. It is for errors that were already printed to standard
+    /// output, as Kafka's tool does.
     #[must_use]
     pub fn already_said(self) -> Self {
         Failure { message: String::new(), ..self }
     }
 
-    /// Writes it for the user.
+    /// Prints the message and the hints.
     pub fn report(&self, err: &mut dyn Write) -> io::Result<()> {
         if !self.message.is_empty() {
             writeln!(err, "error: {}", escaped_message(&self.message))?;
@@ -88,7 +89,8 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// One outcome of several: every message, a line each, under the exit code that they share; 1 if they differ.
+/// Merges failures into one outcome, with a line for each message. The exit code is the common one, or 1 if they
+/// differ.
 pub fn all(failures: Vec<Failure>) -> Outcome {
     let mut failures = failures.into_iter();
     let Some(mut first) = failures.next() else { return Ok(()) };
@@ -110,7 +112,7 @@ const DYNAMIC_FORMS: [(&str, &str); 4] = [
     ("log.roll.jitter.hours", "log.roll.jitter.ms"),
 ];
 
-/// How a cluster without a bucket refuses a tiered topic.
+/// The broker's error message for a tiered topic when no bucket is configured.
 const NO_TIERED_STORAGE: &str = "Tiered Storage functionality is disabled in the broker.";
 
 impl From<Error> for Failure {
@@ -157,7 +159,7 @@ impl From<Error> for Failure {
             Error::Refused { code: ErrorCode::SecurityDisabled, .. } => failure.hint(
                 "to enable ACLs, set authorizer.class.name and super.users on every node and restart; see docs/security.md",
             ),
-            // The broker uses Kafka's words, which name no setting.
+            // The broker uses Kafka's message, which does not name the setting.
             Error::Refused { message: Some(message), .. } if message.contains(NO_TIERED_STORAGE) => {
                 failure.hint("for Ringlog, restart every broker with remote.log.storage.url; see docs/tiered-storage.md")
             }
@@ -179,10 +181,10 @@ impl From<SettingsError> for Failure {
     }
 }
 
-/// Only output fails like this: what commands read, they report with the file's name.
+/// Treats an I/O error as an error on standard output. Commands report input errors themselves, with the file name.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        // Whoever read our output has seen enough (`… | head -1`), which is no failure; Kafka's tools end with 0 too.
+        // A reader that closes the pipe early (`… | head -1`) is not a failure. Kafka's tools also exit with 0.
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Failure::new(Exit::Done, "");
         }
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_stands_before_what_to_do() {
+    fn the_message_precedes_the_hints() {
         let failure = Failure::not_found("topic `ordrs` does not exist").did_you_mean("ordrs", ["orders", "x"]);
         assert_eq!(reported(&failure), "error: topic `ordrs` does not exist\nhint: did you mean `orders`?\n");
         assert_eq!(reported(&failure.already_said()), "hint: did you mean `orders`?\n");
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn several_failures_are_told_together() {
+    fn several_failures_are_reported_together() {
         let failure = all(vec![Failure::not_found("a"), Failure::not_found("b")]).unwrap_err();
         assert_eq!((failure.exit, reported(&failure).as_str()), (Exit::NotFound, "error: a\nerror: b\n"));
         let mixed = all(vec![Failure::not_found("a"), Failure::new(Exit::TimedOut, "b")]).unwrap_err();
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_who_has_seen_enough_is_no_failure() {
+    fn a_broken_pipe_is_not_a_failure() {
         let failure = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert_eq!((failure.exit, reported(&failure).as_str()), (Exit::Done, ""));
     }

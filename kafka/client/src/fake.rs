@@ -1,4 +1,4 @@
-//! A broker for tests, on a real socket: it answers what every client asks first, and leaves the rest to the test.
+//! A fake broker for tests, on a real socket. It serves the bootstrap requests, and passes all others to the test.
 
 #![allow(missing_docs, clippy::expect_used, clippy::should_implement_trait, reason = "test support")]
 
@@ -13,7 +13,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// A request that came.
+/// A received request.
 pub struct Asked {
     pub key: ApiKey,
     pub version: i16,
@@ -34,7 +34,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The next request; none when the client has hung up.
+    /// The next request, or `None` once the client has disconnected.
     pub fn next(&mut self) -> Option<Asked> {
         let frame = Incoming::default().read(&mut self.stream).ok()?;
         let mut reader = Reader::new(&frame);
@@ -51,13 +51,15 @@ impl Peer {
         header.encode(&mut writer, asked.key, asked.version).expect("a header");
         body(&mut writer, asked.version);
         writer.end_frame(start).expect("a frame");
-        // A client that has hung up meanwhile is what some tests want.
+        // Some tests disconnect the client on purpose, so a write error is ignored.
         let _ = self.stream.write_all(&writer.into_bytes().expect("plain bytes"));
     }
 }
 
-/// Serves `topic` with so many partitions, all led by broker 1, which is this one. `other` gets the requests that no helper here
-/// answers, on a thread for each connection, and ends the connection by saying false. The broker lives as long as the test does.
+/// Starts broker 1, which leads all partitions of `topic`, and runs until the test process ends.
+///
+/// It serves ApiVersions, Metadata and non-transactional InitProducerId itself. `other` handles the remaining requests,
+/// on one thread per connection, and closes the connection by returning false.
 pub fn serve(
     topic: &'static str,
     partitions: i32,
@@ -74,7 +76,9 @@ pub fn serve(
                 let mut peer = Peer { stream };
                 while let Some(asked) = peer.next() {
                     let (other, ids) = (&shared.0, &shared.1);
-                    if !basics(&mut peer, &asked, topic, partitions, port, ids) && !other(&mut peer, &asked) {
+                    if !respond_to_bootstrap_request(&mut peer, &asked, topic, partitions, port, ids)
+                        && !other(&mut peer, &asked)
+                    {
                         return;
                     }
                 }
@@ -84,7 +88,14 @@ pub fn serve(
     address
 }
 
-fn basics(peer: &mut Peer, asked: &Asked, topic: &str, partitions: i32, port: i32, ids: &AtomicI64) -> bool {
+fn respond_to_bootstrap_request(
+    peer: &mut Peer,
+    asked: &Asked,
+    topic: &str,
+    partitions: i32,
+    port: i32,
+    ids: &AtomicI64,
+) -> bool {
     match asked.key {
         ApiKey::ApiVersions => peer.answer(asked, |w, version| versions().encode(w, version).expect("versions")),
         ApiKey::Metadata => {

@@ -1,5 +1,5 @@
-//! Reading record batches from one broker, bounded in bytes and time. Which broker leads what is in [`Cluster`](super::Cluster);
-//! records are taken out of the batches with `protocol::batch`.
+//! Fetches record batches from one broker, within limits on bytes and time. Leaders are looked up in
+//! [`Cluster`](super::Cluster), and `protocol::batch` decodes the batches.
 
 use super::{Client, Error, Isolation};
 use protocol::batch::iter_batches;
@@ -11,34 +11,34 @@ use std::time::Duration;
 /// The pause before [`Client::fetch_existing`] repeats a fetch that has returned no records.
 const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(50);
 
-/// Where to read.
+/// A partition and its fetch offset.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// The partition's number.
+    /// The partition index.
     pub partition: i32,
-    /// The first offset that is wanted; the first batch may begin before it.
+    /// The fetch offset. The first returned batch may begin before it.
     pub offset: i64,
 }
 
-/// How much, and how long to wait for it.
+/// The size and wait limits of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchLimits {
     /// How long the broker may wait for `min_bytes`.
     pub max_wait: Duration,
-    /// What is worth an answer before that.
+    /// `fetch.min.bytes`: the broker responds as soon as it has this much.
     pub min_bytes: i32,
-    /// Bytes of the whole answer; a first batch that is larger comes all the same.
+    /// `fetch.max.bytes`. The first batch is returned even if it is larger.
     pub max_bytes: i32,
-    /// Bytes of one partition.
+    /// `max.partition.fetch.bytes`.
     pub partition_max_bytes: i32,
     /// Whether records of open and aborted transactions are left out.
     pub isolation: Isolation,
 }
 
 impl Default for FetchLimits {
-    /// What Kafka's consumer asks for.
+    /// The defaults of Kafka's consumer.
     fn default() -> Self {
         FetchLimits {
             max_wait: Duration::from_millis(500),
@@ -50,24 +50,25 @@ impl Default for FetchLimits {
     }
 }
 
-/// What came for one partition.
+/// One partition of a fetch response.
 #[derive(Debug, Default)]
 pub struct Fetched {
     /// The topic.
     pub topic: String,
-    /// The partition's number.
+    /// The partition index.
     pub partition: i32,
-    /// `OFFSET_OUT_OF_RANGE`, a leader that moved, and the like.
+    /// The partition's error, such as `OFFSET_OUT_OF_RANGE` or `NOT_LEADER_OR_FOLLOWER`.
     pub error: Option<Error>,
-    /// The offset behind the last record that is replicated.
+    /// The offset after the last fully replicated record.
     pub high_watermark: i64,
-    /// The offset behind the last record that no open transaction can take back.
+    /// The offset below which every transaction is decided.
     pub last_stable_offset: i64,
-    /// The first offset that is left.
+    /// The first offset in the log.
     pub log_start_offset: i64,
-    /// Aborted transactions in the batches: producer id and first offset. Empty unless committed records were asked for.
+    /// The producer id and first offset of each aborted transaction in the batches. Empty unless the fetch is
+    /// `read_committed`.
     pub aborted: Vec<(i64, i64)>,
-    /// Record batches; the last one may be cut short.
+    /// The record batches. The last one may be truncated.
     pub records: Vec<u8>,
 }
 
@@ -75,8 +76,8 @@ impl Client {
     /// Reads from the broker that leads these partitions.
     pub fn fetch(&mut self, leader: i32, from: &[FetchFrom<'_>], limits: &FetchLimits) -> Result<Vec<Fetched>, Error> {
         let request = fetch_request(from, limits);
-        let within = limits.max_wait + self.settings().request_timeout;
-        let answer = self.broker_within(leader, &request, within)?;
+        let timeout = limits.max_wait + self.settings().request_timeout;
+        let answer = self.broker_within(leader, &request, timeout)?;
         let response = answer.read();
         Error::check(response.error_code, None, || "fetch".to_owned())?;
         Ok(Fetched::all(&response))
@@ -84,8 +85,8 @@ impl Client {
 
     /// Like [`Client::fetch`], for a reader that must not take an empty result for the end of the log. A partition
     /// below its end may return nothing because the response is full, or because its records are still on their way
-    /// from tiered storage. It is fetched again, until `timeout` has been spent on waiting. `take` gets each partition's
-    /// last result.
+    /// from tiered storage. It is fetched again, until `timeout` has been spent on waiting. `take` gets each
+    /// partition's last result.
     pub fn fetch_existing(
         &mut self,
         leader: i32,
@@ -127,6 +128,7 @@ fn repeat_empty<'a>(
             }
         }
 
+        // Pause only if no partition made progress. Otherwise the next response has more room for the rest.
         if again.len() == pending.len() {
             std::thread::sleep(EMPTY_FETCH_PAUSE);
             wait_left = wait_left.saturating_sub(EMPTY_FETCH_PAUSE);
@@ -136,7 +138,7 @@ fn repeat_empty<'a>(
     Ok(())
 }
 
-/// What a leader is asked. Each request stands alone; there is no fetch session.
+/// Builds a full fetch request. It does not use a fetch session.
 pub fn fetch_request<'a>(from: &[FetchFrom<'a>], limits: &FetchLimits) -> FetchRequest<'a> {
     let row = |from: &FetchFrom<'_>| FetchPartition {
         partition: from.partition,
@@ -144,7 +146,7 @@ pub fn fetch_request<'a>(from: &[FetchFrom<'a>], limits: &FetchLimits) -> FetchR
         partition_max_bytes: limits.partition_max_bytes,
         ..FetchPartition::default()
     };
-    // A broker fills its answer in this order. A topic may stand there twice.
+    // The broker fills the response in request order, so the order is kept even if a topic then appears twice.
     let topics = from.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| FetchTopic {
         topic: of_topic[0].topic.into(),
         partitions: of_topic.iter().map(row).collect(),
@@ -156,7 +158,7 @@ pub fn fetch_request<'a>(from: &[FetchFrom<'a>], limits: &FetchLimits) -> FetchR
         min_bytes: limits.min_bytes,
         max_bytes: limits.max_bytes,
         isolation_level: limits.isolation as i8,
-        // No session: each request says everything.
+        // Epoch −1 requests no fetch session (KIP-227).
         session_epoch: -1,
         topics: topics.collect(),
         ..FetchRequest::default()
@@ -164,7 +166,7 @@ pub fn fetch_request<'a>(from: &[FetchFrom<'a>], limits: &FetchLimits) -> FetchR
 }
 
 impl Fetched {
-    /// The rows of an answer.
+    /// All partitions of a response.
     pub fn all(response: &FetchResponse<'_>) -> Vec<Fetched> {
         let rows = response.responses.iter();
         rows.flat_map(|topic| topic.partitions.iter().map(|row| Fetched::new(&topic.topic, row))).collect()

@@ -1,10 +1,11 @@
-//! The order in which Java's `HashMap` gives its entries back, which is the order of lines in what several of Kafka's tools
-//! print. It follows from the hash code of the keys and the size of the table, both of which Java specifies. Likewise for the sets
-//! of Scala, in which one tool is written. And the names of Kafka's exceptions, which they print as well.
+//! Java and Scala behaviour that shows in the output of Kafka's tools.
+//!
+//! Several tools print lines in the iteration order of a `HashMap`, which follows from the keys' hash codes and the
+//! table size. One tool uses a Scala `Set`. The tools also print the class names of exceptions.
 
 use protocol::ErrorCode;
 
-/// `String.hashCode`: over the UTF-16 units, 31 times the sum so far plus the unit.
+/// Java's `String.hashCode`, which is computed over UTF-16 code units.
 pub fn string_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
@@ -14,11 +15,11 @@ pub fn topic_partition_hash(topic: &str, partition: i32) -> i32 {
     31i32.wrapping_add(partition).wrapping_mul(31).wrapping_add(string_hash(topic))
 }
 
-/// Sorts items as a `HashMap` would give them back after they were put in this order. `capacity` is what the map was made
-/// with: 16 if nothing was said.
+/// Sorts items into the iteration order of a `HashMap` into which they were inserted in their current order. `capacity`
+/// is the map's initial capacity, which is 16 by default.
 pub fn hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
     let mut size = capacity.max(1).next_power_of_two();
-    // It grows once it holds more than three quarters.
+    // The table doubles when it exceeds the load factor of 0.75.
     while items.len() * 4 > size * 3 {
         size *= 2;
     }
@@ -26,42 +27,42 @@ pub fn hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32)
         let hash = hash.cast_unsigned();
         (hash ^ (hash >> 16)) as usize & (size - 1)
     };
-    // Stable: what shares a bucket stays in the order it was put.
+    // The sort is stable, because entries in one bucket stay in insertion order.
     crate::sort::by_key(items, |item| bucket(hash(item)));
 }
 
-/// Sorts items as Scala's immutable `Set` gives them back, in which one of Kafka's tools collects what it shows: as they were put
-/// while there are four at most, and then by a tree over five bits of the mixed hash code at a time, what stands alone in its place
-/// before what shares one.
+/// Sorts items into the iteration order of Scala's immutable `Set`. Up to four items keep their insertion order. A
+/// larger set is a hash trie with five bits of the mixed hash code per level, whose nodes list their items before their
+/// subtrees.
 pub fn set_order<T>(items: &mut Vec<T>, hash: impl Fn(&T) -> i32) {
-    if items.len() > SMALL_SET {
-        let hashed = std::mem::take(items).into_iter().map(|item| (mixed(hash(&item)), item)).collect();
+    if items.len() > SMALL_SET_SIZE_MAX {
+        let hashed = std::mem::take(items).into_iter().map(|item| (mix_hash(hash(&item)), item)).collect();
         walk(hashed, 0, items);
     }
 }
 
-/// Sets of so many items are no trees.
-const SMALL_SET: usize = 4;
+/// Sets up to this size are not hash tries.
+const SMALL_SET_SIZE_MAX: usize = 4;
 
-/// Bits of a hash code that choose a place in one node of the tree.
-const PLACE_BITS: u32 = 5;
+/// The hash bits that select a slot in one node of the trie.
+const LEVEL_BITS: u32 = 5;
 
 fn walk<T>(hashed: Vec<(u32, T)>, shift: u32, sorted: &mut Vec<T>) {
     if shift >= u32::BITS {
         return sorted.extend(hashed.into_iter().map(|(_, item)| item));
     }
-    let mut places: Vec<Vec<(u32, T)>> = std::iter::repeat_with(Vec::new).take(1 << PLACE_BITS).collect();
+    let mut slots: Vec<Vec<(u32, T)>> = std::iter::repeat_with(Vec::new).take(1 << LEVEL_BITS).collect();
     for (hash, item) in hashed {
-        places[(hash >> shift) as usize & ((1 << PLACE_BITS) - 1)].push((hash, item));
+        slots[(hash >> shift) as usize & ((1 << LEVEL_BITS) - 1)].push((hash, item));
     }
-    places.retain(|items| !items.is_empty());
-    let (alone, shared): (Vec<_>, Vec<_>) = places.into_iter().partition(|items| items.len() == 1);
+    slots.retain(|items| !items.is_empty());
+    let (alone, shared): (Vec<_>, Vec<_>) = slots.into_iter().partition(|items| items.len() == 1);
     sorted.extend(alone.into_iter().flatten().map(|(_, item)| item));
-    shared.into_iter().for_each(|items| walk(items, shift + PLACE_BITS, sorted));
+    shared.into_iter().for_each(|items| walk(items, shift + LEVEL_BITS, sorted));
 }
 
 /// Scala's mixing of a hash code.
-fn mixed(hash: i32) -> u32 {
+fn mix_hash(hash: i32) -> u32 {
     let hash = hash.cast_unsigned();
     let hash = hash.wrapping_add(!(hash << 9));
     let hash = hash ^ (hash >> 14);
@@ -120,7 +121,7 @@ mod tests {
         assert_eq!(topic_partition_hash("a", 2), 33 * 31 + 97);
     }
 
-    /// What Java 17 prints for maps that these keys were put into in this order.
+    /// The expected orders are what Java 17 prints after these insertions.
     #[test]
     fn the_order_of_maps() {
         let mut keys = ["brokers", "error", "logDir", "partitions", "version"];
@@ -134,7 +135,7 @@ mod tests {
         assert_eq!(keys[28..], ["topic-35", "topic-14"]);
     }
 
-    /// What Scala 2.13 prints for sets that these were put into in this order.
+    /// The expected orders are what Scala 2.13 prints after these insertions.
     #[test]
     fn the_order_of_sets() {
         let check = |count: usize, begins: &[&str]| {

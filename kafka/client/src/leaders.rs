@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 pub struct PartitionResult<T> {
     /// The topic.
     pub topic: String,
-    /// The partition's number.
+    /// The partition index.
     pub partition: i32,
     /// What the broker returned, or why it returned nothing.
     pub result: Result<T, Error>,
 }
 
 impl<T> PartitionResult<T> {
-    /// From a partition of a response: `value` counts only if the error `code` is 0.
+    /// Converts one partition of a response. `value` is used only if the error `code` is 0.
     pub(crate) fn new(topic: &str, partition: i32, code: i16, message: Option<&str>, value: T) -> Self {
         let checked = Error::check(code, message, || format!("{topic}-{partition}"));
         PartitionResult { topic: topic.to_owned(), partition, result: checked.map(|()| value) }
@@ -23,12 +23,13 @@ impl<T> PartitionResult<T> {
 }
 
 impl Client {
-    /// Calls `ask` for each leader with its share of `wanted`, and follows leaders that move. A partition that fails fails alone.
-    pub(crate) fn ask_leaders<W: Copy, T>(
+    /// Calls `send` for each leader with its part of `wanted`, and retries after leader changes. An error in one
+    /// partition does not fail the others.
+    pub(crate) fn request_leaders<W: Copy, T>(
         &mut self,
         cluster: &Cluster,
         wanted: &[(&str, i32, W)],
-        ask: impl Fn(&mut Client, i32, &[(&str, i32, W)]) -> Result<Vec<PartitionResult<T>>, Error>,
+        send: impl Fn(&mut Client, i32, &[(&str, i32, W)]) -> Result<Vec<PartitionResult<T>>, Error>,
     ) -> Result<Vec<PartitionResult<T>>, Error> {
         let attempt = |client: &mut Client, cluster: &Cluster| -> Result<Vec<PartitionResult<T>>, Error> {
             let mut rows = Vec::new();
@@ -40,7 +41,7 @@ impl Client {
                 }
             }
             for (leader, share) in by_leader {
-                rows.extend(ask(client, leader, &share)?);
+                rows.extend(send(client, leader, &share)?);
             }
             Ok(rows)
         };

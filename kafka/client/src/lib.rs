@@ -1,9 +1,11 @@
-//! A Kafka client on blocking sockets, for the command line, the web console and the mirror. It prints nothing unless [`Settings::signs`] asks for progress.
+//! A Kafka client on blocking sockets, for the command line, the web console and the mirror. It prints nothing unless
+//! [`Settings::signs`] enables progress reports.
 //!
 //! - [`Settings`] holds addresses, timeouts, TLS and SASL, and reads Kafka's client properties.
-//! - [`Client`] keeps the connections and sends any request of `protocol`, in the newest version that both sides support.
+//! - [`Client`] keeps the connections and sends any request of `protocol`, in the newest version that both sides
+//!   support.
 //! - [`admin`] has the typed admin calls, and [`lag`] evaluates consumer lag.
-//! - [`input`] reads text files as people save them.
+//! - [`input`] reads text and CSV files in the encodings that editors and spreadsheets use.
 //! - [`producer`] and [`consumer`] write and read records, and [`share`] reads them as a queue.
 //!
 //! A request fails with an [`Error`], which a caller can match on. An operation that a user started fails with a
@@ -89,11 +91,11 @@ use std::time::Duration;
 pub struct Client {
     settings: Settings,
     way: Way,
-    /// Open connections by the address they were made to.
+    /// The open connections, by address.
     connections: HashMap<Address, Connection>,
-    /// The address whose connection answers questions that any broker can answer.
+    /// The address of the connection for requests that any broker can serve.
     home: Address,
-    /// Brokers by id, as the last metadata named them.
+    /// The broker addresses from the last metadata response, by id.
     brokers: BTreeMap<i32, Address>,
     endpoints: Endpoints,
     /// See [`Client::stop_retrying_on`].
@@ -101,7 +103,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first bootstrap address that leads to a broker.
+    /// Connects to the first bootstrap address at which a broker responds.
     ///
     /// # Errors
     /// [`Error::Unreachable`] with the cause for every address.
@@ -109,9 +111,9 @@ impl Client {
         let own = || settings.protection().map(|protection| Way { protection, door: None });
         let way = settings.way.clone().map_or_else(own, Ok).map_err(|error| Error::Setup(error.into()))?;
         if let Some(brokers) = &settings.quic {
-            settings.bootstrap = vec![quic::local(brokers, &settings)?];
+            settings.bootstrap = vec![quic::gateway_address(brokers, &settings)?];
         }
-        let progress = connecting(&settings, &way, &settings.bootstrap);
+        let progress = connect_progress(&settings, &way, &settings.bootstrap);
         let connection = connect::first(&settings.bootstrap, &settings.client_id, &way, settings.connect_timeout)?;
         drop(progress);
         let home = connection.address().clone();
@@ -150,24 +152,24 @@ impl Client {
         outcomes
     }
 
-    /// What the client was made with.
+    /// The settings that the client was created with.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Asks whichever broker is connected. Requests for the controller go here too: brokers pass them on, but for those of
-    /// ZooKeeper's time, for which there is [`controller`](Self::controller).
+    /// Sends a request to any broker. KRaft brokers forward controller requests, so those can be sent this way too.
+    /// ZooKeeper-based brokers do not, and need [`controller`](Self::controller).
     pub fn any<Q: Api>(&mut self, request: &Q) -> Result<Answer<Q>, Error> {
-        self.ask(None, request, i16::MAX, None)
+        self.send_request(None, request, i16::MAX, None)
     }
 
-    /// The same with a time of its own and without a sign of life.
-    pub fn any_within<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        self.ask(None, request, i16::MAX, Some(within))
+    /// Like [`any`](Self::any), with a custom timeout and without progress reports.
+    pub fn any_within<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<Answer<Q>, Error> {
+        self.send_request(None, request, i16::MAX, Some(timeout))
     }
 
-    /// Asks whichever broker is connected, and the controller itself if `codes` of the answer say that it is another broker, as
-    /// those that work with ZooKeeper do.
+    /// Sends a request to any broker. If the response's error `codes` include `NOT_CONTROLLER`, as from a
+    /// ZooKeeper-based broker, sends it again to the controller.
     pub fn controller<Q: Api>(
         &mut self,
         request: &Q,
@@ -181,29 +183,31 @@ impl Client {
         self.broker(controller, request)
     }
 
-    /// Asks one broker by its id.
+    /// Sends a request to the broker with this id.
     pub fn broker<Q: Api>(&mut self, id: i32, request: &Q) -> Result<Answer<Q>, Error> {
-        self.ask(Some(id), request, i16::MAX, None)
+        self.send_request(Some(id), request, i16::MAX, None)
     }
 
-    /// The same with a time of its own and without a sign of life, for requests that the broker holds back: long polls, joins.
-    pub fn broker_within<Q: Api>(&mut self, id: i32, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        self.ask(Some(id), request, i16::MAX, Some(within))
+    /// Like [`broker`](Self::broker), with a custom timeout and without progress reports. It suits requests that the
+    /// broker delays on purpose, such as long polls and JoinGroup.
+    pub fn broker_within<Q: Api>(&mut self, id: i32, request: &Q, timeout: Duration) -> Result<Answer<Q>, Error> {
+        self.send_request(Some(id), request, i16::MAX, Some(timeout))
     }
 
     /// Like [`broker`](Self::broker), in `version_max` or lower.
     pub(crate) fn broker_up_to<Q: Api>(&mut self, id: i32, request: &Q, version_max: i16) -> Result<Answer<Q>, Error> {
-        self.ask(Some(id), request, version_max, None)
+        self.send_request(Some(id), request, version_max, None)
     }
 
-    /// Sends one broker a request that has no answer.
+    /// Sends a request that has no response to one broker.
     pub fn tell_broker<Q: Api>(&mut self, id: i32, request: &Q) -> Result<(), Error> {
         let address = self.address_of(id)?;
-        let within = self.settings.request_timeout;
-        self.connection(&address)?.tell(request, within).inspect_err(|_| self.forget(&address))
+        let timeout = self.settings.request_timeout;
+        self.connection(&address)?.tell(request, timeout).inspect_err(|_| self.disconnect(&address))
     }
 
-    /// The connection that [`any`](Self::any) uses; a new one, to any bootstrap address or known broker, if the last one broke.
+    /// The connection that [`any`](Self::any) uses. If the last one was lost, connects to any bootstrap address or
+    /// known broker.
     pub fn home(&mut self) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(&self.home) {
             let Settings { bootstrap, client_id, connect_timeout, .. } = &self.settings;
@@ -211,7 +215,7 @@ impl Client {
             if self.has_several_brokers() {
                 addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
             }
-            let _progress = connecting(&self.settings, &self.way, &addresses);
+            let _progress = connect_progress(&self.settings, &self.way, &addresses);
             let connection = connect::first(&addresses, client_id, &self.way, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
@@ -225,7 +229,7 @@ impl Client {
         self.brokers.len() > 1
     }
 
-    /// The address of a broker; asks for metadata if the id is new.
+    /// The address of a broker. An unknown id triggers a metadata refresh.
     fn address_of(&mut self, id: i32) -> Result<Address, Error> {
         if !self.brokers.contains_key(&id) && self.endpoints == Endpoints::Brokers {
             self.metadata(Topics::None)?;
@@ -234,28 +238,28 @@ impl Client {
         self.brokers.get(&id).cloned().ok_or_else(unknown)
     }
 
-    fn ask<Q: Api>(
+    fn send_request<Q: Api>(
         &mut self,
         broker: Option<i32>,
         request: &Q,
         version_max: i16,
-        within: Option<Duration>,
+        custom_timeout: Option<Duration>,
     ) -> Result<Answer<Q>, Error> {
-        let (mut answer, timeout) = (None, within.unwrap_or(self.settings.request_timeout));
-        let awaited = within.is_none().then_some(Q::KEY);
+        let (mut answer, timeout) = (None, custom_timeout.unwrap_or(self.settings.request_timeout));
+        let awaited = custom_timeout.is_none().then_some(Q::KEY);
         self.exchange(broker, awaited, &mut |connection| {
-            connection.ask_up_to(request, version_max, timeout).map(|it| answer = Some(it))
+            connection.request_up_to(request, version_max, timeout).map(|it| answer = Some(it))
         })?;
         Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
-    /// Runs `ask` on the connection to `broker`, or to any. Tells the user of an `awaited` response that takes long. Not generic, so
-    /// that all types of request share one copy.
+    /// Runs `send_request` on the connection to `broker`, or to any broker. Reports progress if the `awaited` response
+    /// is slow. It is not generic, so that all request types share one copy of the code.
     fn exchange(
         &mut self,
         broker: Option<i32>,
         awaited: Option<ApiKey>,
-        ask: &mut dyn FnMut(&mut Connection) -> Result<(), Error>,
+        send_request: &mut dyn FnMut(&mut Connection) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let address = match broker {
             Some(id) => self.address_of(id)?,
@@ -264,37 +268,39 @@ impl Client {
         let _progress = awaited
             .map(|api| Progress::begin(self.settings.signs, format!("waiting for {address} to respond to {api:?}")));
 
-        // After an answer that did not come, the next bytes on the connection would belong to nobody knows what.
-        ask(self.connection(&address)?).inspect_err(|error| {
+        // After a missing or malformed response the stream may be out of sync, so the connection cannot be reused.
+        send_request(self.connection(&address)?).inspect_err(|error| {
             if matches!(error, Error::Lost { .. } | Error::Late { .. } | Error::Unreadable { .. }) {
-                self.forget(&address);
+                self.disconnect(&address);
             }
         })
     }
 
-    fn forget(&mut self, address: &Address) {
+    fn disconnect(&mut self, address: &Address) {
         self.connections.remove(address);
     }
 
     fn connection(&mut self, address: &Address) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(address) {
-            let made = self.dial(address)?;
-            self.connections.insert(address.clone(), made);
+            let connection = self.open_connection(address)?;
+            self.connections.insert(address.clone(), connection);
         }
         #[expect(clippy::expect_used, reason = "it was put there above if it was missing")]
         Ok(self.connections.get_mut(address).expect("a connection"))
     }
 
-    /// A new connection to an address that the cluster named.
-    fn dial(&self, address: &Address) -> Result<Connection, Error> {
-        let _progress = connecting(&self.settings, &self.way, std::slice::from_ref(address));
-        let made = connect::one(address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
-        made.map_err(|cause| Unreachable { attempts: vec![(address.clone(), cause)], named_by_cluster: true }.into())
+    /// Opens a connection to an address that the cluster advertises.
+    fn open_connection(&self, address: &Address) -> Result<Connection, Error> {
+        let _progress = connect_progress(&self.settings, &self.way, std::slice::from_ref(address));
+        let connection = connect::one(address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
+        connection
+            .map_err(|cause| Unreachable { attempts: vec![(address.clone(), cause)], named_by_cluster: true }.into())
     }
 }
 
-/// Reports a connection attempt that needs an OAuth token, or whose timeout was raised. Otherwise the error comes soon enough.
-fn connecting(settings: &Settings, way: &Way, addresses: &[Address]) -> Option<Progress> {
+/// Reports a connection attempt that needs an OAuth token, or whose timeout was raised. Otherwise the error comes soon
+/// enough.
+fn connect_progress(settings: &Settings, way: &Way, addresses: &[Address]) -> Option<Progress> {
     let needs_token = way.protection.login.as_ref().is_some_and(|it| it.mechanism() == Mechanism::Bearer);
     (needs_token || settings.connect_timeout > Settings::default().connect_timeout).then(|| {
         let token = if needs_token { "an OAuth token and " } else { "" };

@@ -1,4 +1,4 @@
-//! What DescribeCluster says, of brokers or of controllers (KIP-919), and the way to the active controller.
+//! DescribeCluster for brokers or controllers (KIP-919), probes of single nodes, and routing to the active controller.
 
 use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
 use protocol::ErrorCode;
@@ -9,12 +9,12 @@ use protocol::sickness::{self, Sickness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Whose listeners a client talks to, with the number that DescribeCluster has for them.
+/// The kind of listener that a client talks to. The values are DescribeCluster's endpoint types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoints {
-    /// Those of brokers, which pass on what is for the controller.
+    /// Broker listeners. Brokers forward controller requests.
     Brokers = 1,
-    /// Those of controllers.
+    /// Controller listeners.
     Controllers = 2,
 }
 
@@ -23,20 +23,20 @@ pub enum Endpoints {
 pub struct Nodes {
     /// The cluster's id.
     pub cluster_id: String,
-    /// The active controller if controllers were asked; brokers name any broker.
+    /// The active controller, if the request went to a controller. A broker reports any broker here.
     pub controller: i32,
-    /// By id, fenced ones too where the broker tells of them (Kafka 4.0).
+    /// The nodes, sorted by id. Includes fenced brokers if the broker reports them (Kafka 4.0 and later).
     pub all: Vec<Broker>,
-    /// The brokers that may not serve.
+    /// The ids of the fenced brokers.
     pub fenced: BTreeSet<i32>,
 }
 
-/// What a node runs.
+/// The software that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// Apache Kafka, or whatever else is not ours.
+    /// Apache Kafka, or any other implementation.
     Kafka,
-    /// Ours.
+    /// Ringlog.
     Ringlog,
 }
 
@@ -46,16 +46,16 @@ impl std::fmt::Display for Program {
     }
 }
 
-/// What a node says of itself in ApiVersions.
+/// What a node reports about itself in ApiVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// What it runs.
+    /// The software that it runs.
     pub program: Program,
-    /// It answers, and the cluster does not count on it yet.
+    /// It responds to requests, but the cluster does not rely on it yet.
     pub is_joining: bool,
-    /// The highest level that it has of each feature.
+    /// The highest supported level of each feature.
     pub supported: BTreeMap<String, i16>,
-    /// The levels in force.
+    /// The finalized level of each feature.
     pub finalized: BTreeMap<String, i16>,
 }
 
@@ -67,16 +67,20 @@ pub(crate) struct SelfReport {
 }
 
 impl Client {
-    /// Asks the node at an address, over a connection of its own.
+    /// Sends ApiVersions to the node at `address`, on a separate connection.
     pub fn hello(&self, address: &Address) -> Result<Hello, Error> {
         let request = crate::api_versions_request("ringlog");
-        let answer = self.dial(address)?.ask(&request, self.settings.connect_timeout)?;
-        let said = answer.read();
+        let answer = self.open_connection(address)?.ask(&request, self.settings.connect_timeout)?;
+        let response = answer.read();
         Ok(Hello {
-            program: if said.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
-            is_joining: said.ringlog == 1,
-            supported: said.supported_features.iter().map(|row| (row.name.to_string(), row.max_version)).collect_map(),
-            finalized: said
+            program: if response.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
+            is_joining: response.ringlog == 1,
+            supported: response
+                .supported_features
+                .iter()
+                .map(|row| (row.name.to_string(), row.max_version))
+                .collect_map(),
+            finalized: response
                 .finalized_features
                 .iter()
                 .map(|row| (row.name.to_string(), row.max_version_level))
@@ -84,7 +88,8 @@ impl Client {
         })
     }
 
-    /// Connects to the first bootstrap address that answers, which must be a controller's listener. Ids then stand for controllers.
+    /// Connects to the first bootstrap address that responds, which must be a controller listener. Node ids then refer
+    /// to controllers.
     pub fn connect_to_controllers(settings: Settings) -> Result<Client, Error> {
         let mut client = Client::connect(settings)?;
         client.endpoints = Endpoints::Controllers;
@@ -92,12 +97,12 @@ impl Client {
         Ok(client)
     }
 
-    /// Whose listeners this client talks to.
+    /// The kind of listener that this client talks to.
     pub fn endpoints(&self) -> Endpoints {
         self.endpoints
     }
 
-    /// Asks for the nodes of the kind that this client talks to.
+    /// Lists the brokers or the controllers, depending on [`endpoints`](Self::endpoints).
     pub fn nodes(&mut self) -> Result<Nodes, Error> {
         let knows_fenced = self.home()?.version_for::<DescribeClusterRequest>()? >= 2;
         let answer = self.any(&DescribeClusterRequest {
@@ -119,7 +124,8 @@ impl Client {
         Ok(Nodes { cluster_id: response.cluster_id.to_string(), controller: response.controller_id, all, fenced })
     }
 
-    /// Asks the active controller, itself or through a broker, and again while the `code` of the answer says that it is another.
+    /// Sends a request to the active controller, directly or through a broker. Retries while the response's error
+    /// `code` says that the receiver is not the active controller.
     pub fn active<Q: Api>(&mut self, request: &Q, code: impl Fn(&Q::Response<'_>) -> i16) -> Result<Answer<Q>, Error> {
         let none = |code| Error::Refused {
             what: String::new(),
@@ -143,27 +149,33 @@ impl Client {
     }
 
     /// As [`Client::probe`], with what each node that responds reports about itself.
-    pub(crate) fn examine(&self, addresses: &[&Address], within: Duration) -> Vec<Result<SelfReport, Cause>> {
+    pub(crate) fn probe_with_reports(
+        &self,
+        addresses: &[&Address],
+        timeout: Duration,
+    ) -> Vec<Result<SelfReport, Cause>> {
         let (name, way) = (self.settings.client_id.as_str(), &self.way);
-        let examine = move |address: &Address| {
+        let probe_with_reports = move |address: &Address| {
             let request = crate::api_versions_request(sickness::CLIENT_SOFTWARE_NAME);
-            let Ok(response) = connect::one(address, name, way, within)?.ask(&request, within) else {
+            let Ok(response) = connect::one(address, name, way, timeout)?.ask(&request, timeout) else {
                 return Ok(SelfReport::default());
             };
             let response = response.read();
             Ok(SelfReport { sickness: Sickness::of_response(&response), build: Build::decode(&response) })
         };
         std::thread::scope(|scope| {
-            let begun: Vec<_> = addresses.iter().map(|address| scope.spawn(move || examine(address))).collect();
-            begun
+            let probes: Vec<_> =
+                addresses.iter().map(|address| scope.spawn(move || probe_with_reports(address))).collect();
+            probes
                 .into_iter()
                 .map(|probe| probe.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
                 .collect()
         })
     }
 
-    /// Tries all addresses at once; for each, why no node answers there, if none does.
-    pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
-        self.examine(addresses, within).into_iter().map(Result::err).collect()
+    /// Connects to all addresses in parallel. Returns the cause of failure for each, or `None` if a node responds
+    /// there.
+    pub fn probe(&self, addresses: &[&Address], timeout: Duration) -> Vec<Option<Cause>> {
+        self.probe_with_reports(addresses, timeout).into_iter().map(Result::err).collect()
     }
 }

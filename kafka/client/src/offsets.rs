@@ -1,4 +1,4 @@
-//! Where partitions begin, end and pass a moment: ListOffsets, sent to each partition's leader.
+//! Looks up offsets with ListOffsets, which is sent to each partition's leader.
 
 use super::{Client, Cluster, Error, PartitionResult, grouped};
 use protocol::VersionRange;
@@ -7,21 +7,21 @@ use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use std::collections::BTreeMap;
 
-/// Who asks with this id is told what a replica is.
+/// With this replica id, ListOffsets can return the log end offset instead of the high watermark.
 const DEBUGGING_REPLICA: i32 = -2;
 
-/// A point of a log.
+/// The offset to look up, like Kafka's `OffsetSpec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
-    /// Behind the last record that consumers may see.
+    /// The offset after the last record that is visible to consumers.
     Latest,
-    /// The first record there is.
+    /// The log start offset.
     Earliest,
     /// The record with the highest timestamp (KIP-734).
     MaxTimestamp,
     /// The first record on the broker's own disk (KIP-405).
     EarliestLocal,
-    /// Behind the last record in tiered storage (KIP-1005).
+    /// The latest offset in tiered storage (KIP-1005).
     LatestTiered,
     /// The first record not yet in tiered storage (KIP-1023).
     EarliestPendingUpload,
@@ -30,7 +30,7 @@ pub enum At {
 }
 
 impl At {
-    /// The number on the wire.
+    /// The value of the timestamp field in ListOffsets.
     pub fn code(self) -> i64 {
         match self {
             At::Latest => -1,
@@ -43,7 +43,7 @@ impl At {
         }
     }
 
-    /// The first version of ListOffsets that knows the point.
+    /// The first version of ListOffsets that supports this lookup.
     fn version_min(self) -> i16 {
         match self {
             At::Latest | At::Earliest | At::Time(_) => 1,
@@ -54,7 +54,7 @@ impl At {
         }
     }
 
-    /// The point that a number on the wire stands for.
+    /// The inverse of [`code`](Self::code).
     pub fn from_code(code: i64) -> Option<At> {
         Some(match code {
             -1 => At::Latest,
@@ -69,37 +69,39 @@ impl At {
     }
 }
 
-/// What counts as the end of a log.
+/// The isolation level, which determines the latest offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// The high watermark.
     #[default]
     ReadUncommitted = 0,
-    /// The last stable offset: open transactions lie behind it.
+    /// The last stable offset. Open transactions begin at or after it.
     ReadCommitted = 1,
-    /// The leader's own end, with what is not committed yet.
+    /// The leader's log end offset, which includes records that are not replicated yet.
     Appended,
 }
 
-/// A partition's offset and timestamp; offset −1 when no record matches.
+/// A partition's offset and timestamp. The offset is −1 if no record matches.
 pub type FoundOffset = PartitionResult<(i64, i64)>;
 
 impl Client {
-    /// Asks the leaders of `cluster` for a point of each partition. A partition that fails fails alone.
+    /// Requests one offset for each partition from its leader in `cluster`. An error in one partition does not fail the
+    /// others.
     pub fn list_offsets(
         &mut self,
         cluster: &Cluster,
         wanted: &[(&str, i32, At)],
         isolation: Isolation,
     ) -> Result<Vec<FoundOffset>, Error> {
-        self.check_points(wanted)?;
-        let mut found =
-            self.ask_leaders(cluster, wanted, |client, leader, wanted| ask(client, leader, wanted, isolation))?;
+        self.check_version_supports(wanted)?;
+        let mut found = self.request_leaders(cluster, wanted, |client, leader, wanted| {
+            request_offsets(client, leader, wanted, isolation)
+        })?;
         crate::sort::by(&mut found, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(found)
     }
 
-    /// The offset of one point in each partition. Omits partitions that fail.
+    /// Looks up the same kind of offset in each partition. Omits partitions that fail.
     pub fn offsets(
         &mut self,
         cluster: &Cluster,
@@ -112,8 +114,8 @@ impl Client {
         Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
     }
 
-    /// An older broker would take the number of a point it does not know for a time.
-    fn check_points(&mut self, wanted: &[(&str, i32, At)]) -> Result<(), Error> {
+    /// Fails if the broker is too old for one of the lookups, because it would treat the special code as a timestamp.
+    fn check_version_supports(&mut self, wanted: &[(&str, i32, At)]) -> Result<(), Error> {
         let needed = wanted.iter().map(|(_, _, at)| at.version_min()).max().unwrap_or(1);
         let home = self.home()?;
         if home.version_for::<ListOffsetsRequest<'_>>()? >= needed {
@@ -125,7 +127,7 @@ impl Client {
     }
 }
 
-fn ask(
+fn request_offsets(
     client: &mut Client,
     leader: i32,
     wanted: &[(&str, i32, At)],
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_and_their_numbers() {
+    fn timestamp_codes_round_trip() {
         for code in -6..3 {
             assert_eq!(At::from_code(code).unwrap().code(), code);
         }

@@ -1,5 +1,5 @@
-//! Writing record batches to one broker. Batches are built with `protocol::batch::BatchBuilder`; which broker leads what is in
-//! [`Cluster`](super::Cluster).
+//! Builds Produce requests and reads their responses. `protocol::batch::BatchBuilder` builds the batches, and leaders
+//! are looked up in [`Cluster`](super::Cluster).
 
 use super::PartitionResult;
 use protocol::Records;
@@ -7,22 +7,22 @@ use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use std::time::Duration;
 
-/// A batch and where it goes. Kafka takes one batch a partition in a request.
+/// A batch and its partition. Kafka accepts one batch per partition in a request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceTo<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// The partition's number.
+    /// The partition index.
     pub partition: i32,
     /// One whole batch.
     pub batch: &'a [u8],
 }
 
-/// What became of one batch: the offset that its first record got, or why none.
+/// The result for one batch: its base offset, or an error.
 pub type Produced = PartitionResult<i64>;
 
-/// What a leader is asked. `acks` is −1, 1 or 0; with 0 there is no answer. `timeout` is how long the broker may wait for
-/// replicas.
+/// Builds a Produce request. `acks` is −1, 1 or 0, and with 0 there is no response. `timeout` is how long the broker
+/// may wait for replication.
 pub fn produce_request<'a>(acks: i16, timeout: Duration, batches: &[ProduceTo<'a>]) -> ProduceRequest<'a> {
     let topics = crate::grouped(batches.iter().map(|to| {
         (to.topic, PartitionProduceData { index: to.partition, records: Records::Bytes(to.batch), mirror_at: -1 })
@@ -37,7 +37,7 @@ pub fn produce_request<'a>(acks: i16, timeout: Duration, batches: &[ProduceTo<'a
 }
 
 impl Produced {
-    /// The rows of an answer.
+    /// All partitions of a response.
     pub fn all(response: &ProduceResponse<'_>) -> Vec<Produced> {
         let rows =
             response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |it| (topic, it)));

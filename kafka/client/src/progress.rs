@@ -1,5 +1,5 @@
-//! A sign of life from what takes longer than two seconds: on a terminal one line that changes, elsewhere a line now and then. All
-//! of it on standard error.
+//! Progress reports on standard error, for operations that take longer than two seconds. A terminal gets one line that
+//! is updated in place. Other outputs get a new line periodically.
 
 pub use crate::text::counted;
 
@@ -11,48 +11,48 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Where signs of life go.
+/// How progress is reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Signs {
-    /// Nowhere.
+    /// Not at all.
     #[default]
     None,
     /// Lines on standard error.
     Lines,
-    /// One line on a terminal, which changes and goes away.
+    /// One line on a terminal, which is updated in place and erased at the end.
     Terminal,
 }
 
-/// How long nothing is said.
-const QUIET: Duration = Duration::from_secs(2);
+/// The time before the first report.
+const INITIAL_DELAY: Duration = Duration::from_secs(2);
 /// How often the line on a terminal changes.
-const TICK: Duration = Duration::from_millis(500);
-/// How often a line is written where nobody watches.
-const LINE: Duration = Duration::from_secs(10);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a line is written if standard error is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// When each line that is visible on the terminal began. They share one row, and the newest one gets it.
+/// The start times of the reports that compete for the terminal. They share one row, and the newest one gets it.
 type Row = Mutex<Vec<Instant>>;
 static ROW: Row = Mutex::new(Vec::new());
 
-/// Tells what is going on from two seconds after its making until it is dropped.
+/// Reports progress from two seconds after its creation until it is dropped.
 #[derive(Debug)]
 pub struct Progress {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What both threads know.
+/// The state shared with the reporting thread.
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
     changed: Condvar,
-    /// Records that were read, if that is what goes on.
+    /// The number of records read. If it is not zero, it is shown instead of `State::what`.
     records: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Stands before the time.
+    /// The text before the elapsed time.
     what: String,
     has_ended: bool,
 }
@@ -64,25 +64,26 @@ impl Shared {
 }
 
 impl Progress {
-    /// Begins. `what` stands before the time: `waiting for an answer`.
+    /// Starts reporting. `what` is shown before the elapsed time, for example `waiting for a response`.
     pub fn begin(signs: Signs, what: impl Into<String>) -> Self {
         let shared = Arc::new(Shared::default());
         shared.lock().what = what.into();
         let on_terminal = signs == Signs::Terminal;
-        let line = Line { begun: Instant::now(), on_terminal, quiet: QUIET, is_in_front, row: &ROW };
+        let line =
+            Line { started_at: Instant::now(), on_terminal, initial_delay: INITIAL_DELAY, is_foreground, row: &ROW };
         let thread = (signs != Signs::None).then(|| {
-            let seen = Arc::clone(&shared);
-            std::thread::spawn(move || line.follow(&seen, &mut std::io::stderr()))
+            let thread_shared = Arc::clone(&shared);
+            std::thread::spawn(move || line.run(&thread_shared, &mut std::io::stderr()))
         });
         Progress { shared, thread }
     }
 
-    /// So many records were read. Cheap enough to be said of each.
+    /// Sets the number of records read. It is cheap enough to call for each record.
     pub fn has_read(&self, records: u64) {
         self.shared.records.store(records, Ordering::Relaxed);
     }
 
-    /// What stands before the time from now on.
+    /// Replaces the text before the elapsed time.
     pub fn say(&self, what: String) {
         self.shared.lock().what = what;
     }
@@ -93,24 +94,24 @@ impl Drop for Progress {
         self.shared.lock().has_ended = true;
         self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take() {
-            // It has nothing to give back; if it failed, only the sign of life did.
+            // A panic in the reporting thread must not fail the operation.
             let _ = thread.join();
         }
     }
 }
 
 struct Line {
-    begun: Instant,
+    started_at: Instant,
     on_terminal: bool,
-    quiet: Duration,
-    /// Whether the terminal is ours at present.
-    is_in_front: fn() -> bool,
+    initial_delay: Duration,
+    /// Whether this process is in the terminal's foreground.
+    is_foreground: fn() -> bool,
     row: &'static Row,
 }
 
-/// False in the background of a shell, whose prompt stands where the line would.
-fn is_in_front() -> bool {
-    // A terminal that belongs to no shell belongs to nobody else.
+/// False for a background job, whose progress line would overwrite the shell's prompt.
+fn is_foreground() -> bool {
+    // Without job control, no shell competes for the terminal.
     tcgetpgrp(std::io::stderr()).map_or(true, |group| group == getpgrp())
 }
 
@@ -119,49 +120,49 @@ impl Line {
         self.row.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for the terminal's row. A counter yields it to a wait that began later.
+    /// Returns whether this report gets the terminal's row. A record counter yields it to a wait that began later.
     fn claim_row(&self) -> bool {
         let mut row = self.row();
-        if !row.contains(&self.begun) {
-            row.push(self.begun);
+        if !row.contains(&self.started_at) {
+            row.push(self.started_at);
         }
-        row.iter().all(|other| *other <= self.begun)
+        row.iter().all(|other| *other <= self.started_at)
     }
 
-    /// Writes until the end, then takes the line off the terminal.
-    fn follow(&self, shared: &Shared, err: &mut dyn Write) {
-        let mut wait = self.quiet;
-        let mut said = false;
+    /// Reports until the operation ends, and then erases the line from the terminal.
+    fn run(&self, shared: &Shared, err: &mut dyn Write) {
+        let mut wait = self.initial_delay;
+        let mut is_shown = false;
         let mut state = shared.lock();
         while !state.has_ended {
             let (now, timeout) = shared.changed.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner);
             state = now;
             if timeout.timed_out() && !state.has_ended {
-                wait = if self.on_terminal { TICK } else { LINE };
-                if self.on_terminal && !((self.is_in_front)() && self.claim_row()) {
-                    said = false;
+                wait = if self.on_terminal { TERMINAL_INTERVAL } else { LINE_INTERVAL };
+                if self.on_terminal && !((self.is_foreground)() && self.claim_row()) {
+                    is_shown = false;
                     continue;
                 }
                 let what = match shared.records.load(Ordering::Relaxed) {
                     0 => state.what.clone(),
                     records => format!("{} read", counted(records, "record")),
                 };
-                let text = format!("{} … {} s", escaped_message(what), self.begun.elapsed().as_secs());
-                // Standard error that is gone wants no signs.
+                let text = format!("{} … {} s", escaped_message(what), self.started_at.elapsed().as_secs());
+                // Progress is best effort, so errors on standard error are ignored.
                 let _ = if self.on_terminal { write!(err, "\r{text}\x1b[K") } else { writeln!(err, "{text}") };
                 let _ = err.flush();
-                said = true;
+                is_shown = true;
             }
         }
-        self.row().retain(|other| *other != self.begun);
-        if said && self.on_terminal && (self.is_in_front)() {
+        self.row().retain(|other| *other != self.started_at);
+        if is_shown && self.on_terminal && (self.is_foreground)() {
             let _ = write!(err, "\r\x1b[K");
             let _ = err.flush();
         }
     }
 }
 
-/// Bytes for people: 999 B, 1.3 GB. A kilobyte is a thousand.
+/// Formats a size in decimal units: `999 B`, `1.3 GB`.
 pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 6] = ["kB", "MB", "GB", "TB", "PB", "EB"];
     let mut size = number as f64;
@@ -183,8 +184,14 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     /// It begins in the future, so it always shows 0 s.
-    fn line(on_terminal: bool, quiet: Duration) -> Line {
-        Line { begun: Instant::now() + HOUR, on_terminal, quiet, is_in_front: || true, row: Box::leak(Box::default()) }
+    fn line(on_terminal: bool, initial_delay: Duration) -> Line {
+        Line {
+            started_at: Instant::now() + HOUR,
+            on_terminal,
+            initial_delay,
+            is_foreground: || true,
+            row: Box::leak(Box::default()),
+        }
     }
 
     fn shared(what: &str, has_ended: bool) -> Shared {
@@ -192,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_for_people() {
+    fn counts_and_sizes_are_human_readable() {
         assert_eq!((counted(1, "record"), counted(2000, "record")), ("1 record".into(), "2000 records".into()));
         for (number, expect) in [
             (0, "0 B"),
@@ -212,7 +219,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let end = Instant::now() + Duration::from_secs(60);
         std::thread::scope(|scope| {
-            scope.spawn(|| line.follow(&shared, &mut file.as_file()));
+            scope.spawn(|| line.run(&shared, &mut file.as_file()));
             while !has_ticked(file.as_file().metadata().unwrap().len()) && Instant::now() < end {
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -232,27 +239,30 @@ mod tests {
 
     #[test]
     fn lines_stay_and_a_terminals_line_goes_away() {
-        let quiet = Duration::from_millis(1);
-        assert_eq!(written(line(false, quiet)), "waiting … 0 s\n");
-        assert_eq!(written(line(true, quiet)), "\rwaiting … 0 s\x1b[K\r\x1b[K");
+        let initial_delay = Duration::from_millis(1);
+        assert_eq!(written(line(false, initial_delay)), "waiting … 0 s\n");
+        assert_eq!(written(line(true, initial_delay)), "\rwaiting … 0 s\x1b[K\r\x1b[K");
     }
 
     #[test]
     fn a_job_in_the_background_leaves_the_prompt_alone() {
         static TICKS: AtomicU64 = AtomicU64::new(0);
-        let quiet = Duration::from_millis(1);
-        let is_in_front = || {
+        let initial_delay = Duration::from_millis(1);
+        let is_foreground = || {
             TICKS.fetch_add(1, Ordering::Relaxed);
             false
         };
-        assert_eq!(written_until(Line { is_in_front, ..line(true, quiet) }, |_| TICKS.load(Ordering::Relaxed) > 0), "");
-        assert_eq!(written(Line { is_in_front: || false, ..line(false, quiet) }), "waiting … 0 s\n");
+        assert_eq!(
+            written_until(Line { is_foreground, ..line(true, initial_delay) }, |_| TICKS.load(Ordering::Relaxed) > 0),
+            ""
+        );
+        assert_eq!(written(Line { is_foreground: || false, ..line(false, initial_delay) }), "waiting … 0 s\n");
     }
 
     #[test]
     fn the_newest_line_gets_the_terminals_row_until_it_ends() {
         let counter = line(true, HOUR);
-        let wait = Line { begun: counter.begun + HOUR, quiet: Duration::from_millis(1), ..counter };
+        let wait = Line { started_at: counter.started_at + HOUR, initial_delay: Duration::from_millis(1), ..counter };
         assert!(counter.claim_row());
 
         let hides_counter = std::cell::Cell::new(false);
@@ -265,22 +275,22 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_before_the_first_wait_says_nothing_and_is_not_waited_for() {
+    fn a_short_operation_prints_nothing_and_does_not_block() {
         let shared = shared("waiting", true);
         let mut err = Vec::new();
         let start = Instant::now();
         let hang = Duration::from_secs(60);
-        line(true, hang).follow(&shared, &mut err);
+        line(true, hang).run(&shared, &mut err);
         assert!(err.is_empty() && start.elapsed() < hang);
     }
 
     #[test]
-    fn an_end_is_not_waited_for() {
+    fn drop_does_not_wait_for_the_next_tick() {
         let start = Instant::now();
         let hang = Duration::from_secs(60);
         let shared = Arc::new(shared("nothing", false));
-        let seen = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || line(false, hang).follow(&seen, &mut Vec::new()));
+        let thread_shared = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || line(false, hang).run(&thread_shared, &mut Vec::new()));
         drop(Progress { shared, thread: Some(thread) });
         assert!(start.elapsed() < hang, "the thread slept until its first tick");
     }

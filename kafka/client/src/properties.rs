@@ -1,7 +1,7 @@
-//! Java's `.properties` syntax, as Kafka's files are written in (`java.util.Properties.load`): comments with `#` and `!`, keys that
-//! end at `=`, `:` or white space, `\` to go on in the next line or to take the next character as it is, `\uXXXX`.
+//! Parses Java's `.properties` syntax (`java.util.Properties.load`), which Kafka's config files use.
 //!
-//! What the keys mean is decided by whoever asked.
+//! Comments start with `#` or `!`. A key ends at `=`, `:` or white space. A `\` continues the line or escapes the next
+//! character, and `\uXXXX` is a UTF-16 code unit. The caller interprets the keys.
 
 mod foreign;
 
@@ -18,7 +18,7 @@ pub struct Entry {
     pub value: String,
 }
 
-/// What makes a file unreadable.
+/// Why a file cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct SyntaxError {
@@ -30,20 +30,20 @@ pub struct SyntaxError {
 
 const ESCAPE: &str = "\\u is followed by four hexadecimal digits; write \\\\u for a backslash and a u";
 
-/// Replaces the lines of PEM that was pasted without backslashes. Java reads each as a key, and unknown keys are printed, which
-/// would reveal a private key.
+/// Replaces the lines of PEM that was pasted without backslashes. Java reads each as a key, and unknown keys are
+/// printed, which would reveal a private key.
 const BASE64_KEY: &str = "(Base64 text)";
 /// A full line of PEM has 64 characters, of which two can be padding.
 const PEM_LINE_CHARS_MIN: usize = 62;
 
-/// Reads a whole file. Bytes that are neither UTF-8 nor UTF-16 count as Latin-1, which is what Java takes them for.
+/// Parses a whole file. Bytes that are neither UTF-8 nor UTF-16 are read as Latin-1, as in Java.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
     let bytes = input::try_decode(bytes).map_err(|why| SyntaxError { line: 1, why })?;
     let text = match std::str::from_utf8(&bytes) {
         Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
         Err(_) => bytes.iter().map(|byte| char::from(*byte)).collect(),
     };
-    if let Some(why) = foreign::refuse(&text) {
+    if let Some(why) = foreign::detect(&text) {
         return Err(SyntaxError { line: 1, why });
     }
 
@@ -71,7 +71,8 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
 
-/// Lines with their continuations joined, comments and empty ones left out, and the number of the line they start on.
+/// The logical lines, each with its starting line number. Continuations are joined, and comments and blank lines are
+/// skipped.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let unix = input::with_unix_line_endings(text);
     let mut lines = Vec::new();
@@ -86,7 +87,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
         let slashes = line.len() - line.trim_end_matches('\\').len();
         if slashes % 2 == 1 {
             joined.push_str(&line[..line.len() - 1]);
-            // Nothing but a backslash begins nothing: a comment may follow.
+            // A lone backslash does not start a logical line, so the next line may still be a comment.
             open = (!joined.is_empty()).then_some((start, joined));
         } else {
             joined.push_str(line);
@@ -106,7 +107,7 @@ fn is_base64(line: &str, is_after_base64: bool) -> bool {
         && (digits.len() >= PEM_LINE_CHARS_MIN || is_last_line)
 }
 
-/// Splits at the first `=`, `:` or white space that is not escaped; one `=` or `:` may stand among the white space.
+/// Splits at the first unescaped `=`, `:` or white space. The white space after the key may contain one `=` or `:`.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c: char| {
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_and_what_is_latin_1() {
+    fn bad_escapes_are_rejected_and_invalid_utf8_is_latin_1() {
         for text in ["a=\\u12", "a=\\uxyzw", "a=\\u12ä4"] {
             assert_eq!(parse(format!("#\n{text}").as_bytes()), Err(SyntaxError { line: 2, why: ESCAPE }), "{text}");
         }

@@ -1,5 +1,5 @@
-//! Brokers that are reached over QUIC (`quic://HOST:PORT`). This client speaks TCP only. The program that it is part of may have a
-//! way: a gateway of its own, on this machine.
+//! Reaches brokers over QUIC (`quic://HOST:PORT`). This client speaks only TCP, so the program that embeds it must
+//! provide an in-process gateway.
 
 use super::address::Address;
 use super::error::Error;
@@ -9,12 +9,12 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// How such addresses begin.
+/// The prefix of QUIC addresses.
 const SCHEME: &str = "quic://";
 
 /// A gateway that runs in this process until it is dropped.
 pub trait Gateway: Send {
-    /// The address on this machine that leads to any broker.
+    /// The local bootstrap address.
     fn address(&self) -> SocketAddr;
     /// The broker behind one of its ports.
     fn broker_at(&self, port: u16) -> Option<Address>;
@@ -24,19 +24,19 @@ pub trait Gateway: Send {
     }
 }
 
-/// Starts a gateway to a list of addresses. It is to serve only the connections that [`is_own`] knows.
+/// Starts a gateway for a bootstrap list. The gateway must serve only connections that [`is_own`] accepts.
 pub type Start = fn(&str, &Settings) -> Result<Box<dyn Gateway>, Failure>;
 
 static START: OnceLock<Start> = OnceLock::new();
 
-/// By their lists. Some commands have several clients, which share a way.
+/// The running gateways, by bootstrap list. Some commands have several clients, which share a gateway.
 static GATEWAYS: Mutex<Vec<(String, Box<dyn Gateway>)>> = Mutex::new(Vec::new());
 
-/// Our ends of connections that no gateway has asked about yet.
-static OWN: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+/// The local addresses of this process's connections that no gateway has checked yet.
+static OWN_CONNECTIONS: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
 
-/// Ends all gateways when it is dropped. No kernel closes a connection of QUIC for a process that ends: the broker would count it
-/// until it has been silent for long.
+/// Stops all gateways when it is dropped. The kernel does not close a QUIC connection when its process exits, so the
+/// broker would otherwise count it until its idle timeout.
 #[must_use]
 pub struct Gateways(());
 
@@ -46,28 +46,30 @@ impl Drop for Gateways {
     }
 }
 
-/// Lends gateways to all clients of this process. The first call counts.
+/// Registers how the clients of this process start gateways. Only the first call has an effect.
 pub fn reach_by(start: Start) -> Gateways {
     let _ = START.set(start);
     Gateways(())
 }
 
-/// Whether the connection from `peer`, which has sent something, is this process's; true once for each. Any user of the machine can
-/// reach a gateway's port, and would be served with this user's certificate.
+/// Whether the connection from `peer` belongs to this process. Call it after the peer has sent data; it returns true
+/// once per connection.
+///
+/// Any local user can reach a gateway's port, and without this check would be served with this user's certificate.
 pub fn is_own(peer: SocketAddr) -> bool {
-    let mut own = lock(&OWN);
+    let mut own = lock(&OWN_CONNECTIONS);
     own.iter().position(|end| *end == peer).map(|at| own.swap_remove(at)).is_some()
 }
 
-/// To be called for each new connection before anything is sent on it.
-pub(super) fn note_own(stream: &TcpStream) {
+/// Records a connection for [`is_own`]. It must be called before anything is sent on the connection.
+pub(super) fn register_connection(stream: &TcpStream) {
     if !lock(&GATEWAYS).is_empty() {
-        lock(&OWN).extend(stream.local_addr());
+        lock(&OWN_CONNECTIONS).extend(stream.local_addr());
     }
 }
 
 /// The broker behind `address`, if that is a gateway's.
-pub(super) fn behind(address: &Address) -> Option<Address> {
+pub(super) fn broker_behind(address: &Address) -> Option<Address> {
     find_at(address, |gateway| gateway.broker_at(address.port))
 }
 
@@ -82,20 +84,22 @@ fn find_at<T>(address: &Address, find: impl Fn(&dyn Gateway) -> Option<T>) -> Op
     here.find_map(|(_, gateway)| find(gateway.as_ref()))
 }
 
-/// Whether a list names brokers that are reached over QUIC. A fingerprint says so too, and is then told what it lacks.
-pub(super) fn is_meant(list: &str) -> bool {
+/// Whether a bootstrap list names QUIC brokers. A certificate fingerprint counts too, so that the gateway can report
+/// the missing scheme.
+pub(super) fn is_quic_list(list: &str) -> bool {
     let list = list.to_ascii_lowercase();
     list.contains("#sha256:") || list.split(',').any(|address| address.trim_start().starts_with(SCHEME))
 }
 
-/// The address that leads to the brokers of a list.
-pub(super) fn local(list: &str, settings: &Settings) -> Result<Address, Error> {
+/// The local address of the gateway for `list`. Starts the gateway on first use.
+pub(super) fn gateway_address(list: &str, settings: &Settings) -> Result<Address, Error> {
     let mut gateways = lock(&GATEWAYS);
     let at = gateways.iter().position(|(known, _)| known == list).unwrap_or(gateways.len());
     if at == gateways.len() {
         let missing = || Failure::usage(format!("{list}: this program was built without QUIC"));
         let start = START.get().ok_or_else(missing).map_err(Error::Setup)?;
-        // Its thread inherits that it takes no signals: a command may want to wait for them later.
+        // The gateway's thread inherits this mask and so receives no signals, which a command may want to wait for
+        // later.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK);
         let started = start(list, settings);
         let _ = before.and_then(|signals| signals.thread_set_mask());
@@ -116,10 +120,10 @@ mod tests {
     use crate::exit::Exit;
 
     #[test]
-    fn lists_that_mean_quic() {
+    fn quic_lists_are_recognized() {
         for (list, expect) in [("quic://a", true), ("a:1, QUIC://b:2", true), ("a:1", false), ("PLAINTEXT://a", false)]
         {
-            assert_eq!(is_meant(list), expect, "{list}");
+            assert_eq!(is_quic_list(list), expect, "{list}");
         }
     }
 
@@ -133,7 +137,7 @@ mod tests {
         let _gateways = reach_by(|list, _| Err(Failure::new(Exit::Unreachable, format!("{list} is far away"))));
         let failure = failure(settings.clone());
         assert_eq!((failure.exit, &*failure.message), (Exit::Unreachable, "quic://a:1#sha256:00 is far away"));
-        // What is said later counts.
+        // A later bootstrap list replaces the earlier one.
         settings.lead_to("a:1").unwrap();
         assert_eq!((settings.bootstrap, settings.quic), (vec![Address::new("a", 1)], None));
     }

@@ -3,14 +3,14 @@
 use protocol::batch::Header;
 use std::borrow::Cow;
 
-/// A record that was read. It borrows from the answer that it came in, so that reading it costs no allocation.
+/// A consumed record. It borrows from its fetch response, so that its key and value are not copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "a record has Kafka's fields")]
 pub struct Consumed<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,
-    /// Milliseconds since 1970; negative for none.
+    /// Milliseconds since the Unix epoch, or negative if the record has no timestamp.
     pub timestamp_ms: i64,
     /// Whether the broker gave the timestamp rather than the producer.
     pub is_append_time: bool,
@@ -20,7 +20,7 @@ pub struct Consumed<'a> {
 }
 
 impl Consumed<'_> {
-    /// Kafka's name of where the timestamp comes from.
+    /// Kafka's name for the timestamp type.
     pub fn timestamp_type(&self) -> &'static str {
         if self.is_append_time { "LogAppendTime" } else { "CreateTime" }
     }
@@ -28,7 +28,7 @@ impl Consumed<'_> {
 
 /// Names and values of headers.
 pub type Headers<'a> = Vec<TypedHeader<'a>>;
-/// One of them.
+/// One header's name and value.
 pub type TypedHeader<'a> = (Cow<'a, str>, Option<Cow<'a, [u8]>>);
 
 /// A record to produce. It borrows its contents, so that it costs no allocation.
@@ -42,20 +42,20 @@ pub struct Typed<'a> {
     pub headers: Headers<'a>,
 }
 
-/// What Kafka's own estimate of a record's size adds for its lengths and numbers.
-const AROUND: usize = 21;
-/// The same for a header's.
-const AROUND_HEADER: usize = 10;
+/// Kafka's upper bound for the lengths, deltas and attributes of a record.
+const RECORD_OVERHEAD_BYTES: usize = 21;
+/// The corresponding bound for the two lengths of a header.
+const HEADER_OVERHEAD_BYTES: usize = 10;
 
 impl Typed<'_> {
-    /// About what it takes in a batch.
+    /// An estimate of the record's size in a batch.
     pub fn size_bytes(&self) -> usize {
         let len = |bytes: &Option<Cow<'_, [u8]>>| bytes.as_ref().map_or(0, |bytes| bytes.len());
-        let headers = self.headers.iter().map(|(key, value)| key.len() + len(value) + AROUND_HEADER);
-        len(&self.key) + len(&self.value) + headers.sum::<usize>() + AROUND
+        let headers = self.headers.iter().map(|(key, value)| key.len() + len(value) + HEADER_OVERHEAD_BYTES);
+        len(&self.key) + len(&self.value) + headers.sum::<usize>() + RECORD_OVERHEAD_BYTES
     }
 
-    /// Its headers as batches take them.
+    /// The headers in the form that `BatchBuilder` takes.
     pub fn headers(&self) -> Vec<Header<'_>> {
         self.headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect()
     }

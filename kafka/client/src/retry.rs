@@ -1,4 +1,4 @@
-//! Trying again for a bounded time what may work a moment later: an election, a coordinator that still loads.
+//! Retries transient errors, such as a leader election or a loading coordinator, for a bounded time.
 
 use super::{Client, Cluster, Error, Topics, Unreachable};
 use crate::progress::Progress;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The first pause between two attempts; each is twice the one before, up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// For so long a cluster may go on naming a broker that has died: Kafka's `broker.session.timeout.ms`, and a heartbeat.
-const FAILOVER: Duration = Duration::from_secs(12);
+/// The first retry backoff. It doubles with each attempt, up to [`BACKOFF_MAX`].
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// The longest retry backoff.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long metadata may still list a dead broker: Kafka's `broker.session.timeout.ms`, plus a heartbeat interval.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long an operation is retried even if interrupted, so that a clean shutdown survives a stale connection.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
@@ -22,16 +22,16 @@ impl Client {
         self.interrupt = interrupt;
     }
 
-    /// Whether an interrupt ends the retries of an operation that started at `begun`.
-    pub(crate) fn is_interrupted(&self, begun: Instant) -> bool {
-        self.interrupt.load(Ordering::Relaxed) && begun.elapsed() > INTERRUPT_GRACE
+    /// Whether an interrupt ends the retries of an operation that began at `started_at`.
+    pub(crate) fn is_interrupted(&self, started_at: Instant) -> bool {
+        self.interrupt.load(Ordering::Relaxed) && started_at.elapsed() > INTERRUPT_GRACE
     }
 
-    /// Calls `attempt` until it succeeds, fails for good, or the request timeout has passed since the first call. Metadata is
-    /// asked anew in between, so that a broker id stands for its present address.
+    /// Calls `attempt` until it succeeds, fails permanently, or the request timeout has passed since the first call.
+    /// Metadata is refreshed between attempts, so that broker ids resolve to current addresses.
     ///
     /// # Errors
-    /// The last attempt's.
+    /// The error of the last attempt.
     pub fn retrying<T>(&mut self, mut attempt: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
         let mut value = None;
         self.retry(&mut |client| attempt(client).map(|result| value = Some(result)))?;
@@ -40,19 +40,19 @@ impl Client {
 
     /// Not generic, so that all callers share one copy of the loop.
     fn retry(&mut self, attempt: &mut dyn FnMut(&mut Client) -> Result<(), Error>) -> Result<(), Error> {
-        let begun = Instant::now();
-        let end = begun + self.settings().request_timeout;
-        let mut pause = PAUSE_MIN;
+        let started_at = Instant::now();
+        let deadline = started_at + self.settings().request_timeout;
+        let mut backoff = BACKOFF_MIN;
         let mut progress = None;
         loop {
             match attempt(self) {
-                Err(error) if self.is_interrupted(begun) => return Err(error),
-                Err(error) if self.may_pass(&error, begun) && Instant::now() + pause < end => {
+                Err(error) if self.is_interrupted(started_at) => return Err(error),
+                Err(error) if self.should_retry(&error, started_at) && Instant::now() + backoff < deadline => {
                     let progress = progress.get_or_insert_with(|| Progress::begin(self.settings().signs, ""));
                     progress.say(format!("{error}; trying again"));
-                    std::thread::sleep(pause);
-                    pause = (pause * 2).min(PAUSE_MAX);
-                    // If this fails the next attempt says so better.
+                    std::thread::sleep(backoff);
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    // If the refresh fails, the next attempt reports a more specific error.
                     let _ = self.metadata(Topics::None);
                 }
                 outcome => return outcome,
@@ -60,9 +60,9 @@ impl Client {
         }
     }
 
-    /// Asks the leaders in `cluster` by `attempt`, and those of a newer picture if one has died or a row says that it leads no
-    /// longer. `failed` gives the topic, the partition and the error of a row that has one. A partition without a leader is not
-    /// waited for.
+    /// Calls `attempt` with `cluster`, and again with fresh metadata if a leader has died or reports that it no longer
+    /// leads. `failed` returns the topic, partition and error of a failed result. It does not wait for a partition that
+    /// has no leader.
     pub fn following_leaders<R>(
         &mut self,
         cluster: &Cluster,
@@ -86,14 +86,15 @@ impl Client {
             });
             stale.map_or(Ok(()), |(topic, partition, _)| Err(moved(format!("{topic}-{partition}"))))
         });
-        // When the time is up, the rows that failed fail alone.
+        // If the retries run out, the last results are returned with their per-partition errors.
         last.map_or_else(|| outcome.map(|()| Vec::new()), Ok)
     }
 
-    fn may_pass(&self, error: &Error, begun: Instant) -> bool {
+    fn should_retry(&self, error: &Error, started_at: Instant) -> bool {
         match error {
+            // An advertised broker may have just died. Another one can take over once the controller has fenced it.
             Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => {
-                self.has_several_brokers() && begun.elapsed() < FAILOVER
+                self.has_several_brokers() && started_at.elapsed() < FAILOVER_TIMEOUT
             }
             error => error.is_retriable(),
         }

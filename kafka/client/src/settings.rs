@@ -1,4 +1,4 @@
-//! What a client needs to know before it connects, from options and from the properties file that Kafka's tools call
+//! Connection settings, from command-line options and from the properties file that Kafka's tools take as
 //! `--command-config`.
 
 use super::address::{self, Address, AddressError};
@@ -14,41 +14,41 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where, who, and for how long.
+/// Bootstrap addresses, security settings and timeouts.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Addresses to try, first to last.
     pub bootstrap: Vec<Address>,
-    /// In their place, addresses that are reached over QUIC, as they were given.
+    /// The unparsed list of QUIC addresses. If set, it replaces `bootstrap`.
     pub quic: Option<String>,
     /// `security.protocol`.
     pub protocol: Option<Protocol>,
-    /// The properties of TLS.
+    /// The `ssl.*` properties.
     pub tls: Vec<Entry>,
-    /// Those of SASL.
+    /// The `sasl.*` properties.
     pub sasl: Secret<Vec<Entry>>,
-    /// What the broker's logs and quotas call us.
+    /// `client.id`, which the broker uses in logs and quotas.
     pub client_id: String,
-    /// How long all addresses together may take before we give up.
+    /// The total connection timeout for all addresses.
     pub connect_timeout: Duration,
     /// How long a request may take, retries included.
     pub request_timeout: Duration,
     /// Where slow requests are reported.
     pub signs: Signs,
-    /// In place of what the properties of TLS and SASL come to.
+    /// Overrides the TLS and SASL properties.
     pub way: Option<Way>,
 }
 
-/// How connections are made.
+/// How connections are opened and secured.
 #[derive(Clone, Default)]
 pub struct Way {
-    /// What is shown to brokers.
+    /// The TLS configuration and SASL credentials.
     pub protection: Protection,
-    /// Leads to the broker of this process, in place of every address.
+    /// Connects to the broker in this process. If set, it is used for every address.
     pub door: Option<Door>,
 }
 
-/// Makes a connection.
+/// Opens a connection.
 pub type Door = Arc<dyn Fn() -> std::io::Result<std::net::TcpStream> + Send + Sync>;
 
 impl fmt::Debug for Way {
@@ -74,7 +74,7 @@ impl Default for Settings {
     }
 }
 
-/// A key of a properties file that has no effect, and what to do about it.
+/// A warning about a property that has no effect, possibly with a suggestion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice(pub String);
 
@@ -84,7 +84,7 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Why a properties file cannot be followed.
+/// Why a properties file cannot be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// The file cannot be read.
@@ -92,10 +92,10 @@ pub enum SettingsError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the kernel says.
+        /// The I/O error.
         cause: std::io::Error,
     },
-    /// It is no properties file.
+    /// The file is not a valid properties file.
     #[error("{}, line {}: {error}", .path.display(), .error.line)]
     Syntax {
         /// The file.
@@ -103,7 +103,7 @@ pub enum SettingsError {
         /// What is wrong.
         error: SyntaxError,
     },
-    /// A value that the key cannot have.
+    /// A key has an invalid value.
     #[error("{key}={value} is invalid: expected {expected}")]
     Value {
         /// The key.
@@ -113,7 +113,7 @@ pub enum SettingsError {
         /// What it should look like.
         expected: String,
     },
-    /// TLS or SASL cannot be done as the properties say.
+    /// The TLS or SASL properties are invalid.
     #[error(transparent)]
     Security(#[from] SettingError),
 }
@@ -139,11 +139,11 @@ pub fn read_file(path: &Path) -> Result<Vec<Entry>, SettingsError> {
 }
 
 impl Settings {
-    /// Follows the keys that every client has, later ones over earlier ones. What is left: entries whose keys are in
-    /// `also_known`, for the caller, and a notice for every other.
+    /// Applies the common client properties. Later entries override earlier ones. Returns the entries whose keys are in
+    /// `also_known`, and a notice for each unknown key.
     ///
     /// # Errors
-    /// Values that cannot be used, and keys whose neglect would remove protection.
+    /// A value is invalid, including that of `security.protocol`.
     pub fn apply(
         &mut self,
         entries: Vec<Entry>,
@@ -153,28 +153,28 @@ impl Settings {
         for entry in entries {
             if also_known.contains(&entry.key.as_str()) {
                 rest.push(entry);
-            } else if !self.follow(&entry)? {
-                notices.push(unknown(&entry.key, also_known));
+            } else if !self.apply_entry(&entry)? {
+                notices.push(unknown_key_notice(&entry.key, also_known));
             }
         }
         Ok((rest, notices))
     }
 
-    /// Takes a list of addresses, over TCP or over QUIC. What is wrong with the latter shows when they are connected to.
+    /// Sets the bootstrap list, for TCP or QUIC. QUIC addresses are validated only when connecting.
     pub fn lead_to(&mut self, list: &str) -> Result<(), AddressError> {
-        let is_quic = quic::is_meant(list);
+        let is_quic = quic::is_quic_list(list);
         self.bootstrap = if is_quic { Vec::new() } else { address::parse_list(list)? };
         self.quic = is_quic.then(|| list.to_owned());
         Ok(())
     }
 
-    /// Whether the key is one of ours.
-    fn follow(&mut self, entry: &Entry) -> Result<bool, SettingsError> {
+    /// Applies one entry. Returns false if its key has no effect.
+    fn apply_entry(&mut self, entry: &Entry) -> Result<bool, SettingsError> {
         match entry.key.as_str() {
             "bootstrap.servers" => self.lead_to(&entry.value)?,
             "client.id" => self.client_id = entry.value.clone(),
             "request.timeout.ms" => self.request_timeout = millis(entry)?,
-            // The longer of Kafka's two limits in time: a command gives up when the whole call has taken this long.
+            // Kafka has a timeout per request and one per call. This client has only one, and uses the longer.
             "default.api.timeout.ms" => self.request_timeout = self.request_timeout.max(millis(entry)?),
             "socket.connection.setup.timeout.ms" => self.connect_timeout = millis(entry)?,
             "security.protocol" => {
@@ -183,11 +183,13 @@ impl Settings {
                     Protocol::named(&entry.value).ok_or_else(|| SettingError { key: entry.key.clone(), why: why() })?,
                 );
             }
-            key if !STORES.contains(&key) && STORES.iter().any(|store| is_typo(key, store)) => return Ok(false),
+            key if !STORE_KEYS.contains(&key) && STORE_KEYS.iter().any(|store| is_typo(key, store)) => {
+                return Ok(false);
+            }
             key if key.starts_with("ssl.") => {
-                // One that is not read still shows that TLS is meant.
+                // Even an unsupported key shows that the user expects TLS.
                 self.tls.push(entry.clone());
-                return Ok(STORES.contains(&key) || OTHER_TLS_KEYS.contains(&key));
+                return Ok(STORE_KEYS.contains(&key) || OTHER_TLS_KEYS.contains(&key));
             }
             key if key.starts_with("sasl.") => self.sasl.0.push(entry.clone()),
             _ => return Ok(false),
@@ -195,11 +197,11 @@ impl Settings {
         Ok(true)
     }
 
-    /// What is shown to brokers; blocks. Over QUIC, TLS is the gateway's.
+    /// Loads the TLS and SASL configuration, which may block. Over QUIC, the gateway handles TLS.
     pub(super) fn protection(&self) -> Result<Protection, SettingsError> {
         let entries = self.sasl.0.iter().chain(self.tls.iter().filter(|_| self.quic.is_none()));
         let protocol = match (self.protocol, entries.clone().next()) {
-            // Going on would send in the clear what was meant to be protected.
+            // Continuing would send in plaintext what the user meant to protect.
             (None, Some(entry)) => {
                 let why = "it has no effect without security.protocol; set that to SSL, SASL_SSL or SASL_PLAINTEXT"
                     .to_owned();
@@ -211,14 +213,14 @@ impl Settings {
         };
         let mut values: BTreeMap<String, String> =
             entries.map(|entry| (entry.key.clone(), entry.value.clone())).collect_map();
-        // librdkafka's name for it.
+        // `ssl.ca.location` is librdkafka's name for the truststore.
         if let Some(path) = values.remove("ssl.ca.location") {
             values.entry("ssl.truststore.location".to_owned()).or_insert(path);
         }
         Ok(Protection::of_client(Keys::new(&values), protocol)?)
     }
 
-    /// The request timeout as messages carry it.
+    /// The request timeout for a request's `timeout_ms` field.
     pub fn request_timeout_ms(&self) -> i32 {
         i32::try_from(self.request_timeout.as_millis()).unwrap_or(i32::MAX)
     }
@@ -233,7 +235,7 @@ fn millis(entry: &Entry) -> Result<Duration, SettingsError> {
     entry.value.parse().ok().filter(|ms| *ms > 0).map(Duration::from_millis).ok_or_else(wrong)
 }
 
-/// The keys that [`Settings`] follows.
+/// The general keys that [`Settings`] applies.
 const KEYS: &[&str] = &[
     "bootstrap.servers",
     "client.id",
@@ -243,8 +245,8 @@ const KEYS: &[&str] = &[
     "socket.connection.setup.timeout.ms",
 ];
 
-/// Those of TLS that nearly every file has.
-const STORES: &[&str] =
+/// The keystore and truststore keys, which most TLS configurations have.
+const STORE_KEYS: &[&str] =
     &["ssl.keystore.location", "ssl.keystore.password", "ssl.truststore.location", "ssl.truststore.password"];
 
 /// The other `ssl.*` keys that apply. A store's type is detected from its content.
@@ -261,14 +263,14 @@ const OTHER_TLS_KEYS: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// Whether a key has the beginning of a store's, and an end that is nearly the same.
+/// Whether `key` differs from the store key `store` only by a small typo in its last component.
 fn is_typo(key: &str, store: &str) -> bool {
     let ends = key.rsplit_once('.').zip(store.rsplit_once('.'));
     ends.is_some_and(|((of, end), (store, right))| of == store && crate::suggest::nearest(end, [right]).is_some())
 }
 
-fn unknown(key: &str, also_known: &[&str]) -> Notice {
-    let known = KEYS.iter().chain(STORES).chain(OTHER_TLS_KEYS).chain(also_known).copied();
+fn unknown_key_notice(key: &str, also_known: &[&str]) -> Notice {
+    let known = KEYS.iter().chain(STORE_KEYS).chain(OTHER_TLS_KEYS).chain(also_known).copied();
     let hint = crate::suggest::nearest(key, known).map_or_else(String::new, |near| format!("; did you mean {near}?"));
     Notice(format!("the setting {key} has no effect here{hint}"))
 }
@@ -285,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_followed() {
+    fn known_keys_are_applied() {
         let text = "bootstrap.servers=a:1,b:2\nclient.id=me\nrequest.timeout.ms=70000\nsecurity.protocol=plaintext\n\
                     socket.connection.setup.timeout.ms=500";
         let (settings, rest, notices) = applied(text, &[]).unwrap();
@@ -296,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_not() {
+    fn unknown_keys_get_a_notice() {
         let (_, rest, notices) = applied("acks=1\nclient.idd=x\nnonsense.entirely=1", &["acks"]).unwrap();
         assert_eq!(rest.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["acks"]);
         assert_eq!(notices[0].0, "the setting client.idd has no effect here; did you mean client.id?");
@@ -318,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn security_that_cannot_be_had_is_refused_and_secrets_are_not_shown() {
+    fn incomplete_security_settings_are_rejected_without_revealing_secrets() {
         for text in ["security.protocol=SASL_SSL", "ssl.truststore.location=/t", "sasl.jaas.config=password"] {
             let error = applied(text, &[]).unwrap_err();
             assert!(matches!(error, SettingsError::Security(_)), "{text}");
@@ -327,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_cannot_be_used() {
+    fn invalid_values_are_rejected() {
         for text in ["request.timeout.ms=0", "request.timeout.ms=soon", "bootstrap.servers=a:b", "bootstrap.servers="] {
             assert!(matches!(applied(text, &[]), Err(SettingsError::Value { .. })), "{text}");
         }

@@ -1,6 +1,7 @@
 //! Stable sorts that share one copy of the algorithm, for code where build time matters more than speed.
 //!
-//! Each call of `slice::sort_by` compiles several kB of machine code. These sort indexes through a `dyn` comparison instead.
+//! Each call of `slice::sort_by` compiles several kB of machine code. These sort indexes through a `dyn` comparison
+//! instead.
 
 use std::cmp::Ordering;
 

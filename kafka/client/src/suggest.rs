@@ -1,11 +1,11 @@
-//! Did you mean: the known name that a mistyped one is closest to.
+//! Finds the known name that is closest to a mistyped one, for "did you mean" hints.
 
-/// The most similar of `known`, if it is similar enough to have been meant.
+/// The most similar of the `known` names, if it is similar enough to be a likely typo.
 pub fn nearest<'a>(got: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let got = got.to_lowercase();
     let score = |name: &str| strsim::jaro_winkler(&got, &name.to_lowercase());
     let best = known.into_iter().map(|name| (score(name), name)).max_by(|a, b| a.0.total_cmp(&b.0))?;
-    // Below this, names share a beginning and nothing else: retention.ms for request.timeout.ms.
+    // Below this score, names share only a prefix, like retention.ms and request.timeout.ms.
     (best.0 >= 0.87).then_some(best.1)
 }
 
@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn typing_errors_find_their_name() {
+    fn a_typo_finds_the_intended_name() {
         let known = ["retention.ms", "retention.bytes", "cleanup.policy", "orders", "payments"];
         for (got, expect) in [
             ("retention.mss", Some("retention.ms")),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// So many of something: `1 record`, `2 records`.
+/// A count with its noun: `1 record`, `2 records`.
 pub fn counted(number: u64, one: &str) -> String {
     format!("{number} {one}{}", if number == 1 { "" } else { "s" })
 }
@@ -12,12 +12,12 @@ pub fn joined(items: impl IntoIterator<Item = impl fmt::Display>, between: &str)
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)
 }
 
-/// The ending of a noun for so many.
+/// The plural suffix for `count` items.
 pub fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-/// A length of time for people: `90 s`, `14 min`, `2 h 5 min`.
+/// A human-readable duration: `90 s`, `14 min`, `2 h 5 min`.
 pub fn duration(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
@@ -26,7 +26,8 @@ pub fn duration(seconds: u64) -> String {
     }
 }
 
-/// Text on one line that cannot control a terminal: control characters become `\n` or `\u{1b}`. For whatever a client may have chosen.
+/// Escapes control characters as `\n` or `\u{1b}`, so that the text stays on one line and cannot control a terminal.
+/// Use it for any text that a client may have chosen.
 pub fn escaped(text: impl fmt::Display) -> String {
     let mut safe = String::new();
     for c in text.to_string().chars() {
@@ -35,7 +36,8 @@ pub fn escaped(text: impl fmt::Display) -> String {
     safe
 }
 
-/// As [`escaped`], but keeps the line breaks and tabs of a message. A name inside it must be escaped first to stay on its line.
+/// As [`escaped`], but keeps the line breaks and tabs of a message. A name inside it must be escaped first to stay on
+/// its line.
 pub fn escaped_message(message: impl fmt::Display) -> String {
     let line = |line: &str| joined(line.split('\t').map(escaped), "\t");
     joined(message.to_string().split('\n').map(line), "\n")
@@ -50,7 +52,8 @@ pub fn escaped_json(json: &str) -> String {
     safe
 }
 
-/// Whether a terminal acts on a character instead of showing it: C0 and C1 controls, line separators and bidirectional overrides.
+/// Whether a terminal acts on a character instead of showing it: C0 and C1 controls, line separators and bidirectional
+/// overrides.
 pub fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,9 +1,9 @@
-//! Moments and durations in the spellings that Kafka's `--to-datetime` and `--by-duration` take.
+//! Parses timestamps and durations in the formats of Kafka's `--to-datetime` and `--by-duration`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 
-/// Why a text is no moment or duration.
+/// Why a timestamp or duration is invalid.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum TimeError {
@@ -15,16 +15,16 @@ pub enum TimeError {
     Duration { got: String },
 }
 
-/// Milliseconds since 1970 of `YYYY-MM-DDThh:mm[:ss[.sss]][Z|±hh[[:]mm]]`; without a zone it is UTC, as in Kafka.
+/// Parses `YYYY-MM-DDThh:mm[:ss[.sss]][Z|±hh[[:]mm]]` into Unix milliseconds. The default zone is UTC, as in Kafka.
 pub fn moment(text: &str) -> Result<i64, TimeError> {
-    parse_moment(text.trim()).ok_or_else(|| TimeError::Moment { got: text.to_owned() })
+    parse_timestamp(text.trim()).ok_or_else(|| TimeError::Moment { got: text.to_owned() })
 }
 
-/// A moment as [`moment`] reads it, in UTC to the second.
+/// Formats a timestamp in UTC, to the second, in a form that [`moment`] parses.
 pub fn text(ms: i64) -> String {
     const DAY: i64 = 86_400;
     let (days, second) = (ms.div_euclid(1000).div_euclid(DAY), ms.div_euclid(1000).rem_euclid(DAY));
-    // No year is longer than that, so the guess is never too late.
+    // No year has more than 366 days, so for a time after 1970 the estimate is never too late.
     let mut year = 1970 + days.div_euclid(366);
     while days_since_1970(year + 1, 1, 1) <= days {
         year += 1;
@@ -35,7 +35,7 @@ pub fn text(ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-fn parse_moment(text: &str) -> Option<i64> {
+fn parse_timestamp(text: &str) -> Option<i64> {
     let (date, rest) = text.split_once('T')?;
     let mut date = date.splitn(3, '-').map(digits);
     let (year, month, day) = (date.next()??, date.next()??, date.next()??);
@@ -58,7 +58,7 @@ fn digits(text: &str) -> Option<i64> {
     (!text.is_empty() && text.len() <= 9 && text.bytes().all(|b| b.is_ascii_digit())).then(|| text.parse().ok())?
 }
 
-/// Milliseconds of `ss[.fff]`; more digits than three are cut.
+/// Parses `ss[.fff]` into milliseconds. Further fraction digits are truncated.
 fn seconds(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     if fraction.is_empty() || !fraction.bytes().all(|b| b.is_ascii_digit()) {
@@ -68,7 +68,7 @@ fn seconds(text: &str) -> Option<i64> {
     Some(digits(whole)? * 1000 + digits(&padded[..3])?)
 }
 
-/// Milliseconds east of Greenwich.
+/// The UTC offset in milliseconds.
 fn zone(text: &str) -> Option<i64> {
     if text == "Z" {
         return Some(0);
@@ -141,7 +141,7 @@ fn parse_duration(text: &str) -> Option<i64> {
     total.checked_mul(sign)
 }
 
-/// A thousand times the number before `unit`, which is taken off `text`; 0 if the unit is not there.
+/// Consumes the number before `unit` from `text`, and returns it multiplied by 1000. Returns 0 if the unit is absent.
 fn part(text: &mut &str, unit: char) -> Option<i64> {
     let Some((number, rest)) = text.split_once(unit) else { return Some(0) };
     *text = rest;
@@ -152,14 +152,14 @@ fn part(text: &mut &str, unit: char) -> Option<i64> {
     Some(sign * seconds(number)?)
 }
 
-/// Milliseconds since 1970.
+/// The current time in Unix milliseconds.
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Milliseconds since 1970 of a moment, or of a duration ago if it begins with a dash. Beside Kafka's spellings there are those that people
-/// type: `2024-01-01` is that day's beginning, `-1h` an hour ago.
+/// Parses a timestamp, or a relative time if it begins with a dash, into Unix milliseconds. Besides Kafka's formats, it
+/// accepts `2024-01-01` for the start of that day, and `-1h` for an hour ago.
 pub fn moment_or_ago(text: &str) -> Result<i64, TimeError> {
     let Some(ago) = text.strip_prefix('-') else {
         return moment(text).or_else(|error| moment(&format!("{text}T00:00")).map_err(|_| error));
@@ -167,7 +167,7 @@ pub fn moment_or_ago(text: &str) -> Result<i64, TimeError> {
     before_now(ago)
 }
 
-/// Milliseconds since 1970 of a duration ago, which is written as `1h` or as `PT1H`.
+/// The current time minus a duration such as `1h` or `PT1H`, in Unix milliseconds.
 pub(crate) fn before_now(ago: &str) -> Result<i64, TimeError> {
     let short = crate::units::duration_ms(ago).and_then(|ms| i64::try_from(ms).ok());
     Ok(now_ms().saturating_sub(short.map_or_else(|| duration(ago), Ok)?))
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments() {
+    fn timestamps() {
         for (text, expect) in [
             ("1970-01-01T00:00:00.000", Some(0)),
             ("2026-11-26T02:08:18.250", Some(1_795_658_898_250)),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_moments_are_read_again() {
+    fn formatted_timestamps_round_trip() {
         assert_eq!(text(1_795_658_898_250), "2026-11-26T02:08:18Z");
         for at in [0, 951_782_400, 951_868_799, 1_709_164_800, 1_735_689_599, 4_102_444_800, 68_256_000] {
             assert_eq!(moment(&text(at * 1000)), Ok(at * 1000), "{}", text(at * 1000));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_as_people_type_them() {
+    fn dates_and_relative_times_are_accepted() {
         assert_eq!(moment_or_ago("2024-01-01"), Ok(1_704_067_200_000));
         assert_eq!(moment_or_ago("2024-01-01T00:00:00.000"), Ok(1_704_067_200_000));
         for hour in ["-1h", "-PT1H", "-60m"] {

@@ -1,4 +1,5 @@
-//! Topics by regular expression, as Kafka's tools take them: `a,b` is `a|b`, quotes are ignored, the whole name must match.
+//! Topics by regular expression, as Kafka's tools take them: `a,b` is `a|b`, quotes are ignored, the whole name must
+//! match.
 
 use crate::failure::Failure;
 use regex::Regex;
@@ -10,11 +11,11 @@ pub struct TopicFilter {
 }
 
 impl TopicFilter {
-    /// Compiles what stands behind `option`.
+    /// Compiles `text`, the value of the command-line option `option`.
     ///
     /// # Errors
-    /// A pattern that is none. Look-around and back-references, which Java has, are refused: nothing here can take exponential
-    /// time.
+    /// The pattern is invalid. Unlike in Java, look-around and back-references are rejected, so matching cannot take
+    /// exponential time.
     pub fn new(option: &str, text: &str) -> Result<Self, Failure> {
         let plain = text.trim().replace(',', "|").replace('"', "");
         let plain = plain.trim_matches('\'');
@@ -36,7 +37,7 @@ impl TopicFilter {
 
 /// Why a regular expression is invalid, in one line.
 ///
-/// The crate draws the place over several lines and says what is wrong in the last.
+/// The `regex` crate draws the error's position over several lines, and gives the cause in the last one.
 pub fn regex_cause(error: &regex::Error) -> String {
     let text = error.to_string();
     text.lines().last().unwrap_or_default().trim().trim_start_matches("error: ").to_owned()
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_are_none() {
+    fn invalid_patterns_are_rejected() {
         for pattern in ["*", "a(", "(?=a)b"] {
             let failure = TopicFilter::new("--topic", pattern).unwrap_err();
             assert!(failure.message.starts_with("--topic: `"), "{}", failure.message);

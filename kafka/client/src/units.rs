@@ -1,9 +1,9 @@
-//! Lengths of time and sizes as people write them, `7d` or `512MiB`, for settings that Kafka counts in milliseconds and bytes. Only our own
-//! commands take them in settings: Kafka's tools refuse them.
+//! Durations and sizes with units, such as `7d` or `512MiB`, for configs that Kafka counts in milliseconds and bytes.
+//! Only the `ringlog` commands accept them. Kafka's tools reject them.
 
 use crate::failure::Failure;
 
-/// What a unit is worth.
+/// Unit names with their factors.
 type Units = &'static [(&'static str, u64)];
 
 const TIMES_MS: Units =
@@ -22,24 +22,24 @@ const SIZES: Units = &[
     ("TiB", 1 << 40),
 ];
 
-/// The value of a setting as brokers take it: with a unit it becomes the number, anything else stays.
+/// Converts a value with a unit to the plain number that brokers expect. Other values are returned unchanged.
 pub fn plain(setting: &str, value: &str) -> String {
     let number = match setting.rsplit('.').next() {
         Some("ms") => duration_ms(value),
-        Some("bytes") => times(value, SIZES),
+        Some("bytes") => parse_scaled(value, SIZES),
         _ => None,
     };
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
 }
 
-/// What to tell a user who gave a time in `m`, which could be taken for months.
+/// A notice for a duration given in `m`, which the user may have meant as months.
 pub fn minutes_notice(setting: &str, value: &str) -> Option<String> {
     let minutes: u64 = value.strip_suffix('m')?.trim_end().parse().ok()?;
     let (ms, minutes) = (plain(setting, value), crate::text::counted(minutes, "minute"));
     (ms != value).then(|| format!("{setting}={value} means {minutes} ({ms} ms); write months as days, as in 180d"))
 }
 
-/// The same failure with the units, if a broker refused a value as no number.
+/// Adds a hint about units if the broker rejected a value as not a number.
 pub fn explain(failure: Failure) -> Failure {
     if !failure.message.contains("Not a number") {
         return failure;
@@ -67,11 +67,11 @@ pub fn duration_ms(text: &str) -> Option<u64> {
     }
 }
 
-fn times(text: &str, units: Units) -> Option<u64> {
+fn parse_scaled(text: &str, units: Units) -> Option<u64> {
     let at = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = (text[..at].parse::<u64>().ok()?, text[at..].trim_start());
-    let (_, worth) = units.iter().find(|(name, _)| *name == unit)?;
-    number.checked_mul(*worth)
+    let (_, factor) = units.iter().find(|(name, _)| *name == unit)?;
+    number.checked_mul(*factor)
 }
 
 #[cfg(test)]

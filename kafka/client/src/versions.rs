@@ -1,5 +1,5 @@
-//! The versions that a broker serves, which is its answer to ApiVersions, kept for as long as the connection; and those that
-//! we speak.
+//! The API versions that a broker supports, from its ApiVersions response, and those that this client supports. A
+//! broker's versions are kept for the lifetime of the connection.
 
 use protocol::client::Api;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -13,7 +13,7 @@ pub struct Served {
 }
 
 impl Served {
-    /// Takes the table of an answer.
+    /// Reads an ApiVersions response.
     pub fn new(answer: &ApiVersionsResponse<'_>) -> Self {
         let row = |row: &protocol::messages::api_versions::ApiVersion| {
             (row.api_key, VersionRange::new(row.min_version, row.max_version))
@@ -32,9 +32,9 @@ impl Served {
     }
 }
 
-/// The versions of a request that this client speaks: all but those that need what a command line does not have, ids of topics
-/// in place of their names.
-pub(super) fn spoken<Q: Api>() -> VersionRange {
+/// The versions of a request that this client supports. It excludes those that identify topics by id, because commands
+/// know topics by name.
+pub(super) fn client_versions<Q: Api>() -> VersionRange {
     let max = match Q::KEY {
         ApiKey::Produce | ApiKey::Fetch => 12,
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
@@ -43,7 +43,7 @@ pub(super) fn spoken<Q: Api>() -> VersionRange {
     VersionRange::new(Q::VERSIONS.min, max)
 }
 
-/// The request that asks a node what it supports, in the name of this `software`.
+/// Builds an ApiVersions request with `software` as the client software name.
 pub fn api_versions_request(software: &'static str) -> ApiVersionsRequest<'static> {
     ApiVersionsRequest {
         client_software_name: software.into(),

@@ -6,7 +6,7 @@ use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 
-/// Every rule.
+/// A filter that matches every ACL.
 pub const ALL: Filter<'static> = Filter {
     resource: Resource::Any,
     name: None,
@@ -17,13 +17,13 @@ pub const ALL: Filter<'static> = Filter {
     permission: Permission::Any,
 };
 
-/// The filter for just this rule.
+/// A filter that matches exactly this ACL.
 pub fn exactly(acl: &Acl) -> Filter<'_> {
     let Acl { resource, ref name, pattern, ref principal, ref host, operation, permission } = *acl;
     Filter { resource, name: Some(name), pattern, principal: Some(principal), host: Some(host), operation, permission }
 }
 
-/// The rules that match, in order.
+/// The matching ACLs, sorted.
 pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> {
     let answer = client.any(&DescribeAclsRequest {
         resource_type_filter: filter.resource as i8,
@@ -36,7 +36,7 @@ pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> 
     })?;
     let response = answer.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
-    let rules = response.resources.iter().flat_map(|about| {
+    let acls = response.resources.iter().flat_map(|about| {
         about.acls.iter().map(|it| Acl {
             resource: Resource::of(about.resource_type),
             name: about.resource_name.to_string(),
@@ -47,14 +47,14 @@ pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> 
             permission: Permission::of(it.permission_type),
         })
     });
-    let mut rules: Vec<Acl> = rules.collect();
-    crate::sort::ascending(&mut rules);
-    Ok(rules)
+    let mut acls: Vec<Acl> = acls.collect();
+    crate::sort::ascending(&mut acls);
+    Ok(acls)
 }
 
-/// Adds rules.
-pub fn add(client: &mut Client, rules: &[Acl]) -> Result<(), Error> {
-    let creations = rules.iter().map(|acl| AclCreation {
+/// Creates ACLs.
+pub fn add(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
+    let creations = acls.iter().map(|acl| AclCreation {
         resource_type: acl.resource as i8,
         resource_name: (&acl.name).into(),
         resource_pattern_type: acl.pattern as i8,
@@ -71,7 +71,7 @@ pub fn add(client: &mut Client, rules: &[Acl]) -> Result<(), Error> {
         .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))
 }
 
-/// Removes the rules that match; how many they were.
+/// Deletes the matching ACLs, and returns their number.
 pub fn remove<'a>(client: &mut Client, filters: impl Iterator<Item = Filter<'a>>) -> Result<usize, Error> {
     let filters = filters.map(|filter| DeleteAclsFilter {
         resource_type_filter: filter.resource as i8,

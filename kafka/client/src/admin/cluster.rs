@@ -49,10 +49,11 @@ pub fn elect_leaders(
     Ok(results.into_iter().map(|(partition, result)| (partition, result.err())).collect())
 }
 
-/// What an election comes to in one partition: the controller's description, or why it gets no new leader.
+/// The result of an election in one partition: the controller's description, or why no new leader is elected.
 pub type Described = (TopicPartition, Result<String, Error>);
 
-/// Says what an unclean election would do, and changes nothing. Kafka and releases up to 0.3 reject it as an invalid request.
+/// Says what an unclean election would do, and changes nothing. Kafka and releases up to 0.3 reject it as an invalid
+/// request.
 pub fn describe_unclean_elections(
     client: &mut Client,
     partitions: Option<&[TopicPartition]>,
@@ -86,7 +87,7 @@ fn request_elections(
     Ok(results)
 }
 
-/// The kinds of change, with their numbers in UpdateFeatures.
+/// The upgrade types of UpdateFeatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// An upgrade.
@@ -115,7 +116,7 @@ pub fn update_features(
     let answer = client.active(&request, |response| response.error_code)?;
     let response = answer.read();
     let results = levels.iter().map(|(name, _)| {
-        // From version 2 on, all features fare alike and have no rows.
+        // From version 2 on, the response has only a top-level error, which applies to all features.
         let row = response.results.iter().find(|row| response.error_code == 0 && row.feature == name.as_str());
         let (code, message) =
             row.map_or((response.error_code, &response.error_message), |row| (row.error_code, &row.error_message));

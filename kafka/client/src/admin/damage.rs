@@ -2,7 +2,7 @@
 
 pub use protocol::damage::{Damage, InBucket, Step};
 
-use super::strays::ask_private;
+use super::strays::describe_private_resource;
 use crate::{Client, Error, TopicPartition};
 use protocol::damage::{Listing, RESOURCE_NAME, Request};
 use std::ops::Range;
@@ -12,7 +12,8 @@ use std::time::Duration;
 pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<TopicPartition>, Error> {
     let (mut shard, mut partitions) = (0, Vec::new());
     loop {
-        let lines = ask_private(client, broker, RESOURCE_NAME, Some(&Request::List(shard).encode()), timeout)?;
+        let lines =
+            describe_private_resource(client, broker, RESOURCE_NAME, Some(&Request::List(shard).encode()), timeout)?;
         let listing = Listing::decode(&lines);
         partitions.extend(listing.replicas.iter().map(|(topic, index)| TopicPartition::new(topic, *index)));
         shard += 1;
@@ -26,7 +27,8 @@ pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<T
 pub fn step(client: &mut Client, broker: i32, partition: &TopicPartition, step: Step) -> Result<Damage, Error> {
     let request = Request::Replica { topic: partition.topic.clone(), partition: partition.partition, step };
     let timeout = client.settings().request_timeout;
-    ask_private(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout).map(|lines| Damage::decode(&lines))
+    describe_private_resource(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout)
+        .map(|lines| Damage::decode(&lines))
 }
 
 /// What the bucket has of a partition, according to its replica on `broker`. Repeat it for as long as that
@@ -34,7 +36,8 @@ pub fn step(client: &mut Client, broker: i32, partition: &TopicPartition, step: 
 pub fn in_bucket(client: &mut Client, broker: i32, partition: &TopicPartition) -> Result<InBucket, Error> {
     let request = Request::Bucket { topic: partition.topic.clone(), partition: partition.partition };
     let timeout = client.settings().request_timeout;
-    ask_private(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout).map(|lines| InBucket::decode(&lines))
+    describe_private_resource(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout)
+        .map(|lines| InBucket::decode(&lines))
 }
 
 /// The offsets that one of the replicas cannot read and none has intact, in ascending order.

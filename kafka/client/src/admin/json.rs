@@ -36,8 +36,8 @@ pub fn health(picture: &Picture) -> Value {
     })
 }
 
-/// As [`health`], with each node's `version` and `commit`, which are null if it reports none. A node that uses tiered storage
-/// also has `tiered_storage`, and a cluster with a backup has `backup`.
+/// As [`health`], with each node's `version` and `commit`, which are null if it reports none. A node that uses tiered
+/// storage also has `tiered_storage`, and a cluster with a backup has `backup`.
 pub fn status(status: &Status) -> Value {
     let mut document = health(&status.picture);
     document["problems"] = json!(status.problems());

@@ -6,40 +6,40 @@ use protocol::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplic
 use protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
-/// One folder of one broker.
+/// One log directory of one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct LogDir {
     pub broker: i32,
     pub path: String,
-    /// Why it cannot be used, if it cannot.
+    /// The directory's error, if it is offline.
     pub error: Option<ErrorCode>,
-    /// Bytes of its file system; none if the broker does not say (before Kafka 3.3).
+    /// The size of its file system, or `None` if the broker does not report it (before Kafka 3.3).
     pub total_bytes: Option<i64>,
-    /// Bytes of it that are free.
+    /// The free space of its file system.
     pub usable_bytes: Option<i64>,
     pub replicas: Vec<Replica>,
 }
 
-/// One partition in a folder.
+/// One replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Replica {
     pub topic: String,
     pub partition: i32,
     pub size_bytes: i64,
-    /// How far it is behind: the high watermark, or for a future replica the present one.
+    /// Its lag behind the high watermark. For a future replica, it is the lag behind the current replica.
     pub offset_lag: i64,
-    /// Whether it is being moved here from another folder.
+    /// Whether it is a future replica, which is being moved here from another log directory.
     pub is_future: bool,
 }
 
-/// The folders of the brokers, in the brokers' order; only replicas of `topics`, if any is named.
+/// The log directories of `brokers`, in that order. Unless `topics` is empty, only their replicas are included.
 pub fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<Vec<LogDir>, Error> {
     Ok(read_with_cordons(client, brokers, topics)?.into_iter().map(|(dir, _)| dir).collect())
 }
 
-/// The same, and whether each is cordoned.
+/// Like [`read`], with whether each directory is cordoned.
 pub(crate) fn read_with_cordons(
     client: &mut Client,
     brokers: &[i32],
@@ -50,13 +50,13 @@ pub(crate) fn read_with_cordons(
         let answer = client.broker(broker, &DescribeLogDirsRequest { topics: None })?;
         let response = answer.read();
         Error::check(response.error_code, None, || format!("broker {broker}"))?;
-        // Before version 3 a client that may not ask gets an empty list and no error.
+        // Before version 3, an unauthorized client gets an empty list and no error.
         dirs.extend(response.results.iter().map(|result| (LogDir::new(broker, result, topics), result.is_cordoned)));
     }
     Ok(dirs)
 }
 
-/// Moves a replica to a log directory. False if its broker has not heard of the replica yet.
+/// Moves a replica to a log directory. Returns false if the broker does not have the replica yet.
 pub fn move_replica(client: &mut Client, broker: i32, partition: &TopicPartition, path: &str) -> Result<bool, Error> {
     let TopicPartition { topic, partition: index } = partition;
     let topics = vec![AlterReplicaLogDirTopic { name: topic.as_str().into(), partitions: vec![*index] }];
@@ -68,10 +68,10 @@ pub fn move_replica(client: &mut Client, broker: i32, partition: &TopicPartition
     Ok(true)
 }
 
-/// Brokers that were asked for and are not there.
+/// The `wanted` brokers that are not in the metadata.
 pub fn missing(cluster: &Cluster, wanted: &[i32]) -> Vec<i32> {
-    let lives = |id: &i32| cluster.brokers.iter().any(|broker| broker.id == *id);
-    wanted.iter().copied().filter(|id| !lives(id)).collect()
+    let is_alive = |id: &i32| cluster.brokers.iter().any(|broker| broker.id == *id);
+    wanted.iter().copied().filter(|id| !is_alive(id)).collect()
 }
 
 impl LogDir {

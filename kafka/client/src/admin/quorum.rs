@@ -1,4 +1,4 @@
-//! The controller quorum: what its leader says of voters and observers, and adding and removing voters.
+//! The controller quorum: describing its voters and observers, and adding and removing voters.
 
 use crate::{Address, Client, Error};
 use protocol::btree::CollectBTree;
@@ -8,7 +8,7 @@ use protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuo
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-/// The quorum at one moment.
+/// A snapshot of the quorum.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Quorum {
@@ -28,7 +28,7 @@ pub fn request() -> DescribeQuorumRequest<'static> {
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] }
 }
 
-/// Asks the active controller.
+/// Describes the quorum, as the active controller sees it.
 pub fn describe(client: &mut Client) -> Result<Quorum, Error> {
     Quorum::new(&client.active(&request(), code)?.read())
 }
@@ -58,7 +58,7 @@ pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(),
     Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
 }
 
-/// The error of an answer, wherever it stands.
+/// The response's top-level error code, or else that of the metadata partition.
 fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
     log(response).filter(|_| response.error_code == 0).map_or(response.error_code, |log| log.error_code)
 }
@@ -90,12 +90,12 @@ impl Quorum {
         })
     }
 
-    /// Records that the leader has and a replica has not.
+    /// A replica's lag behind the leader's log end, in records.
     pub fn lag(&self, replica: &ReplicaState) -> i64 {
         self.leader.log_end_offset.saturating_sub(replica.log_end_offset)
     }
 
-    /// How long ago a moment was by the leader's clock; none for one that never was.
+    /// The age of a timestamp by the leader's clock, or `None` if it is unset.
     pub fn age_ms(&self, timestamp: i64) -> Option<i64> {
         let now = self.leader.last_caught_up_timestamp;
         (now >= 0 && timestamp >= 0).then(|| now - timestamp)

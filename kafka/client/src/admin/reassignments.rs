@@ -1,4 +1,4 @@
-//! Moves of replicas between brokers (KIP-455): listing, starting, cancelling and throttling them.
+//! Partition reassignments (KIP-455): listing, starting, cancelling and throttling them.
 
 use super::configs::resource::Resource;
 use super::topics::read::Moving;
@@ -11,10 +11,10 @@ use protocol::messages::{
 };
 use std::collections::BTreeMap;
 
-/// The partitions that the controller does not move, and why.
+/// The partitions whose reassignment the controller rejected, with the errors.
 pub type Refused = BTreeMap<TopicPartition, Error>;
 
-/// Whether a partition may end with more or fewer replicas than it has.
+/// Whether a reassignment may change the replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Factor {
     /// It may.
@@ -47,7 +47,7 @@ pub fn listed_in(response: ListPartitionReassignmentsResponse<'_>) -> Result<Vec
     Ok(all)
 }
 
-/// Moves partitions to these brokers; without any, back to where they were.
+/// Reassigns each partition to the given replicas. `None` cancels its reassignment.
 pub fn alter<'p>(
     client: &mut Client,
     targets: impl Iterator<Item = (&'p TopicPartition, Option<Vec<i32>>)>,
@@ -77,7 +77,8 @@ pub fn alter<'p>(
     Ok(refused)
 }
 
-/// Changes throttle settings (KIP-73) on `broker`, or else on the active controller. A setting without a value is deleted.
+/// Changes throttle settings (KIP-73) on `broker`, or else on the active controller. A setting without a value is
+/// deleted.
 pub fn set_throttle(
     client: &mut Client,
     broker: Option<i32>,

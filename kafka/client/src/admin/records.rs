@@ -4,7 +4,7 @@ use crate::{Client, Error, PartitionResult, grouped};
 use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 
-/// A partition, and the offset that becomes its first. −1 stands for its end.
+/// A partition with its new log start offset. −1 stands for the high watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are Kafka's terms")]
 pub struct Until {
@@ -13,19 +13,24 @@ pub struct Until {
     pub offset: i64,
 }
 
-/// Deletes what lies before the offsets, and returns each partition's first offset afterwards. A partition that fails fails alone.
+/// Deletes the records before the offsets, and returns each partition's new log start offset. An error in one partition
+/// does not fail the others.
 pub fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<PartitionResult<i64>>, Error> {
     let cluster = client.metadata_of(&mut plan.iter().map(|until| until.topic.as_str()))?;
     let wanted = Vec::from_iter(plan.iter().map(|until| (until.topic.as_str(), until.partition, until.offset)));
-    let mut done = client.ask_leaders(&cluster, &wanted, ask)?;
-    // In the order that was asked.
+    let mut done = client.request_leaders(&cluster, &wanted, delete_on_leader)?;
+    // Return the results in the order of `plan`.
     crate::sort::by_key(&mut done, |row| {
         plan.iter().position(|it| it.topic == row.topic && it.partition == row.partition)
     });
     Ok(done)
 }
 
-fn ask(client: &mut Client, leader: i32, wanted: &[(&str, i32, i64)]) -> Result<Vec<PartitionResult<i64>>, Error> {
+fn delete_on_leader(
+    client: &mut Client,
+    leader: i32,
+    wanted: &[(&str, i32, i64)],
+) -> Result<Vec<PartitionResult<i64>>, Error> {
     let rows = wanted
         .iter()
         .map(|&(topic, partition_index, offset)| (topic, DeleteRecordsPartition { partition_index, offset }));

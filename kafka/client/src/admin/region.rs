@@ -1,4 +1,5 @@
-//! A region's `region.*` keys, which are defaults of all brokers, its controller's replication reports, and inherited log ends.
+//! A region's `region.*` keys, which are defaults of all brokers, its controller's replication reports, and inherited
+//! log ends.
 
 use super::configs::resource::{BROKER_DEFAULTS, describe_request};
 use crate::{Client, Cluster, Error};
@@ -33,14 +34,15 @@ pub fn set(client: &mut Client, values: &[(&str, &str)]) -> Result<(), Error> {
 }
 
 /// A follower's own report, or those of a primary's followers. Brokers forward the request to the active controller.
-pub fn reports(client: &mut Client, within: Duration) -> Result<Vec<Report>, Error> {
-    let answer = client.any_within(&describe_request(RESOURCE_TYPE, [STATUS]), within)?;
+pub fn reports(client: &mut Client, timeout: Duration) -> Result<Vec<Report>, Error> {
+    let answer = client.any_within(&describe_request(RESOURCE_TYPE, [STATUS]), timeout)?;
     let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Ok(Report::decode(result.configs.iter().map(|it| &*it.name)))
 }
 
-/// A hash of each SCRAM credential's salt, by user and mechanism code. Two regions have the same only for a replicated credential.
+/// A hash of each SCRAM credential's salt, by user and mechanism code. Two regions have the same only for a replicated
+/// credential.
 pub fn salts(client: &mut Client) -> Result<BTreeMap<(String, i8), String>, Error> {
     let answer = client.any(&describe_request(RESOURCE_TYPE, [SALTS]))?;
     let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;

@@ -8,9 +8,10 @@ use protocol::ErrorCode;
 use protocol::strays::RESOURCE_NAME;
 use std::time::Duration;
 
-/// A broker's stray directories, ordered by path. Fails with `UnsupportedVersion` for Kafka, and for Ringlog before 0.4.
+/// A broker's stray directories, ordered by path. Fails with `UnsupportedVersion` for Kafka, and for Ringlog before
+/// 0.4.
 pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<Stray>, Error> {
-    let lines = ask_private(client, broker, RESOURCE_NAME, None, timeout)?;
+    let lines = describe_private_resource(client, broker, RESOURCE_NAME, None, timeout)?;
     let mut strays = Vec::from_iter(lines.iter().filter_map(|line| Stray::decode(line)));
     strays.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(strays)
@@ -19,11 +20,11 @@ pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<S
 /// Deletes one of them.
 pub fn delete(client: &mut Client, broker: i32, stray: &Stray) -> Result<(), Error> {
     let timeout = client.settings().request_timeout;
-    ask_private(client, broker, RESOURCE_NAME, Some(&stray.path), timeout).map(drop)
+    describe_private_resource(client, broker, RESOURCE_NAME, Some(&stray.path), timeout).map(drop)
 }
 
 /// Sends at most one line to a private resource that each broker serves itself, and returns the lines of the response.
-pub(super) fn ask_private(
+pub(super) fn describe_private_resource(
     client: &mut Client,
     broker: i32,
     resource: &str,

@@ -1,9 +1,10 @@
-//! Reads the brokers' [reports on tiered storage](protocol::tiers), and puts them into words. It needs DESCRIBE on the cluster.
+//! Reads the brokers' [reports on tiered storage](protocol::tiers), and formats them as messages. It needs DESCRIBE on
+//! the cluster.
 
 pub use protocol::tiers::{BackupStatus, Outage, PartitionTiers, PointRequests, Report, Scope};
 
 use super::configs::resource::Kind;
-use super::strays::ask_private;
+use super::strays::describe_private_resource;
 use crate::progress::bytes;
 use crate::text::{duration, escaped};
 use crate::{Client, Error};
@@ -13,14 +14,20 @@ use protocol::messages::incremental_alter_configs::{AlterConfigsResource, Altera
 use protocol::tiers::{BACKUP_RESOURCE, POINT_REQUEST_KEY, RESOURCE_NAME, Request};
 use std::time::Duration;
 
-/// A later time says only that the disk hardly grows.
+/// A forecast beyond this only means that disk usage is hardly growing.
 const FORECAST_DAYS_MAX: u64 = 30;
 
 /// The report of all shards of `broker`. `timeout` applies to each.
 pub fn report(client: &mut Client, broker: i32, scope: Scope<'_>, timeout: Duration) -> Result<Report, Error> {
     let (mut shard, mut report) = (0, Report::default());
     loop {
-        let lines = ask_private(client, broker, RESOURCE_NAME, Some(&Request::new(shard, scope).encode()), timeout)?;
+        let lines = describe_private_resource(
+            client,
+            broker,
+            RESOURCE_NAME,
+            Some(&Request::new(shard, scope).encode()),
+            timeout,
+        )?;
         report.merge(Report::decode(&lines));
         shard += 1;
         if shard >= report.shards {
@@ -50,7 +57,7 @@ pub fn request_restore_point(client: &mut Client, number: u64) -> Result<(), Err
     Error::check(result.error_code, result.error_message.as_deref(), what)
 }
 
-/// What to say of a node during an outage, after its name.
+/// Describes a node's tiering outage, as text that follows the node's name.
 pub fn describe_outage(report: &Report) -> Option<String> {
     let outage = report.outage.as_ref()?;
     let disk = match report.disk_full_in_ms.map(|ms| ms / 1_000) {
@@ -69,7 +76,7 @@ pub fn describe_outage(report: &Report) -> Option<String> {
     ))
 }
 
-/// What to say of a node whose partitions have extents outside their logs, after its name.
+/// Describes the extents that lie outside the logs of a node's partitions, as text that follows the node's name.
 pub fn describe_set_aside(report: &Report) -> Option<String> {
     (report.set_aside_bytes > 0).then(|| {
         format!(
@@ -80,7 +87,7 @@ pub fn describe_set_aside(report: &Report) -> Option<String> {
     })
 }
 
-/// What to say of a node whose audit has found missing or corrupt objects, after its name.
+/// Describes the missing or corrupt objects that a node's audit has found, as text that follows the node's name.
 pub fn describe_damage(report: &Report) -> Option<String> {
     let count = Some(report.damaged_objects).filter(|count| *count > 0)?;
     Some(format!(

@@ -1,6 +1,6 @@
 //! Reads a broker's [traffic by topic](protocol::traffic). It needs DESCRIBE on the cluster.
 
-use super::strays::ask_private;
+use super::strays::describe_private_resource;
 use crate::{Client, Error};
 use protocol::traffic::{RESOURCE_NAME, Traffic};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::time::Duration;
 pub fn report(client: &mut Client, broker: i32, timeout: Duration) -> Result<BTreeMap<String, Traffic>, Error> {
     let (mut shard, mut topics) = (0_u16, BTreeMap::<String, Traffic>::new());
     loop {
-        let lines = ask_private(client, broker, RESOURCE_NAME, Some(&shard.to_string()), timeout)?;
+        let lines = describe_private_resource(client, broker, RESOURCE_NAME, Some(&shard.to_string()), timeout)?;
         for (topic, traffic) in lines.iter().skip(1).filter_map(|line| Traffic::decode(line)) {
             topics.entry(topic.to_owned()).or_default().merge(traffic);
         }

@@ -1,22 +1,22 @@
-//! Who reads what: the strategies by which the leader of a classic group divides partitions among its members. They give
-//! what Kafka's own give, so that any client may be the leader of a mixed group.
+//! The assignors with which the leader of a classic group distributes partitions. Their results are compatible with
+//! Kafka's, so any client can lead a mixed group.
 
 pub(super) use crate::admin::groups::plan::Place;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// A strategy.
+/// A partition assignment strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
-    /// Of each topic, every member gets neighbouring partitions.
+    /// Each member gets a consecutive range of each topic's partitions.
     Range,
-    /// All partitions in turn.
+    /// Partitions are assigned to the members in turn.
     RoundRobin,
-    /// As even as can be, moving as little as can be, and what moves is given up first.
+    /// Balances the partitions with as few moves as possible. A partition is revoked before it is reassigned (KIP-429).
     CooperativeSticky,
 }
 
-/// What a member said when it joined.
+/// A member's subscription, from its JoinGroup request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subscriber {
     pub(crate) id: String,
@@ -24,7 +24,7 @@ pub(crate) struct Subscriber {
     pub(crate) instance: Option<String>,
     pub(crate) topics: Vec<String>,
     pub(crate) owned: Vec<Place>,
-    /// In which it got what it owns.
+    /// The generation in which it was assigned the `owned` partitions.
     pub(crate) generation: i32,
 }
 
@@ -41,7 +41,7 @@ impl Assignor {
         }
     }
 
-    /// By the name on the wire, or that of Kafka's class.
+    /// Looks up an assignor by its protocol name, or by the name of Kafka's class.
     pub fn by_name(name: &str) -> Option<Self> {
         let class = name.trim().rsplit('.').next().unwrap_or_default();
         let all = [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky];
@@ -49,7 +49,7 @@ impl Assignor {
         all.into_iter().zip(classes).find(|(it, known)| it.name() == class || *known == class).map(|(it, _)| it)
     }
 
-    /// Divides the partitions, of which `counts` says how many each topic has. It is sorted by topic, and lacks topics that do not exist.
+    /// Assigns the partitions. `counts` has the partition count of each existing topic, sorted by topic.
     pub(crate) fn assign(self, members: &[Subscriber], counts: &[(&str, i32)]) -> Assignment {
         let mut members: Vec<&Subscriber> = members.iter().collect();
         // Static members first, by the id that survives a restart, so that restarts move nothing.
@@ -59,7 +59,7 @@ impl Assignor {
         match self {
             Assignor::Range => range(&members, counts),
             Assignor::RoundRobin => round_robin(&members, counts),
-            Assignor::CooperativeSticky => give_up_first(&members, sticky(&members, counts)),
+            Assignor::CooperativeSticky => withhold_unrevoked(&members, sticky(&members, counts)),
         }
     }
 }
@@ -68,23 +68,23 @@ fn empty(members: &[&Subscriber]) -> Assignment {
     members.iter().map(|member| (member.id.clone(), Vec::new())).collect_map()
 }
 
-fn wants(member: &Subscriber, topic: &str) -> bool {
+fn is_subscribed(member: &Subscriber, topic: &str) -> bool {
     member.topics.iter().any(|wanted| wanted == topic)
 }
 
 fn range(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
     for &(topic, count) in counts {
-        let readers: Vec<_> = members.iter().filter(|member| wants(member, topic)).collect();
-        let Ok(len) = i32::try_from(readers.len()) else { continue };
+        let subscribers: Vec<_> = members.iter().filter(|member| is_subscribed(member, topic)).collect();
+        let Ok(len) = i32::try_from(subscribers.len()) else { continue };
         if len == 0 {
             continue;
         }
         let mut next = 0;
-        for (at, reader) in (0..).zip(readers) {
+        for (at, subscriber) in (0..).zip(subscribers) {
             let share = count / len + i32::from(at < count % len);
             let places = (next..next + share).map(|partition| (topic.to_owned(), partition));
-            assignment.entry(reader.id.clone()).or_default().extend(places);
+            assignment.entry(subscriber.id.clone()).or_default().extend(places);
             next += share;
         }
     }
@@ -95,11 +95,11 @@ fn round_robin(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
     let mut next = 0;
     for &(topic, count) in counts {
-        if !members.iter().any(|member| wants(member, topic)) {
+        if !members.iter().any(|member| is_subscribed(member, topic)) {
             continue;
         }
         for partition in 0..count {
-            while !wants(members[next % members.len()], topic) {
+            while !is_subscribed(members[next % members.len()], topic) {
                 next += 1;
             }
             let id = members[next % members.len()].id.clone();
@@ -110,29 +110,30 @@ fn round_robin(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     assignment
 }
 
-/// Keeps what members own, gives what is free to whoever has least, then moves single partitions until no move helps.
+/// Keeps owned partitions, gives unassigned ones to the least loaded member, and then moves single partitions until no
+/// move improves the balance.
 fn sticky(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
-    let mut free: BTreeSet<Place> = counts
+    let mut unassigned: BTreeSet<Place> = counts
         .iter()
-        .filter(|(topic, _)| members.iter().any(|member| wants(member, topic)))
+        .filter(|(topic, _)| members.iter().any(|member| is_subscribed(member, topic)))
         .flat_map(|&(topic, count)| (0..count).map(move |partition| (topic.to_owned(), partition)))
         .collect_set();
-    // Who got a partition in the newest generation owns it; an older claim is of a member that was away.
+    // The claim with the newest generation wins. An older claim comes from a member that missed a rebalance.
     let mut claims: Vec<_> = members.iter().flat_map(|member| member.owned.iter().map(move |p| (*member, p))).collect();
     crate::sort::by_key(&mut claims, |(member, _)| std::cmp::Reverse(member.generation));
     for (member, place) in claims {
-        if wants(member, &place.0) && free.remove(place) {
+        if is_subscribed(member, &place.0) && unassigned.remove(place) {
             assignment.entry(member.id.clone()).or_default().push(place.clone());
         }
     }
-    for place in free {
-        let readers = members.iter().filter(|member| wants(member, &place.0));
-        if let Some(least) = readers.min_by_key(|member| assignment[&member.id].len()) {
+    for place in unassigned {
+        let subscribers = members.iter().filter(|member| is_subscribed(member, &place.0));
+        if let Some(least) = subscribers.min_by_key(|member| assignment[&member.id].len()) {
             assignment.entry(least.id.clone()).or_default().push(place);
         }
     }
-    while let Some((from, to, place)) = improvement(members, &assignment) {
+    while let Some((from, to, place)) = balancing_move(members, &assignment) {
         assignment.entry(from).or_default().retain(|other| *other != place);
         assignment.entry(to).or_default().push(place);
     }
@@ -140,14 +141,14 @@ fn sticky(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     assignment
 }
 
-/// A partition whose move makes two members more alike: each such move lowers the sum of squares, so that they end.
-fn improvement(members: &[&Subscriber], assignment: &Assignment) -> Option<(String, String, Place)> {
+/// A move that evens out two members. Each move lowers the sum of the squared loads, so the balancing terminates.
+fn balancing_move(members: &[&Subscriber], assignment: &Assignment) -> Option<(String, String, Place)> {
     let mut from: Vec<_> = assignment.iter().collect();
     crate::sort::by_key(&mut from, |(_, places)| std::cmp::Reverse(places.len()));
     for (id, places) in from {
         for place in places.iter().rev() {
-            let readers = members.iter().filter(|member| wants(member, &place.0) && member.id != *id);
-            let Some(least) = readers.min_by_key(|member| assignment[&member.id].len()) else { continue };
+            let subscribers = members.iter().filter(|member| is_subscribed(member, &place.0) && member.id != *id);
+            let Some(least) = subscribers.min_by_key(|member| assignment[&member.id].len()) else { continue };
             if assignment[&least.id].len() + 1 < places.len() {
                 return Some((id.clone(), least.id.clone(), place.clone()));
             }
@@ -156,8 +157,8 @@ fn improvement(members: &[&Subscriber], assignment: &Assignment) -> Option<(Stri
     None
 }
 
-/// Takes what another member still owns off the new owner: that one gives it up in this round and a next one follows.
-fn give_up_first(members: &[&Subscriber], mut assignment: Assignment) -> Assignment {
+/// Withholds each partition that another member still owns. That member revokes it and triggers a second rebalance.
+fn withhold_unrevoked(members: &[&Subscriber], mut assignment: Assignment) -> Assignment {
     for member in members {
         let owned: HashSet<&Place> = member.owned.iter().collect();
         for (id, places) in &mut assignment {
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn range_gives_neighbours_of_each_topic() {
+    fn range_assigns_consecutive_partitions_of_each_topic() {
         let members = [member("b", &["x", "y"]), member("a", &["x", "y"])];
         check(Assignor::Range, &members, &[("x", 3), ("y", 3)], "a: x0 x1 y0 y1, b: x2 y2");
         let members = [member("b", &["x"]), member("a", &["x", "y"]), member("c", &[])];
@@ -213,24 +214,24 @@ mod tests {
     }
 
     #[test]
-    fn sticky_moves_little_and_takes_only_what_was_given_up() {
+    fn sticky_moves_few_partitions_and_only_after_revocation() {
         let first = owning(member("a", &["x"]), 1, &[("x", 0), ("x", 1), ("x", 2), ("x", 3)]);
         let members = [first, member("b", &["x"])];
-        // In the first round a gives up two, which b gets in the next.
+        // In the first rebalance, a revokes two partitions. In the second, b gets them.
         check(Assignor::CooperativeSticky, &members, &[("x", 4)], "a: x0 x1, b: ");
         let members = [owning(member("a", &["x"]), 2, &[("x", 0), ("x", 1)]), member("b", &["x"])];
         check(Assignor::CooperativeSticky, &members, &[("x", 4)], "a: x0 x1, b: x2 x3");
     }
 
     #[test]
-    fn of_two_owners_the_later_generation_is_believed() {
+    fn a_partition_that_two_members_claim_is_withheld_from_both() {
         let members = [owning(member("a", &["x"]), 1, &[("x", 0)]), owning(member("b", &["x"]), 2, &[("x", 0)])];
-        // b keeps it, a loses it; neither may hold it while the other believes that it does.
+        // b's claim is newer, but it gets the partition only after a has revoked it.
         check(Assignor::CooperativeSticky, &members, &[("x", 1)], "a: , b: ");
     }
 
     #[test]
-    fn every_partition_has_one_reader_whatever_they_subscribe_to() {
+    fn every_partition_has_one_owner_for_any_subscriptions() {
         let mut seed = 1_u64;
         let mut next = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -245,7 +246,7 @@ mod tests {
             for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
                 let mut all: Vec<_> = assignor.assign(&members, &counts).into_values().flatten().collect();
                 all.sort();
-                let wanted = |topic: &str| members.iter().any(|member| wants(member, topic));
+                let wanted = |topic: &str| members.iter().any(|member| is_subscribed(member, topic));
                 let expect: Vec<_> = counts
                     .iter()
                     .filter(|(topic, _)| wanted(topic))

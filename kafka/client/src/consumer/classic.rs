@@ -1,7 +1,8 @@
-//! The classic protocol of groups: members join, one of them divides the partitions, all learn their share.
+//! The classic group protocol: members send JoinGroup, the leader computes the assignment, and SyncGroup distributes
+//! it.
 
 use super::assign::{Assignor, Place, Subscriber};
-use super::member::{Event, GroupSettings, Link, PAUSE, Protocol, Shared};
+use super::member::{CoordinatorLink, Event, GroupSettings, Protocol, RETRY_BACKOFF, Shared};
 use crate::{Client, Error};
 use protocol::messages::consumer_protocol::TopicPartition;
 use protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
@@ -15,23 +16,23 @@ use protocol::{ErrorCode, Reader, Writer};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What all members of a consumer group call their protocol.
+/// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
-/// The version of subscriptions and assignments that is written: the newest, which older readers take for theirs.
+/// The version in which subscriptions and assignments are written. Older clients read the fields that they know.
 const VERSION: i16 = 3;
 
 /// A member of the classic protocol.
 #[derive(Debug)]
-pub(super) struct Classic {
+pub(super) struct ClassicMember {
     settings: GroupSettings,
     shared: Arc<Shared>,
     member: String,
     generation: i32,
 }
 
-impl Classic {
+impl ClassicMember {
     pub(super) fn new(settings: &GroupSettings, shared: Arc<Shared>) -> Self {
-        Classic { settings: settings.clone(), shared, member: String::new(), generation: -1 }
+        ClassicMember { settings: settings.clone(), shared, member: String::new(), generation: -1 }
     }
 
     fn set_member(&mut self, member: &str) {
@@ -39,7 +40,12 @@ impl Classic {
         self.shared.set_id(member);
     }
 
-    fn join_once(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Vec<Place>, Error> {
+    fn join_once(
+        &mut self,
+        link: &mut CoordinatorLink,
+        topics: &[String],
+        owned: &[Place],
+    ) -> Result<Vec<Place>, Error> {
         let subscription = subscription(topics, owned, self.generation);
         let protocols = self.settings.assignors.iter().map(|assignor| JoinGroupRequestProtocol {
             name: assignor.name().into(),
@@ -55,31 +61,33 @@ impl Classic {
             protocols: protocols.collect::<Vec<JoinGroupRequestProtocol<'static>>>(),
             reason: None,
         };
-        let within = self.settings.max_poll_interval + link.client.settings().request_timeout;
+        // The coordinator delays the response until all members have joined, for up to the rebalance timeout.
+        let timeout = self.settings.max_poll_interval + link.client.settings().request_timeout;
         let coordinator = link.coordinator()?;
-        let answer = link.client.broker_within(coordinator, &request, within)?;
+        let answer = link.client.broker_within(coordinator, &request, timeout)?;
         let response = answer.read();
+        // The first JoinGroup only obtains a member id, which the next attempt sends (KIP-394).
         if ErrorCode::MemberIdRequired.code() == response.error_code {
             self.set_member(&response.member_id);
         }
         Error::check(response.error_code, None, || format!("joining in group `{}`", self.settings.group))?;
         self.set_member(&response.member_id);
         self.generation = response.generation_id;
-        let shares = if response.leader == response.member_id && !response.skip_assignment {
-            divide(&mut link.client, &response)?
+        let encoded = if response.leader == response.member_id && !response.skip_assignment {
+            compute_assignments(&mut link.client, &response)?
         } else {
             Vec::new()
         };
-        self.sync(link, &response, &shares)
+        self.sync(link, &response, &encoded)
     }
 
     fn sync(
         &mut self,
-        link: &mut Link,
+        link: &mut CoordinatorLink,
         joined: &JoinGroupResponse<'_>,
-        shares: &[(String, Vec<u8>)],
+        encoded: &[(String, Vec<u8>)],
     ) -> Result<Vec<Place>, Error> {
-        let assignments = shares.iter().map(|(member, bytes)| SyncGroupRequestAssignment {
+        let assignments = encoded.iter().map(|(member, bytes)| SyncGroupRequestAssignment {
             member_id: member.clone().into(),
             assignment: bytes.clone().into(),
         });
@@ -92,17 +100,17 @@ impl Classic {
             protocol_name: joined.protocol_name.as_ref().map(|name| name.to_string().into()),
             assignments: assignments.collect::<Vec<SyncGroupRequestAssignment<'static>>>(),
         };
-        let within = self.settings.max_poll_interval + link.client.settings().request_timeout;
+        let timeout = self.settings.max_poll_interval + link.client.settings().request_timeout;
         let coordinator = link.coordinator()?;
-        let answer = link.client.broker_within(coordinator, &request, within)?;
+        let answer = link.client.broker_within(coordinator, &request, timeout)?;
         let response = answer.read();
         let what = || format!("syncing its assignment in group `{}`", self.settings.group);
         Error::check(response.error_code, None, what)?;
         Ok(crate::admin::groups::read::assigned(&response.assignment))
     }
 
-    /// Forgets the member id or the generation, if the coordinator has rejected it.
-    fn forget_rejected(&mut self, error: &Error) {
+    /// Resets the member id or the generation, if the coordinator has rejected it.
+    fn reset_if_rejected(&mut self, error: &Error) {
         match error.code() {
             Some(ErrorCode::UnknownMemberId) => {
                 self.set_member("");
@@ -114,32 +122,38 @@ impl Classic {
     }
 }
 
-impl Protocol for Classic {
-    fn join(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Option<Vec<Place>>, Error> {
+impl Protocol for ClassicMember {
+    fn join(
+        &mut self,
+        link: &mut CoordinatorLink,
+        topics: &[String],
+        owned: &[Place],
+    ) -> Result<Option<Vec<Place>>, Error> {
         use ErrorCode::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
-        let mut troubled = None;
+        let mut failing_since = None;
         loop {
-            match self.join_once(link, topics, owned).inspect_err(|error| self.forget_rejected(error)) {
+            match self.join_once(link, topics, owned).inspect_err(|error| self.reset_if_rejected(error)) {
                 Ok(places) => return Ok(Some(places)),
                 Err(_) if self.shared.is_closing() => return Ok(None),
+                // These errors are normal steps of a rebalance, so the member joins again at once.
                 Err(Error::Refused {
                     code: MemberIdRequired | UnknownMemberId | IllegalGeneration | RebalanceInProgress,
                     ..
-                }) => troubled = None,
+                }) => failing_since = None,
                 Err(error) => {
-                    let since = *troubled.get_or_insert_with(Instant::now);
-                    if !link.is_elsewhere(&error) || since.elapsed() > link.client.settings().request_timeout {
+                    let since = *failing_since.get_or_insert_with(Instant::now);
+                    if !link.reset_coordinator_on(&error) || since.elapsed() > link.client.settings().request_timeout {
                         return Err(error);
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_BACKOFF);
                 }
             }
         }
     }
 
-    fn owns(&mut self, _: &[Place]) {}
+    fn set_owned(&mut self, _: &[Place]) {}
 
-    fn beat(&mut self, link: &mut Link) -> Option<Event> {
+    fn heartbeat(&mut self, link: &mut CoordinatorLink) -> Option<Event> {
         let request = HeartbeatRequest {
             group_id: self.settings.group.clone().into(),
             generation_id: self.generation,
@@ -151,14 +165,14 @@ impl Protocol for Classic {
             Error::check(answer.read().error_code, None, || format!("group `{}`", self.settings.group))
         });
         let error = outcome.err()?;
-        self.forget_rejected(&error);
+        self.reset_if_rejected(&error);
         match error.code() {
             Some(ErrorCode::RebalanceInProgress) => Some(Event::Rebalance),
             Some(ErrorCode::UnknownMemberId) => {
                 Some(Event::Lost("the coordinator no longer knows this member".to_owned()))
             }
             Some(ErrorCode::IllegalGeneration) => Some(Event::Lost("the group rebalanced without it".to_owned())),
-            _ if link.is_elsewhere(&error) => None,
+            _ if link.reset_coordinator_on(&error) => None,
             _ => Some(Event::Failed(error)),
         }
     }
@@ -171,8 +185,8 @@ impl Protocol for Classic {
         (self.member.clone(), self.generation)
     }
 
-    fn leave(&mut self, link: &mut Link) -> Result<(), Error> {
-        // A static member that stops may come back; the others go on without it only when its session has ended.
+    fn leave(&mut self, link: &mut CoordinatorLink) -> Result<(), Error> {
+        // A static member may restart, so it keeps its partitions until its session expires (KIP-345).
         if self.member.is_empty() || self.settings.instance.is_some() {
             return Ok(());
         }
@@ -184,14 +198,14 @@ impl Protocol for Classic {
     }
 }
 
-/// Takes a member out of a group.
+/// Removes a member from a group with LeaveGroup.
 pub(super) fn leave(client: &mut Client, coordinator: i32, group: &str, member: &str) -> Result<(), Error> {
-    let several = client.home()?.version_for::<LeaveGroupRequest<'_>>()? >= 3;
+    let is_batched = client.home()?.version_for::<LeaveGroupRequest<'_>>()? >= 3;
     let identity = MemberIdentity { member_id: member.into(), ..MemberIdentity::default() };
     let request = LeaveGroupRequest {
         group_id: group.into(),
-        member_id: if several { "".into() } else { member.into() },
-        members: if several { vec![identity] } else { Vec::new() },
+        member_id: if is_batched { "".into() } else { member.into() },
+        members: if is_batched { vec![identity] } else { Vec::new() },
     };
     let answer = client.broker(coordinator, &request)?;
     Error::check(answer.read().error_code, None, || format!("leaving group `{group}`"))
@@ -216,7 +230,7 @@ fn subscription(topics: &[String], owned: &[Place], generation: i32) -> Vec<u8> 
     versioned(|writer| message.encode(writer, VERSION))
 }
 
-fn share(places: &[Place]) -> Vec<u8> {
+fn encode_assignment(places: &[Place]) -> Vec<u8> {
     let message = ConsumerProtocolAssignment { assigned_partitions: by_topic(places), user_data: None };
     versioned(|writer| message.encode(writer, VERSION))
 }
@@ -231,14 +245,14 @@ fn versioned(encode: impl FnOnce(&mut Writer) -> Result<(), protocol::EncodeErro
     bytes
 }
 
-/// As the leader: who gets what, in the form that members read.
-fn divide(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(String, Vec<u8>)>, Error> {
+/// Computes and encodes each member's assignment. Only the group leader calls it.
+fn compute_assignments(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(String, Vec<u8>)>, Error> {
     let members: Vec<Subscriber> = joined
         .members
         .iter()
         .map(|member| {
             let instance = member.group_instance_id.as_ref().map(ToString::to_string);
-            Subscriber { id: member.member_id.to_string(), instance, ..subscriber(&member.metadata) }
+            Subscriber { id: member.member_id.to_string(), instance, ..decode_subscription(&member.metadata) }
         })
         .collect();
     let cluster = client.metadata_of(&mut members.iter().flat_map(|member| &member.topics).map(String::as_str))?;
@@ -247,11 +261,11 @@ fn divide(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(St
         Vec::from_iter(cluster.topics.iter().map(|topic| (topic.name.as_str(), count(topic.partitions.len()))));
     let chosen = joined.protocol_name.as_deref().unwrap_or_default();
     let strategy = Assignor::by_name(chosen).unwrap_or(Assignor::Range);
-    Ok(strategy.assign(&members, &counts).into_iter().map(|(id, places)| (id, share(&places))).collect())
+    Ok(strategy.assign(&members, &counts).into_iter().map(|(id, places)| (id, encode_assignment(&places))).collect())
 }
 
-/// What a member subscribes to. One whose bytes are no subscription gets nothing.
-fn subscriber(bytes: &[u8]) -> Subscriber {
+/// Decodes a member's subscription. A malformed one counts as empty, so that member gets no partitions.
+fn decode_subscription(bytes: &[u8]) -> Subscriber {
     let mut reader = Reader::new(bytes);
     let Ok(version) = reader.i16() else { return Subscriber::default() };
     let version = version.clamp(0, VERSION);
@@ -270,23 +284,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscription_comes_back() {
+    fn a_subscription_round_trips() {
         let owned = [("a".to_owned(), 1), ("b".to_owned(), 0), ("a".to_owned(), 2)];
         let bytes = subscription(&["a".to_owned(), "b".to_owned()], &owned, 7);
-        let read = subscriber(&bytes);
+        let read = decode_subscription(&bytes);
         assert_eq!(read.topics, ["a", "b"]);
         assert_eq!(read.owned, [("a".to_owned(), 1), ("a".to_owned(), 2), ("b".to_owned(), 0)]);
         assert_eq!(read.generation, 7);
-        assert_eq!(subscriber(&[0]), Subscriber::default());
+        assert_eq!(decode_subscription(&[0]), Subscriber::default());
     }
 
-    /// The bytes that Kafka 4.3.1's consumer sends for a topic `abc`, and gets for its three partitions.
+    /// The expected bytes are what Kafka 4.3.1's consumer sends when it subscribes to the topic `abc`.
     #[test]
     fn bytes_are_kafkas() {
         let text = "\0\x03\0\0\0\x01\0\x03abc\u{ff}\u{ff}\u{ff}\u{ff}\0\0\0\0\u{ff}\u{ff}\u{ff}\u{ff}\u{ff}\u{ff}";
         let expect: Vec<u8> = text.chars().map(|c| u8::try_from(u32::from(c)).expect("latin")).collect();
         assert_eq!(subscription(&["abc".to_owned()], &[], -1), expect);
         let places: Vec<Place> = (0..3).map(|partition| ("abc".to_owned(), partition)).collect();
-        assert_eq!(crate::admin::groups::read::assigned(&share(&places)), places);
+        assert_eq!(crate::admin::groups::read::assigned(&encode_assignment(&places)), places);
     }
 }

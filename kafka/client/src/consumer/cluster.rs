@@ -1,4 +1,4 @@
-//! Which topics and partitions there are, looked at again and again: leaders move, topics come and grow.
+//! Refreshes the consumer's metadata, to follow leader changes, new topics and added partitions.
 
 use super::assign::Place;
 use super::{Consumer, MISSING_TOPIC_AGE, PAUSE, Source};
@@ -8,22 +8,22 @@ use protocol::ErrorCode;
 use std::time::Instant;
 
 impl Consumer<'_> {
-    /// Looks at the cluster anew when it is time, or when the picture is known to be wrong.
-    pub(super) fn refresh_if_old(&mut self) -> Result<(), Failure> {
+    /// Refreshes the metadata if it has expired or is known to be stale.
+    pub(super) fn refresh_metadata_if_stale(&mut self) -> Result<(), Failure> {
         let age = if self.cluster.failed.is_empty() { self.plan.metadata_max_age } else { MISSING_TOPIC_AGE };
-        if self.refreshed.is_some_and(|at| at.elapsed() < age) {
+        if self.refreshed_at.is_some_and(|at| at.elapsed() < age) {
             return Ok(());
         }
-        match self.look() {
+        match self.fetch_metadata() {
             Ok(cluster) => {
-                if std::mem::take(&mut self.troubled) {
+                if std::mem::take(&mut self.is_unreachable) {
                     self.sink.notice("the cluster is reachable again".to_owned());
                 }
-                self.refreshed = Some(Instant::now());
-                self.on_cluster(cluster)
+                self.refreshed_at = Some(Instant::now());
+                self.handle_metadata(cluster)
             }
             Err(error @ (Error::Unreachable(_) | Error::Lost { .. } | Error::Late { .. })) => {
-                if !std::mem::replace(&mut self.troubled, true) {
+                if !std::mem::replace(&mut self.is_unreachable, true) {
                     self.sink.notice(format!("{error}; trying again"));
                 }
                 std::thread::sleep(PAUSE);
@@ -33,7 +33,7 @@ impl Consumer<'_> {
         }
     }
 
-    pub(super) fn look(&mut self) -> Result<Cluster, Error> {
+    pub(super) fn fetch_metadata(&mut self) -> Result<Cluster, Error> {
         let names = match &self.plan.source {
             Source::Matching(_) => return self.client.metadata(Topics::All),
             Source::Topics(names) => names.clone(),
@@ -44,55 +44,57 @@ impl Consumer<'_> {
             return self.client.metadata(Topics::Named(&names));
         }
         if self.subscribed.is_empty() {
-            self.tell_of_mistyped(&names)?;
+            self.warn_of_mistyped_topics(&names)?;
         }
         self.client.metadata(Topics::Create(&names))
     }
 
-    /// Before topics are made that another was meant for.
-    fn tell_of_mistyped(&mut self, names: &[&str]) -> Result<(), Error> {
+    /// Warns about likely typos, before automatic creation turns them into new topics.
+    fn warn_of_mistyped_topics(&mut self, names: &[&str]) -> Result<(), Error> {
         let cluster = self.client.metadata(Topics::Named(names))?;
         for name in names.iter().filter(|name| cluster.is_missing(name)) {
-            if let Some(meant) = self.client.nearest_topic(name) {
-                self.sink.notice(format!("there was no topic `{name}`; did you mean `{meant}`?"));
+            if let Some(suggestion) = self.client.nearest_topic(name) {
+                self.sink.notice(format!("there was no topic `{name}`; did you mean `{suggestion}`?"));
             }
         }
         Ok(())
     }
 
-    pub(super) fn on_cluster(&mut self, cluster: Cluster) -> Result<(), Failure> {
+    pub(super) fn handle_metadata(&mut self, cluster: Cluster) -> Result<(), Failure> {
         for failed in &cluster.failed {
             let code = ErrorCode::try_from(failed.code).unwrap_or(ErrorCode::UnknownServerError);
-            let may_come = [ErrorCode::UnknownTopicOrPartition, ErrorCode::LeaderNotAvailable].contains(&code);
-            if !may_come {
+            let may_appear = [ErrorCode::UnknownTopicOrPartition, ErrorCode::LeaderNotAvailable].contains(&code);
+            if !may_appear {
                 Error::check(failed.code, None, || format!("topic `{}`", failed.name))?;
             }
             if self.cluster.failed.is_empty() && code == ErrorCode::UnknownTopicOrPartition {
-                let meant = self.client.nearest_topic(&failed.name).map(|meant| format!("did you mean `{meant}`?"));
+                let suggestion =
+                    self.client.nearest_topic(&failed.name).map(|suggestion| format!("did you mean `{suggestion}`?"));
                 if self.plan.until.is_some() && !self.plan.auto_create {
                     let failure = Failure::not_found(format!("topic `{}` does not exist ({code})", failed.name));
-                    return Err(meant.into_iter().fold(failure, Failure::hint));
+                    return Err(suggestion.into_iter().fold(failure, Failure::hint));
                 }
-                let hint = meant.map_or_else(String::new, |meant| format!("; {meant}"));
+                let hint = suggestion.map_or_else(String::new, |suggestion| format!("; {suggestion}"));
                 self.sink.notice(format!("topic `{}` does not exist; waiting for it{hint}", failed.name));
             }
         }
+        // The assignment changes only if the subscribed topics or their partition counts did.
         let count = |cluster: &Cluster, name: &String| cluster.topic(name).map_or(0, |topic| topic.partitions.len());
         let before: Vec<usize> = self.subscribed.iter().map(|name| count(&self.cluster, name)).collect();
-        let wanted = self.wanted(&cluster);
-        if wanted.is_empty() && self.plan.until.is_some() {
+        let subscription = self.subscription(&cluster);
+        if subscription.is_empty() && self.plan.until.is_some() {
             return Err(Failure::not_found("no topic matches"));
         }
-        let after: Vec<usize> = wanted.iter().map(|name| count(&cluster, name)).collect();
+        let after: Vec<usize> = subscription.iter().map(|name| count(&cluster, name)).collect();
         let is_first = self.subscribed.is_empty();
-        let is_same = self.subscribed == wanted && before == after;
+        let is_same = self.subscribed == subscription && before == after;
         self.cluster = cluster;
         if is_same && !is_first {
             return Ok(());
         }
-        self.subscribed = wanted;
+        self.subscribed = subscription;
         if self.member.is_none() {
-            return self.read_alone();
+            return self.assign_standalone();
         }
         if !is_first {
             self.commit_and_wait()?;
@@ -101,7 +103,7 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    pub(super) fn wanted(&self, cluster: &Cluster) -> Vec<String> {
+    pub(super) fn subscription(&self, cluster: &Cluster) -> Vec<String> {
         match &self.plan.source {
             Source::Topics(names) => names.clone(),
             Source::Partition((topic, _)) => vec![topic.clone()],
@@ -112,8 +114,8 @@ impl Consumer<'_> {
         }
     }
 
-    /// Without a group: every partition, or the one that was asked for.
-    pub(super) fn read_alone(&mut self) -> Result<(), Failure> {
+    /// Without a group, assigns all partitions of the subscribed topics, or the one requested partition.
+    pub(super) fn assign_standalone(&mut self) -> Result<(), Failure> {
         let places: Vec<Place> = match &self.plan.source {
             Source::Partition(place) => {
                 let Some(topic) = self.cluster.topic(&place.0) else { return Ok(()) };
@@ -129,8 +131,8 @@ impl Consumer<'_> {
             }
         };
         let new: Vec<Place> = places.into_iter().filter(|place| !self.positions.contains_key(place)).collect();
-        self.begin(&new)?;
-        self.is_settled = !self.positions.is_empty();
+        self.init_positions(&new)?;
+        self.is_assigned = !self.positions.is_empty();
         Ok(())
     }
 }

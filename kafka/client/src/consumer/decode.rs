@@ -1,4 +1,5 @@
-//! What a fetch brought, as records: batches checked, unpacked, without what was asked to be left out; handed out where they lie.
+//! Decodes fetched batches into records: verifies CRCs, decompresses, and skips control batches and aborted
+//! transactions. Records borrow from the batches.
 
 use crate::Fetched;
 use crate::failure::Failure;
@@ -9,49 +10,57 @@ use std::collections::HashSet;
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-/// Records of one partition out of one answer, from some offset on.
+/// One partition's batches from one fetch response, with a cursor for delivering their records.
 #[derive(Debug)]
-pub(super) struct Chunk {
+pub(super) struct CompletedFetch {
     /// Topic and partition.
     place: (String, i32),
     bytes: Vec<u8>,
-    /// Where the batch that is next begins.
-    at: usize,
-    /// The first offset that was not handed out.
+    /// The byte position of the next batch.
+    position: usize,
+    /// The first offset that has not been delivered.
     from: i64,
-    /// Where the next answer begins.
+    /// The offset of the next fetch.
     next: i64,
-    /// Aborted transactions that begin later: first offset and producer.
+    /// The aborted transactions that the cursor has not reached yet, as first offset and producer id.
     aborted: Peekable<IntoIter<(i64, i64)>>,
-    /// Producers whose records are left out at present.
-    dropping: HashSet<i64>,
+    /// The producers that are inside an aborted transaction at the cursor.
+    aborted_producers: HashSet<i64>,
 }
 
-/// Whether whoever takes records wants the next one.
+/// Whether the callback wants the next record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
     Go,
     Stop,
 }
 
-impl Chunk {
-    /// The records from offset `from` on. What was cut short at the answer's end comes with the next one.
-    pub(super) fn open(fetched: Fetched, from: i64) -> Result<Chunk, Failure> {
+impl CompletedFetch {
+    /// Starts at offset `from`. A truncated last batch is left for the next fetch.
+    pub(super) fn open(fetched: Fetched, from: i64) -> Result<CompletedFetch, Failure> {
         let place = (fetched.topic, fetched.partition);
         let mut next = from;
         for batch in iter_batches(&fetched.records) {
             match batch {
                 Ok(batch) => next = next.max(batch.next_offset()),
-                // Not a whole batch: the answer ended here.
+                // The response may end in the middle of a batch.
                 Err(_) if next > from => break,
-                Err(cause) => return Err(damaged(&place, next, cause)),
+                Err(cause) => return Err(corrupt_batch(&place, next, cause)),
             }
         }
         let mut aborted: Vec<(i64, i64)> =
             fetched.aborted.iter().map(|(producer, first)| (*first, *producer)).collect();
         aborted.sort_unstable();
         let aborted = aborted.into_iter().peekable();
-        Ok(Chunk { place, bytes: fetched.records, at: 0, from, next, aborted, dropping: HashSet::new() })
+        Ok(CompletedFetch {
+            place,
+            bytes: fetched.records,
+            position: 0,
+            from,
+            next,
+            aborted,
+            aborted_producers: HashSet::new(),
+        })
     }
 
     /// Topic and partition.
@@ -59,55 +68,57 @@ impl Chunk {
         &self.place
     }
 
-    /// Where the next answer begins.
+    /// The offset of the next fetch.
     pub(super) fn next(&self) -> i64 {
         self.next
     }
 
-    /// Whether there is nothing in it at all.
+    /// Whether the response had no record data for this partition.
     pub(super) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// What it takes in memory.
+    /// The size of the buffered batches.
     pub(super) fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Hands out records until the taker wants no more; true when none is left. It goes on behind the last one when it is called
-    /// again.
-    pub(super) fn each(
+    /// Passes records to `take` until it returns [`Flow::Stop`]. Returns true if it reached the end. Another call
+    /// resumes after the last delivered record.
+    pub(super) fn for_each_record(
         &mut self,
         mut take: impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
     ) -> Result<bool, Failure> {
-        let Chunk { place, bytes, at, from, aborted, dropping, next } = self;
+        let CompletedFetch { place, bytes, position, from, aborted, aborted_producers, next } = self;
         while *from < *next {
-            let (batch, _) = BatchView::parse(&bytes[*at..]).map_err(|cause| damaged(place, *from, cause))?;
-            batch.check_crc().map_err(|cause| damaged(place, batch.base_offset(), cause))?;
+            let (batch, _) =
+                BatchView::parse(&bytes[*position..]).map_err(|cause| corrupt_batch(place, *from, cause))?;
+            batch.check_crc().map_err(|cause| corrupt_batch(place, batch.base_offset(), cause))?;
+            // A producer's batches are skipped from the first offset of its aborted transaction until the abort marker.
             while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= batch.last_offset()) {
-                dropping.insert(producer);
+                aborted_producers.insert(producer);
             }
-            if !each_of(&batch, place, from, dropping, &mut take)? {
+            if !for_each_in_batch(&batch, place, from, aborted_producers, &mut take)? {
                 return Ok(false);
             }
             *from = (*from).max(batch.next_offset());
-            *at += batch.size_bytes();
+            *position += batch.size_bytes();
         }
         Ok(true)
     }
 }
 
-/// Hands the records of what was fetched from offset `from` on to `take`; the offset to go on at.
+/// Passes the fetched records from offset `from` on to `take`. Returns the offset of the next fetch.
 pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'_>)) -> Result<i64, Failure> {
     if let Some(error) = fetched.error {
         return Err(error.into());
     }
-    let mut chunk = Chunk::open(fetched, from)?;
-    chunk.each(|record| {
+    let mut completed = CompletedFetch::open(fetched, from)?;
+    completed.for_each_record(|record| {
         take(record);
         Ok(Flow::Go)
     })?;
-    Ok(chunk.next())
+    Ok(completed.next())
 }
 
 /// Passes each record of one batch to `take`.
@@ -122,28 +133,28 @@ pub fn each_in_batch(
         take(record);
         Ok(Flow::Go)
     };
-    each_of(batch, &place, &mut 0, &mut HashSet::new(), &mut take).map(drop)
+    for_each_in_batch(batch, &place, &mut 0, &mut HashSet::new(), &mut take).map(drop)
 }
 
-/// False if the taker wants no more.
-fn each_of(
+/// Returns false if `take` stopped the iteration.
+fn for_each_in_batch(
     batch: &BatchView<'_>,
     place @ (topic, partition): &(String, i32),
     from: &mut i64,
-    dropping: &mut HashSet<i64>,
+    aborted_producers: &mut HashSet<i64>,
     take: &mut impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
 ) -> Result<bool, Failure> {
-    let corrupt = |cause| damaged(place, batch.base_offset(), cause);
+    let corrupt = |cause| corrupt_batch(place, batch.base_offset(), cause);
     let records = batch.records(&Limits::default()).map_err(corrupt)?;
     if batch.is_control() {
         let first = records.iter().next().transpose().map_err(corrupt)?;
         let kind = first.and_then(|record| ControlRecord::decode_key(record.key?).ok());
         if kind == Some(ControlRecord::Abort) {
-            dropping.remove(&batch.producer_id());
+            aborted_producers.remove(&batch.producer_id());
         }
         return Ok(true);
     }
-    if batch.is_transactional() && dropping.contains(&batch.producer_id()) {
+    if batch.is_transactional() && aborted_producers.contains(&batch.producer_id()) {
         return Ok(true);
     }
     let is_append_time = batch.timestamp_type() == TimestampType::LogAppendTime;
@@ -173,7 +184,7 @@ fn each_of(
     Ok(true)
 }
 
-fn damaged((topic, partition): &(String, i32), offset: i64, cause: BatchError) -> Failure {
+fn corrupt_batch((topic, partition): &(String, i32), offset: i64, cause: BatchError) -> Failure {
     Failure::failed(format!("{topic}-{partition}: a record batch at or after offset {offset} is damaged: {cause}"))
 }
 
@@ -202,15 +213,15 @@ mod tests {
     }
 
     fn check(bytes: Vec<u8>, aborted: &[(i64, i64)], from: i64, expect: &str, next: i64) {
-        // However often it is interrupted.
+        // The result must not depend on how often the iteration is stopped and resumed.
         for at_once in [1, 2, usize::MAX] {
-            let mut chunk = Chunk::open(fetched(bytes.clone(), aborted), from).expect("good batches");
+            let mut completed = CompletedFetch::open(fetched(bytes.clone(), aborted), from).expect("good batches");
             let mut values = Vec::new();
             let mut is_ended = false;
             while !is_ended {
                 let mut taken = 0;
-                is_ended = chunk
-                    .each(|r| {
+                is_ended = completed
+                    .for_each_record(|r| {
                         taken += 1;
                         let value = String::from_utf8_lossy(r.value.as_deref().unwrap_or_default());
                         values.push(format!("{}{value}", r.offset));
@@ -219,7 +230,7 @@ mod tests {
                     .expect("good records");
             }
             assert_eq!(values.join(" "), expect);
-            assert_eq!(chunk.next(), next);
+            assert_eq!(completed.next(), next);
         }
     }
 
@@ -230,13 +241,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_comes_later_and_what_is_damaged_is_said() {
+    fn a_truncated_batch_is_skipped_and_a_corrupt_one_is_reported() {
         let mut bytes = [batch(0, -1, &["a"]), batch(1, -1, &["b"])].concat();
         bytes.truncate(bytes.len() - 3);
         check(bytes.clone(), &[], 0, "0a", 1);
         bytes[64] ^= 1;
-        let mut chunk = Chunk::open(fetched(bytes, &[]), 0).expect("whole");
-        let error = chunk.each(|_| Ok(Flow::Go)).expect_err("damaged");
+        let mut completed = CompletedFetch::open(fetched(bytes, &[]), 0).expect("whole");
+        let error = completed.for_each_record(|_| Ok(Flow::Go)).expect_err("damaged");
         assert!(error.to_string().starts_with("t-0: a record batch at or after offset 0 is damaged"), "{error}");
     }
 

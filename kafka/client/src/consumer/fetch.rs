@@ -1,8 +1,8 @@
-//! Fetching from leaders, ahead of what is printed, and what to do when one does not give what was asked for.
+//! Prefetches from the partition leaders while earlier records are delivered, and handles fetch errors.
 
 use super::assign::Place;
-use super::decode::Chunk;
-use super::{Consumer, PAUSE, Reset, STEP};
+use super::decode::CompletedFetch;
+use super::{BLOCK_MAX, Consumer, PAUSE, Reset};
 use crate::failure::Failure;
 use crate::{Error, FetchFrom, FetchLimits, Fetched, Isolation, Pipe, await_any, fetch_request};
 use protocol::ErrorCode;
@@ -10,22 +10,22 @@ use protocol::messages::FetchRequest;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// Bytes that came and were not printed beyond which nothing more is asked for.
-const AHEAD_MAX: usize = 16 << 20;
+/// Fetching pauses while more than this many bytes wait for delivery.
+const PREFETCH_BYTES_MAX: usize = 16 << 20;
 
 /// A fetch without a response after this time counts as failing, long before it times out.
 const OVERDUE: Duration = Duration::from_secs(3);
 
-/// Where partitions are read from.
+/// Partitions with their fetch offsets.
 type FetchPositions = Vec<(Place, i64)>;
 
-/// A connection to each leader that is read from, with one request on its way.
+/// One connection per leader, each with at most one fetch in flight.
 #[derive(Default)]
 pub(super) struct Fetcher {
     pipes: HashMap<i32, Pipe<FetchRequest<'static>>>,
-    /// What each was asked for, and when.
-    asked: BTreeMap<i32, (FetchPositions, Instant)>,
-    /// Requests sent to each so far.
+    /// The partitions and send time of the fetch in flight, by leader.
+    in_flight: BTreeMap<i32, (FetchPositions, Instant)>,
+    /// The number of requests sent so far, by leader.
     sent: HashMap<i32, usize>,
 }
 
@@ -40,19 +40,19 @@ impl Fetcher {
 }
 
 impl Consumer<'_> {
-    /// Asks leaders for what is next and takes what has come; waits for that so long, or not at all.
+    /// Sends fetches, waits up to `wait` for responses, and handles those that have arrived.
     pub(super) fn fetch(&mut self, wait: Option<Duration>) -> Result<(), Failure> {
-        self.ask()?;
+        self.send_fetches()?;
         if let Some(wait) = wait {
-            if self.fetcher.asked.is_empty() {
+            if self.fetcher.in_flight.is_empty() {
                 std::thread::sleep(PAUSE.min(wait));
             } else {
                 await_any(self.fetcher.pipes.values(), None, wait);
             }
         }
-        self.take_answers()?;
+        self.receive_responses()?;
         self.report_stalls();
-        self.ask()
+        self.send_fetches()
     }
 
     pub(super) fn report_stalls(&mut self) {
@@ -61,37 +61,37 @@ impl Consumer<'_> {
         }
     }
 
-    /// Sends a request to each leader that has none.
-    fn ask(&mut self) -> Result<(), Failure> {
-        if self.queue.iter().map(Chunk::size_bytes).sum::<usize>() > AHEAD_MAX {
+    /// Sends a fetch to each leader that has none in flight.
+    fn send_fetches(&mut self) -> Result<(), Failure> {
+        if self.queue.iter().map(CompletedFetch::size_bytes).sum::<usize>() > PREFETCH_BYTES_MAX {
             return Ok(());
         }
         let mut by_leader: BTreeMap<i32, FetchPositions> = BTreeMap::new();
-        let mut is_headless = false;
+        let mut has_leaderless = false;
         for (place, position) in &self.positions {
             if position.until.is_some_and(|until| position.fetch >= until) {
                 continue;
             }
             match self.cluster.leader(&place.0, place.1) {
-                Ok(leader) if self.fetcher.asked.contains_key(&leader) || self.stalls.is_backing_off(place) => {}
+                Ok(leader) if self.fetcher.in_flight.contains_key(&leader) || self.stalls.is_backing_off(place) => {}
                 Ok(leader) => by_leader.entry(leader).or_default().push((place.clone(), position.fetch)),
                 Err(error) => {
-                    is_headless = true;
+                    has_leaderless = true;
                     self.stalls.fail(place, explain(&error), Instant::now());
                 }
             }
         }
-        if is_headless {
-            self.refreshed = None;
+        if has_leaderless {
+            self.refreshed_at = None;
         }
-        by_leader.into_iter().try_for_each(|(leader, wanted)| self.ask_one(leader, wanted))
+        by_leader.into_iter().try_for_each(|(leader, wanted)| self.send_fetch(leader, wanted))
     }
 
-    fn ask_one(&mut self, leader: i32, mut wanted: FetchPositions) -> Result<(), Failure> {
+    fn send_fetch(&mut self, leader: i32, mut wanted: FetchPositions) -> Result<(), Failure> {
         self.fetcher.rotate(leader, &mut wanted);
-        let max_wait = self.plan.limits.max_wait.min(STEP);
+        let max_wait = self.plan.limits.max_wait.min(BLOCK_MAX);
         let limits = FetchLimits { max_wait, ..self.plan.limits };
-        let within = max_wait + self.client.settings().request_timeout;
+        let timeout = max_wait + self.client.settings().request_timeout;
         let from = wanted.iter().map(|((topic, partition), offset)| FetchFrom {
             topic,
             partition: *partition,
@@ -100,64 +100,64 @@ impl Consumer<'_> {
         let request = fetch_request(&from.collect::<Vec<_>>(), &limits);
         let pipes = &mut self.fetcher.pipes;
         let sent = match pipes.get_mut(&leader) {
-            Some(pipe) => pipe.send(&request, within).map(|_| ()),
+            Some(pipe) => pipe.send(&request, timeout).map(|_| ()),
             None => self.client.pipe(leader).and_then(|mut pipe| {
-                let sent = pipe.send(&request, within).map(|_| ());
+                let sent = pipe.send(&request, timeout).map(|_| ());
                 pipes.insert(leader, pipe);
                 sent
             }),
         };
-        self.fetcher.asked.insert(leader, (wanted, Instant::now()));
-        sent.or_else(|error| self.broke(leader, error))
+        self.fetcher.in_flight.insert(leader, (wanted, Instant::now()));
+        sent.or_else(|error| self.handle_disconnect(leader, error))
     }
 
-    /// Takes the answers that are there.
-    fn take_answers(&mut self) -> Result<(), Failure> {
-        let leaders: Vec<i32> = self.fetcher.asked.keys().copied().collect();
+    /// Handles the responses that have arrived, without blocking.
+    fn receive_responses(&mut self) -> Result<(), Failure> {
+        let leaders: Vec<i32> = self.fetcher.in_flight.keys().copied().collect();
         for leader in leaders {
             let Some(pipe) = self.fetcher.pipes.get_mut(&leader) else { continue };
             match pipe.progress() {
                 Ok(None) => {
-                    let (wanted, sent_at) = &self.fetcher.asked[&leader];
+                    let (wanted, sent_at) = &self.fetcher.in_flight[&leader];
                     if sent_at.elapsed() >= OVERDUE {
                         let why = format!("broker {leader} has not responded for {} s", sent_at.elapsed().as_secs());
                         wanted.iter().for_each(|(place, _)| self.stalls.fail(place, why.clone(), Instant::now()));
                     }
                 }
                 Ok(Some((_, answer))) => {
-                    let Some((wanted, _)) = self.fetcher.asked.remove(&leader) else { continue };
+                    let Some((wanted, _)) = self.fetcher.in_flight.remove(&leader) else { continue };
                     let response = answer.read();
                     Error::check(response.error_code, None, || "fetch".to_owned())?;
                     let rows = Fetched::all(&response);
                     // Next to another partition's records, an empty result may only mean that the response was full.
                     let has_room = rows.iter().all(|row| row.records.is_empty()) && response.throttle_time_ms == 0;
                     for row in rows {
-                        self.note_outcome(&row, &wanted, has_room);
-                        self.take(row, &wanted)?;
+                        self.track_stall(&row, &wanted, has_room);
+                        self.handle_partition(row, &wanted)?;
                     }
                 }
-                Err(error) => self.broke(leader, error)?,
+                Err(error) => self.handle_disconnect(leader, error)?,
             }
         }
         Ok(())
     }
 
-    /// A leader that cannot be read from: another look at the cluster says what there is to do.
-    fn broke(&mut self, leader: i32, error: Error) -> Result<(), Failure> {
+    /// Drops the connection to a leader after an error. If the error is transient, schedules a metadata refresh.
+    fn handle_disconnect(&mut self, leader: i32, error: Error) -> Result<(), Failure> {
         self.fetcher.pipes.remove(&leader);
-        for (place, _) in self.fetcher.asked.remove(&leader).iter().flat_map(|(wanted, _)| wanted) {
+        for (place, _) in self.fetcher.in_flight.remove(&leader).iter().flat_map(|(wanted, _)| wanted) {
             self.stalls.fail(place, explain(&error), Instant::now());
         }
         if !error.is_transient() {
             return Err(error.into());
         }
-        self.refreshed = None;
+        self.refreshed_at = None;
         std::thread::sleep(PAUSE);
         Ok(())
     }
 
     /// Begins or ends a partition's stall.
-    fn note_outcome(&mut self, row: &Fetched, wanted: &FetchPositions, has_room: bool) {
+    fn track_stall(&mut self, row: &Fetched, wanted: &FetchPositions, has_room: bool) {
         let Some((place, offset)) = wanted.iter().find(|(place, _)| place.1 == row.partition && place.0 == row.topic)
         else {
             return;
@@ -177,26 +177,27 @@ impl Consumer<'_> {
         }
     }
 
-    fn take(&mut self, row: Fetched, wanted: &FetchPositions) -> Result<(), Failure> {
+    fn handle_partition(&mut self, row: Fetched, wanted: &FetchPositions) -> Result<(), Failure> {
         let place = (row.topic.clone(), row.partition);
-        let asked = wanted.iter().find(|(wanted, _)| *wanted == place).map(|(_, offset)| *offset);
-        // It may have been given up meanwhile, or be read from elsewhere since.
-        let Some(position) = self.positions.get_mut(&place).filter(|position| Some(position.fetch) == asked) else {
+        let fetch_offset = wanted.iter().find(|(wanted, _)| *wanted == place).map(|(_, offset)| *offset);
+        // Ignore a stale response: the partition may have been revoked, or its position changed, since the request.
+        let Some(position) = self.positions.get_mut(&place).filter(|position| Some(position.fetch) == fetch_offset)
+        else {
             return Ok(());
         };
         let Some(error) = &row.error else {
-            let chunk = Chunk::open(row, position.fetch)?;
-            position.fetch = chunk.next();
-            if !chunk.is_empty() {
-                self.queue.push_back(chunk);
+            let completed = CompletedFetch::open(row, position.fetch)?;
+            position.fetch = completed.next();
+            if !completed.is_empty() {
+                self.queue.push_back(completed);
             }
             return Ok(());
         };
         match error.code() {
             Some(ErrorCode::OffsetOutOfRange) => self.out_of_range(&place),
-            // The leader moved, or the topic is gone; a new picture of the cluster tells which.
+            // The leader changed or the topic was deleted. Fresh metadata shows which.
             _ if error.is_retriable() || error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                self.refreshed = None;
+                self.refreshed_at = None;
                 std::thread::sleep(PAUSE);
                 Ok(())
             }
@@ -205,15 +206,15 @@ impl Consumer<'_> {
     }
 
     pub(super) fn out_of_range(&mut self, place: &Place) -> Result<(), Failure> {
-        let asked = self.positions.get(place).map_or(0, |position| position.fetch);
+        let fetch_offset = self.positions.get(place).map_or(0, |position| position.fetch);
         let (topic, partition) = place;
         if self.plan.reset == Reset::None {
-            let text = format!("{topic}-{partition} has no offset {asked}, and auto.offset.reset is none");
+            let text = format!("{topic}-{partition} has no offset {fetch_offset}, and auto.offset.reset is none");
             return Err(Failure::failed(text));
         }
         let places = [place.clone()];
-        let offset = self.points(&places, self.reset_point())?.get(place).copied().unwrap_or(0);
-        self.sink.notice(format!("{topic}-{partition} has no offset {asked}; resetting to {offset}"));
+        let offset = self.list_offsets(&places, self.reset_target())?.get(place).copied().unwrap_or(0);
+        self.sink.notice(format!("{topic}-{partition} has no offset {fetch_offset}; resetting to {offset}"));
         if let Some(position) = self.positions.get_mut(place) {
             (position.fetch, position.next) = (offset, offset);
         }

@@ -1,7 +1,8 @@
-//! The consumer protocol of groups (KIP-848): the broker divides, and a member learns its share from heartbeats.
+//! The consumer group protocol (KIP-848): the coordinator computes the assignment, and members receive it in heartbeat
+//! responses.
 
 use super::assign::Place;
-use super::member::{Event, GroupSettings, Link, Protocol, Shared};
+use super::member::{CoordinatorLink, Event, GroupSettings, Protocol, Shared};
 use crate::{Client, Error, Topics};
 use protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
@@ -11,15 +12,15 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The epoch with which a member joins, and with which it leaves.
-const JOINING: i32 = 0;
-const LEAVING: i32 = -1;
-/// What a static member leaves with: it may come back.
-const LEAVING_STATIC: i32 = -2;
+/// The member epochs that mean "join" and "leave".
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+/// The epoch with which a static member leaves temporarily.
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A member of the consumer protocol.
 #[derive(Debug)]
-pub(super) struct Modern {
+pub(super) struct ConsumerProtocolMember {
     settings: GroupSettings,
     shared: Arc<Shared>,
     member: String,
@@ -27,12 +28,12 @@ pub(super) struct Modern {
     interval: Duration,
     topics: Vec<String>,
     owned: Vec<Place>,
-    /// What the broker must hear with the next heartbeat; it keeps what it heard before.
+    /// The fields that the next heartbeat must include. The coordinator remembers the others.
     changed: ChangedFields,
-    /// Names of topics by their ids, and back.
+    /// Topic names by topic id.
     ids: HashMap<Uuid, String>,
-    /// The share that the consumer was told of.
-    told: Option<Vec<Place>>,
+    /// The assignment that was last reported to the consumer.
+    reported: Option<Vec<Place>>,
 }
 
 /// What changed since the last heartbeat.
@@ -43,19 +44,19 @@ struct ChangedFields {
     owned: bool,
 }
 
-impl Modern {
+impl ConsumerProtocolMember {
     pub(super) fn new(settings: &GroupSettings, shared: Arc<Shared>) -> Self {
-        Modern {
+        ConsumerProtocolMember {
             settings: settings.clone(),
             shared,
             member: random_id(),
-            epoch: LEAVING,
+            epoch: LEAVE_EPOCH,
             interval: settings.heartbeat_interval,
             topics: Vec::new(),
             owned: Vec::new(),
             changed: ChangedFields::default(),
             ids: HashMap::new(),
-            told: None,
+            reported: None,
         }
     }
 
@@ -83,8 +84,8 @@ impl Modern {
         known.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions }).collect()
     }
 
-    /// One heartbeat; the share if it came with the answer.
-    fn exchange(&mut self, link: &mut Link, epoch: i32) -> Result<Option<Vec<Place>>, Error> {
+    /// Sends one heartbeat. Returns the assignment, if the response has one.
+    fn send_heartbeat(&mut self, link: &mut CoordinatorLink, epoch: i32) -> Result<Option<Vec<Place>>, Error> {
         let coordinator = link.coordinator()?;
         let answer = link.client.broker(coordinator, &self.request(epoch))?;
         let response = answer.read();
@@ -99,11 +100,11 @@ impl Modern {
             self.interval = Duration::from_millis(ms.max(1));
         }
         self.changed = ChangedFields::default();
-        response.assignment.map(|assignment| self.named(&mut link.client, &assignment)).transpose()
+        response.assignment.map(|assignment| self.resolve_topic_names(&mut link.client, &assignment)).transpose()
     }
 
-    /// The assignment with names. A topic that was deleted meanwhile has none.
-    fn named(&mut self, client: &mut Client, assignment: &Assignment) -> Result<Vec<Place>, Error> {
+    /// Replaces the assignment's topic ids with names. Omits topics that were deleted in the meantime.
+    fn resolve_topic_names(&mut self, client: &mut Client, assignment: &Assignment) -> Result<Vec<Place>, Error> {
         if assignment.topic_partitions.iter().any(|row| !self.ids.contains_key(&row.topic_id)) {
             let names: Vec<&str> = self.topics.iter().map(String::as_str).collect();
             let cluster = client.metadata(Topics::Named(&names))?;
@@ -113,48 +114,53 @@ impl Modern {
         Ok(known.flat_map(|(name, row)| row.partitions.iter().map(move |p| (name.clone(), *p))).collect())
     }
 
-    /// Says a share to the consumer once.
-    fn tell(&mut self, share: Option<Vec<Place>>) -> Option<Vec<Place>> {
-        let share = share.filter(|share| self.told.as_ref() != Some(share))?;
-        self.told = Some(share.clone());
-        Some(share)
+    /// Returns the assignment only if it differs from the last reported one.
+    fn report_if_changed(&mut self, assignment: Option<Vec<Place>>) -> Option<Vec<Place>> {
+        let assignment = assignment.filter(|assignment| self.reported.as_ref() != Some(assignment))?;
+        self.reported = Some(assignment.clone());
+        Some(assignment)
     }
 }
 
-impl Protocol for Modern {
-    fn join(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Option<Vec<Place>>, Error> {
+impl Protocol for ConsumerProtocolMember {
+    fn join(
+        &mut self,
+        link: &mut CoordinatorLink,
+        topics: &[String],
+        owned: &[Place],
+    ) -> Result<Option<Vec<Place>>, Error> {
         topics.clone_into(&mut self.topics);
         let is_member = self.epoch > 0;
         owned.clone_into(&mut self.owned);
         self.changed = ChangedFields { everything: !is_member, topics: true, owned: true };
         if !is_member {
             self.owned.clear();
-            self.told = None;
+            self.reported = None;
         }
-        let epoch = if is_member { self.epoch } else { JOINING };
-        link.retrying(|link| match self.exchange(link, epoch) {
-            Ok(share) => Ok(self.tell(share)),
+        let epoch = if is_member { self.epoch } else { JOIN_EPOCH };
+        link.retrying(|link| match self.send_heartbeat(link, epoch) {
+            Ok(assignment) => Ok(self.report_if_changed(assignment)),
             Err(_) if self.shared.is_closing() => Ok(None),
             Err(error) => Err(error),
         })
     }
 
-    fn owns(&mut self, places: &[Place]) {
+    fn set_owned(&mut self, places: &[Place]) {
         places.clone_into(&mut self.owned);
         self.changed.owned = true;
     }
 
-    fn beat(&mut self, link: &mut Link) -> Option<Event> {
-        let error = match self.exchange(link, self.epoch) {
-            Ok(share) => return self.tell(share).map(Event::Assigned),
+    fn heartbeat(&mut self, link: &mut CoordinatorLink) -> Option<Event> {
+        let error = match self.send_heartbeat(link, self.epoch) {
+            Ok(assignment) => return self.report_if_changed(assignment).map(Event::Assigned),
             Err(error) => error,
         };
         match error.code() {
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => {
-                self.epoch = LEAVING;
+                self.epoch = LEAVE_EPOCH;
                 Some(Event::Lost("the coordinator no longer knows this member".to_owned()))
             }
-            _ if link.is_elsewhere(&error) => None,
+            _ if link.reset_coordinator_on(&error) => None,
             _ => Some(Event::Failed(error)),
         }
     }
@@ -167,18 +173,18 @@ impl Protocol for Modern {
         (self.member.clone(), self.epoch)
     }
 
-    fn leave(&mut self, link: &mut Link) -> Result<(), Error> {
+    fn leave(&mut self, link: &mut CoordinatorLink) -> Result<(), Error> {
         if self.epoch <= 0 {
             return Ok(());
         }
-        let epoch = if self.settings.instance.is_some() { LEAVING_STATIC } else { LEAVING };
-        let left = self.exchange(link, epoch).map(|_| ());
-        self.epoch = LEAVING;
+        let epoch = if self.settings.instance.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+        let left = self.send_heartbeat(link, epoch).map(|_| ());
+        self.epoch = LEAVE_EPOCH;
         left
     }
 }
 
-/// An id that no other member has. It does not begin like an option, for those who paste it into a shell.
+/// A random member id. It never starts with a dash, so that a command line does not mistake it for an option.
 pub(crate) fn random_id() -> String {
     loop {
         let word = || RandomState::new().hash_one(std::process::id()).to_be_bytes();

@@ -1,19 +1,19 @@
-//! Membership of a consumer group: a thread with a connection of its own joins, sends heartbeats, commits and leaves, so that
-//! a terminal that does not take output for a while does not cost the membership.
+//! Consumer group membership. A background thread with its own connection joins, sends heartbeats, commits and leaves,
+//! so the membership survives while the output is blocked.
 //!
 //! ```text
 //! consumer                     member's thread
 //!   join(topics, owned)  ──►   JoinGroup, SyncGroup           (or ConsumerGroupHeartbeat, KIP-848)
 //!   ◄── Assigned               Heartbeat … Heartbeat
-//!   ◄── Rebalance              (the consumer commits, gives up what it must, and joins again)
+//!   ◄── Rebalance              (the consumer commits, revokes partitions, and rejoins)
 //!   commit(offsets)      ──►   OffsetCommit ──► Committed
 //!   leave()              ──►   LeaveGroup
 //! ```
-//! What the two protocols say is in [`classic`](super::classic) and [`heartbeat`](super::heartbeat).
+//! The two group protocols are in [`classic`](super::classic) and [`heartbeat`](super::heartbeat).
 
 use super::assign::{Assignor, Place};
-use super::classic::Classic;
-use super::heartbeat::Modern;
+use super::classic::ClassicMember;
+use super::heartbeat::ConsumerProtocolMember;
 use crate::admin::groups::change::commit_request;
 use crate::{Client, CoordinatorKind, Error, Settings};
 use protocol::ErrorCode;
@@ -25,52 +25,52 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Pause before a request is retried.
-pub(super) const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// How to be a member.
+/// The group settings of a consumer.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct GroupSettings {
     pub group: String,
-    /// Makes it a static member.
+    /// `group.instance.id`, which makes the consumer a static member.
     pub instance: Option<String>,
     /// `group.protocol=consumer`.
     pub is_modern: bool,
-    /// The broker's assignor, of the modern protocol.
+    /// `group.remote.assignor`, for the consumer protocol.
     pub remote_assignor: Option<String>,
-    /// The members' strategies, the preferred one first.
+    /// `partition.assignment.strategy`, for the classic protocol, in order of preference.
     pub assignors: Vec<Assignor>,
     pub session_timeout: Duration,
     pub heartbeat_interval: Duration,
-    /// How long a rebalance waits for this member, and how long the consumer may not ask for anything.
+    /// `max.poll.interval.ms`: the longest time between two polls, which is also the rebalance timeout.
     pub max_poll_interval: Duration,
 }
 
-/// What the consumer asks of the thread.
+/// A command from the consumer to the member's thread.
 #[derive(Debug)]
 enum Command {
     Join { topics: Vec<String>, owned: Vec<Place> },
-    Owns(Vec<Place>),
+    SetOwned(Vec<Place>),
     Commit(Vec<(Place, i64)>),
     Leave,
 }
 
-/// What the thread tells the consumer.
+/// An event from the member's thread to the consumer.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// These are its partitions now.
+    /// The member has a new assignment.
     Assigned(Vec<Place>),
-    /// The others wait for it to join again.
+    /// The group is rebalancing, and the member must rejoin.
     Rebalance,
-    /// It is no member any more, and what it owned may be another's already.
+    /// The membership was lost. Its partitions may already belong to another member.
     Lost(String),
     /// A commit is done, or has failed.
     Committed(Result<(), Error>),
-    /// It cannot be a member.
+    /// The membership failed permanently.
     Failed(Error),
 }
 
-/// A member, as the consumer holds it.
+/// The consumer's handle to the member's thread.
 #[derive(Debug)]
 pub(crate) struct Member {
     commands: Sender<Command>,
@@ -79,13 +79,13 @@ pub(crate) struct Member {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What both sides look at.
+/// The state shared between the consumer and the member's thread.
 #[derive(Debug)]
 pub(super) struct Shared {
     id: Mutex<String>,
     polled: Mutex<Instant>,
-    /// The consumer ends. An attempt to join that is refused after this, because somebody left in the thread's stead, is not
-    /// repeated: it would leave a member behind that nobody is.
+    /// The consumer is closing, and may leave the group on the thread's behalf. A join that fails after that is not
+    /// retried, since it would leave an orphaned member in the group.
     closing: AtomicBool,
 }
 
@@ -112,90 +112,97 @@ impl Shared {
 }
 
 impl Member {
-    /// Starts the thread; nothing is said to the broker yet.
+    /// Starts the thread, which connects but does not join yet.
     pub(crate) fn start(settings: GroupSettings, client: Settings) -> Self {
         let (commands, command_queue) = mpsc::channel();
-        let (tell, events) = mpsc::channel();
+        let (event_sender, events) = mpsc::channel();
         let shared = Arc::new(Shared {
             id: Mutex::default(),
             polled: Mutex::new(Instant::now()),
             closing: AtomicBool::new(false),
         });
-        let theirs = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || serve(&settings, client, &command_queue, &tell, &theirs));
+        let thread_shared = Arc::clone(&shared);
+        let thread =
+            std::thread::spawn(move || serve(&settings, client, &command_queue, &event_sender, &thread_shared));
         Member { commands, events, shared, thread: Some(thread) }
     }
 
-    /// What has happened, if anything; says that the consumer lives.
+    /// Returns the next event, if any, and resets the poll timer.
     pub(crate) fn poll(&self) -> Option<Event> {
         self.shared.poll();
         self.events.try_recv().ok()
     }
 
-    /// Waits for what happens next.
-    pub(crate) fn wait(&self, within: Duration) -> Option<Event> {
+    /// Like [`poll`](Self::poll), but waits up to `timeout` for an event.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<Event> {
         self.shared.poll();
-        self.events.recv_timeout(within).ok()
+        self.events.recv_timeout(timeout).ok()
     }
 
-    /// Joins, or joins again. Answered by [`Event::Assigned`].
+    /// Joins or rejoins the group. The result arrives as [`Event::Assigned`].
     pub(crate) fn join(&self, topics: Vec<String>, owned: Vec<Place>) {
         let _ = self.commands.send(Command::Join { topics, owned });
     }
 
-    /// Says what the consumer reads after an assignment.
-    pub(crate) fn owns(&self, places: Vec<Place>) {
-        let _ = self.commands.send(Command::Owns(places));
+    /// Acknowledges an assignment with the partitions that the consumer now owns.
+    pub(crate) fn set_owned(&self, places: Vec<Place>) {
+        let _ = self.commands.send(Command::SetOwned(places));
     }
 
-    /// Answered by [`Event::Committed`].
+    /// Commits offsets. The result arrives as [`Event::Committed`].
     pub(crate) fn commit(&self, offsets: Vec<(Place, i64)>) {
         let _ = self.commands.send(Command::Commit(offsets));
     }
 
-    /// The id that the coordinator gave, for whoever has to leave in the thread's stead.
+    /// The member id, which the consumer needs to leave on the thread's behalf.
     pub(crate) fn id(&self) -> String {
         self.shared.id()
     }
 
-    /// Leaves the group. True if the thread got to it within `within`; it may hang in a rebalance.
-    pub(crate) fn leave(mut self, within: Duration) -> bool {
+    /// Leaves the group. Returns false if the thread did not finish within `timeout`, as when it is blocked in a
+    /// rebalance.
+    pub(crate) fn leave(mut self, timeout: Duration) -> bool {
         self.shared.closing.store(true, Ordering::Release);
         let _ = self.commands.send(Command::Leave);
-        let end = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         let Some(thread) = self.thread.take() else { return true };
-        while !thread.is_finished() && Instant::now() < end {
+        while !thread.is_finished() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
         thread.is_finished()
     }
 }
 
-/// What a protocol must be able to do; the thread's loop is the same for both.
+/// A group protocol. The thread's loop is the same for both.
 pub(super) trait Protocol {
-    /// Becomes a member, or one of the next generation. None if the partitions come later.
-    fn join(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Option<Vec<Place>>, Error>;
-    /// The consumer reads these now.
-    fn owns(&mut self, places: &[Place]);
-    /// Says that the member lives. Returns what the consumer must learn from the response.
-    fn beat(&mut self, link: &mut Link) -> Option<Event>;
+    /// Joins or rejoins the group. Returns `None` if the assignment arrives later.
+    fn join(
+        &mut self,
+        link: &mut CoordinatorLink,
+        topics: &[String],
+        owned: &[Place],
+    ) -> Result<Option<Vec<Place>>, Error>;
+    /// Records the partitions that the consumer now owns.
+    fn set_owned(&mut self, places: &[Place]);
+    /// Sends a heartbeat. Returns an event if the consumer must react to the response.
+    fn heartbeat(&mut self, link: &mut CoordinatorLink) -> Option<Event>;
     /// How long until the next heartbeat.
     fn interval(&self) -> Duration;
     /// Member id, and generation or epoch.
     fn identity(&self) -> (String, i32);
     /// Ends the membership.
-    fn leave(&mut self, link: &mut Link) -> Result<(), Error>;
+    fn leave(&mut self, link: &mut CoordinatorLink) -> Result<(), Error>;
 }
 
-/// The way to the coordinator.
+/// A client with the cached id of the group's coordinator.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct CoordinatorLink {
     pub(super) client: Client,
     pub(super) group: String,
     coordinator: Option<i32>,
 }
 
-impl Link {
+impl CoordinatorLink {
     /// The coordinator's broker id.
     pub(super) fn coordinator(&mut self) -> Result<i32, Error> {
         if let Some(id) = self.coordinator {
@@ -207,28 +214,33 @@ impl Link {
     }
 
     /// Repeats `attempt` while the coordinator moves or loads, for up to the request timeout.
-    pub(super) fn retrying<T>(&mut self, mut attempt: impl FnMut(&mut Link) -> Result<T, Error>) -> Result<T, Error> {
-        let end = Instant::now() + self.client.settings().request_timeout;
+    pub(super) fn retrying<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut CoordinatorLink) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let deadline = Instant::now() + self.client.settings().request_timeout;
         loop {
             match attempt(self) {
-                Err(error) if self.is_elsewhere(&error) && Instant::now() < end => std::thread::sleep(PAUSE),
+                Err(error) if self.reset_coordinator_on(&error) && Instant::now() < deadline => {
+                    std::thread::sleep(RETRY_BACKOFF)
+                }
                 outcome => return outcome,
             }
         }
     }
 
-    /// Whether an error says to look for the coordinator anew, which this then does.
-    pub(super) fn is_elsewhere(&mut self, error: &Error) -> bool {
-        let elsewhere =
+    /// Clears the cached coordinator and returns true if `error` means that it has moved, is loading or is unreachable.
+    pub(super) fn reset_coordinator_on(&mut self, error: &Error) -> bool {
+        let coordinator_errors =
             [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
-        let is = match error {
+        let needs_lookup = match error {
             Error::Lost { .. } | Error::Late { .. } | Error::Unreachable(_) | Error::UnknownBroker { .. } => true,
-            error => error.code().is_some_and(|code| elsewhere.contains(&code)),
+            error => error.code().is_some_and(|code| coordinator_errors.contains(&code)),
         };
-        if is {
+        if needs_lookup {
             self.coordinator = None;
         }
-        is
+        needs_lookup
     }
 }
 
@@ -236,100 +248,101 @@ fn serve(
     settings: &GroupSettings,
     client: Settings,
     command_queue: &Receiver<Command>,
-    tell: &Sender<Event>,
+    event_sender: &Sender<Event>,
     shared: &Arc<Shared>,
 ) {
     let client = match Client::connect(client) {
         Ok(client) => client,
         Err(error) => {
-            let _ = tell.send(Event::Failed(error));
+            let _ = event_sender.send(Event::Failed(error));
             return;
         }
     };
-    let link = Link { client, group: settings.group.clone(), coordinator: None };
+    let link = CoordinatorLink { client, group: settings.group.clone(), coordinator: None };
     let protocol: Box<dyn Protocol> = if settings.is_modern {
-        Box::new(Modern::new(settings, Arc::clone(shared)))
+        Box::new(ConsumerProtocolMember::new(settings, Arc::clone(shared)))
     } else {
-        Box::new(Classic::new(settings, Arc::clone(shared)))
+        Box::new(ClassicMember::new(settings, Arc::clone(shared)))
     };
-    Actor { settings, link, protocol, tell, shared, next_beat: None }.run(command_queue);
+    MemberThread { settings, link, protocol, event_sender, shared, next_heartbeat: None }.run(command_queue);
 }
 
 /// The thread's state.
-struct Actor<'a> {
+struct MemberThread<'a> {
     settings: &'a GroupSettings,
-    link: Link,
+    link: CoordinatorLink,
     protocol: Box<dyn Protocol>,
-    tell: &'a Sender<Event>,
+    event_sender: &'a Sender<Event>,
     shared: &'a Arc<Shared>,
-    /// None while it is no member.
-    next_beat: Option<Instant>,
+    /// `None` while the consumer is not a member.
+    next_heartbeat: Option<Instant>,
 }
 
-impl Actor<'_> {
+impl MemberThread<'_> {
     fn run(&mut self, command_queue: &Receiver<Command>) {
         loop {
-            let wait =
-                self.next_beat.map_or(Duration::from_secs(3600), |at| at.saturating_duration_since(Instant::now()));
+            let wait = self
+                .next_heartbeat
+                .map_or(Duration::from_secs(3600), |at| at.saturating_duration_since(Instant::now()));
             match command_queue.recv_timeout(wait) {
                 Ok(Command::Join { topics, owned }) => self.join(&topics, &owned),
-                Ok(Command::Owns(places)) => {
-                    self.protocol.owns(&places);
-                    self.beat();
+                Ok(Command::SetOwned(places)) => {
+                    self.protocol.set_owned(&places);
+                    self.heartbeat();
                 }
                 Ok(Command::Commit(offsets)) => {
                     let outcome = self.commit(&offsets);
-                    self.say(Event::Committed(outcome));
+                    self.emit(Event::Committed(outcome));
                 }
                 Ok(Command::Leave) => {
-                    // A membership that cannot be ended ends by itself when its session does.
+                    // If leaving fails, the session timeout removes the member.
                     let _ = self.protocol.leave(&mut self.link);
                     return;
                 }
-                Err(RecvTimeoutError::Timeout) => self.beat_if_alive(),
+                Err(RecvTimeoutError::Timeout) => self.heartbeat_if_polled(),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
     /// Passes an event to the consumer. Heartbeats end with the membership.
-    fn say(&mut self, event: Event) {
+    fn emit(&mut self, event: Event) {
         if matches!(event, Event::Lost(_) | Event::Failed(_)) {
-            self.next_beat = None;
+            self.next_heartbeat = None;
         }
-        let _ = self.tell.send(event);
+        let _ = self.event_sender.send(event);
     }
 
     fn join(&mut self, topics: &[String], owned: &[Place]) {
         match self.protocol.join(&mut self.link, topics, owned) {
             Ok(places) => {
-                self.next_beat = Some(Instant::now() + self.protocol.interval());
+                self.next_heartbeat = Some(Instant::now() + self.protocol.interval());
                 if let Some(places) = places {
-                    self.say(Event::Assigned(places));
+                    self.emit(Event::Assigned(places));
                 }
             }
-            Err(error) => self.say(Event::Failed(error)),
+            Err(error) => self.emit(Event::Failed(error)),
         }
     }
 
-    /// A consumer that has not asked for anything for too long gives its partitions to those who do.
-    fn beat_if_alive(&mut self) {
-        if self.next_beat.is_some() && self.shared.idle() > self.settings.max_poll_interval {
+    /// Sends a heartbeat, or leaves the group if the consumer has not polled within `max.poll.interval.ms`.
+    fn heartbeat_if_polled(&mut self) {
+        if self.next_heartbeat.is_some() && self.shared.idle() > self.settings.max_poll_interval {
             let _ = self.protocol.leave(&mut self.link);
             let limit = self.settings.max_poll_interval.as_millis();
-            self.say(Event::Lost(format!("its output was not read for {limit} ms (max.poll.interval.ms)")));
+            self.emit(Event::Lost(format!("its output was not read for {limit} ms (max.poll.interval.ms)")));
             return;
         }
-        self.beat();
+        self.heartbeat();
     }
 
-    fn beat(&mut self) {
-        if self.next_beat.is_none() {
+    fn heartbeat(&mut self) {
+        if self.next_heartbeat.is_none() {
             return;
         }
-        self.next_beat = Some(Instant::now() + self.protocol.interval());
-        if let Some(event) = self.protocol.beat(&mut self.link) {
-            self.say(event);
+        self.next_heartbeat = Some(Instant::now() + self.protocol.interval());
+        if let Some(event) = self.protocol.heartbeat(&mut self.link) {
+            self.emit(event);
         }
     }
 
@@ -345,7 +358,7 @@ impl Actor<'_> {
     }
 }
 
-fn commit_once(link: &mut Link, request: &OffsetCommitRequest<'_>) -> Result<(), Error> {
+fn commit_once(link: &mut CoordinatorLink, request: &OffsetCommitRequest<'_>) -> Result<(), Error> {
     let coordinator = link.coordinator()?;
     let answer = link.client.broker(coordinator, request)?;
     for topic in &answer.read().topics {

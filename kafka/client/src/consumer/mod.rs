@@ -1,8 +1,7 @@
-//! Reading records: which partitions, from where, until when; as a member of a group or alone. What becomes of a record is the
-//! caller's business.
+//! The consumer. It reads the partitions and offset ranges of a [`Plan`], standalone or in a group, and passes the
+//! records to a [`Sink`].
 
 mod assign;
-mod begin;
 mod classic;
 mod cluster;
 mod decode;
@@ -11,6 +10,7 @@ mod group;
 mod heartbeat;
 mod listing;
 mod member;
+mod positions;
 mod stalls;
 
 pub use self::assign::Assignor;
@@ -19,7 +19,7 @@ pub(crate) use self::heartbeat::random_id;
 pub use self::member::GroupSettings;
 
 use self::assign::Place;
-use self::decode::{Chunk, Flow};
+use self::decode::{CompletedFetch, Flow};
 use self::fetch::Fetcher;
 use self::listing::Listing;
 use self::member::Member;
@@ -32,72 +32,74 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Which records.
+/// The partitions to consume.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// Everything of these topics.
+    /// All partitions of these topics.
     Topics(Vec<String>),
-    /// Everything of the topics that match, also of those that come later.
+    /// All partitions of the matching topics, including topics that are created later.
     Matching(TopicFilter),
     /// One partition.
     Partition(Place),
 }
 
-/// Where to begin where nothing is committed, or what was asked for is not there any more.
+/// `auto.offset.reset`: where to start if there is no committed offset, or the offset is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Reset {
     Earliest,
     Latest,
-    /// Fail rather than guess.
+    /// Fail instead of resetting.
     None,
 }
 
-/// A bound of what is read, in one partition.
+/// A start or stop position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Bound {
     At(At),
     Offset(i64),
-    /// So many records behind the beginning.
+    /// This many offsets after the log start.
     AfterBegin(i64),
-    /// So many records before the end.
+    /// This many offsets before the log end.
     BeforeEnd(i64),
 }
 
-/// See the module.
+/// What to consume, and when to stop.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Plan {
     pub source: Source,
-    /// Where partitions that are read without a group begin; otherwise as `reset` says.
+    /// Where partitions without a committed offset start. If unset, `reset` decides.
     pub from: Option<Bound>,
-    /// Before which offset to stop.
+    /// Where to stop, exclusively.
     pub until: Option<Bound>,
     pub reset: Reset,
-    /// How the user asks for what is there already, if he may not know that a new group begins behind it.
+    /// The command-line option that reads existing records. If set, the user is told when a group starts at the end or
+    /// resumes from its committed offsets.
     pub all: Option<&'static str>,
     pub group: Option<GroupSettings>,
-    /// How often to commit; none for never.
+    /// The auto-commit interval, or `None` to never commit.
     pub auto_commit: Option<Duration>,
     pub limits: FetchLimits,
     pub max_messages: Option<u64>,
-    /// How long to wait for a record before that is the end.
+    /// The consumer stops after this time without a record.
     pub timeout: Option<Duration>,
     /// Whether it is a failure if a partition cannot be read at that timeout.
     pub fails_if_stalled: bool,
     pub metadata_max_age: Duration,
-    /// Whether a missing topic is asked for in a way that creates it.
+    /// `allow.auto.create.topics`.
     pub auto_create: bool,
 }
 
-/// What takes the records.
+/// Receives the consumed records.
 pub trait Sink {
-    /// A record. `Ok(false)` for one that is enough.
+    /// Handles a record. `Ok(false)` stops the consumer.
     fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure>;
-    /// Nothing else is there right now: what was taken shall be seen. `Ok(false)` where nobody looks any more.
+    /// Flushes the records taken so far, when the consumer is idle or about to commit. Returns `Ok(false)` if the
+    /// output is closed.
     fn flush(&mut self) -> Result<bool, Failure>;
-    /// Something the user should know.
+    /// Shows a notice to the user.
     fn notice(&mut self, text: String);
     /// The consumer joins or rejoins its group.
     fn rebalance_started(&mut self) {}
@@ -105,12 +107,12 @@ pub trait Sink {
     fn rebalance_ended(&mut self) {}
 }
 
-/// How far a partition is read.
+/// The consumer's position in a partition.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     /// The next offset to fetch.
     fetch: i64,
-    /// The next offset to hand out, which is what is committed.
+    /// The next offset to deliver, which is also the offset to commit.
     next: i64,
     /// Where to stop.
     until: Option<i64>,
@@ -121,8 +123,8 @@ pub fn run(client: Client, plan: Plan, interrupt: &AtomicBool, sink: &mut dyn Si
     run_with(client, plan, None, interrupt, sink)
 }
 
-/// As [`run`], for a plan without a group. The consumer is listed as a member of `group`, which neither assigns its partitions nor
-/// stores its offsets.
+/// As [`run`], for a plan without a group. The consumer is listed as a member of `group`, which neither assigns its
+/// partitions nor stores its offsets.
 pub fn run_listed(
     client: Client,
     plan: Plan,
@@ -151,7 +153,7 @@ fn run_with(
         member,
         listing,
         cluster: Cluster::default(),
-        refreshed: None,
+        refreshed_at: None,
         subscribed: Vec::new(),
         positions: BTreeMap::new(),
         queue: VecDeque::new(),
@@ -160,10 +162,10 @@ fn run_with(
         committed: BTreeMap::new(),
         commit_due: Instant::now(),
         is_committing: false,
-        is_settled: false,
-        waits_since: None,
-        taken: 0,
-        troubled: false,
+        is_assigned: false,
+        rebalancing_since: None,
+        delivered: 0,
+        is_unreachable: false,
     };
     let outcome = consumer.consume();
     let closed = consumer.close();
@@ -178,131 +180,135 @@ struct Consumer<'a> {
     member: Option<Member>,
     listing: Option<Listing>,
     cluster: Cluster,
-    /// When the picture of the cluster was taken; none if it is known to be wrong.
-    refreshed: Option<Instant>,
+    /// When the metadata was last refreshed, or `None` if it is known to be stale.
+    refreshed_at: Option<Instant>,
     subscribed: Vec<String>,
     positions: BTreeMap<Place, Position>,
-    /// What came and was not handed out.
-    queue: VecDeque<Chunk>,
+    /// Fetched batches that have not been delivered yet.
+    queue: VecDeque<CompletedFetch>,
     fetcher: Fetcher,
     stalls: Stalls,
     committed: BTreeMap<Place, i64>,
     commit_due: Instant,
     is_committing: bool,
-    /// Whether partitions were assigned, or found, since the last change.
-    is_settled: bool,
-    /// Since when the group has not said what to read; none once the user was told.
-    waits_since: Option<Instant>,
-    taken: u64,
+    /// Whether the current partitions are assigned, by the group or from metadata. It is false during a rebalance.
+    is_assigned: bool,
+    /// When the current rebalance began. It is cleared once the user has been told about the wait.
+    rebalancing_since: Option<Instant>,
+    delivered: u64,
     /// Whether the user was told that the cluster cannot be reached.
-    troubled: bool,
+    is_unreachable: bool,
 }
 
-/// How long a request may hold up a user who wants an end, or a group that changes.
-const STEP: Duration = Duration::from_millis(100);
-/// Records that are handed out before anything else is looked at.
-const SLICE: u64 = 256;
-/// Pause where there is nothing to ask for.
+/// The longest blocking wait, so that the consumer reacts quickly to an interrupt or a rebalance.
+const BLOCK_MAX: Duration = Duration::from_millis(100);
+/// The most records that are delivered before the loop checks for other work.
+const DELIVER_RECORDS_MAX: u64 = 256;
+/// The pause when there is nothing to fetch, or after an error.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How often a topic that does not exist is looked for.
+/// The metadata refresh interval while a topic is missing.
 const MISSING_TOPIC_AGE: Duration = Duration::from_secs(1);
 
 impl Consumer<'_> {
     fn consume(&mut self) -> Result<(), Failure> {
         if self.listing.is_some() {
             // The start offsets are fixed first, so that the join costs neither records nor time of the plan's timeout.
-            self.refresh_if_old()?;
+            self.refresh_metadata_if_stale()?;
             self.await_listing();
         }
 
         let mut last = Instant::now();
         while !self.interrupt.load(Ordering::Relaxed) && !self.is_done() {
-            self.follow_group()?;
-            self.follow_listing();
+            self.poll_group()?;
+            self.poll_listing();
             if !self.queue.is_empty() {
                 last = Instant::now();
-                if !self.hand_out()? {
+                if !self.deliver()? {
                     return Ok(());
                 }
                 self.commit_if_due()?;
-                // What is next comes while this is printed.
+                // Prefetch the next records while these are delivered.
                 self.fetch(None)?;
                 continue;
             }
             if !self.sink.flush()? {
                 return Ok(());
             }
-            self.refresh_if_old()?;
+            self.refresh_metadata_if_stale()?;
             self.commit_if_due()?;
             if let Some(timeout) = self.plan.timeout.filter(|timeout| last.elapsed() > *timeout) {
-                self.stalls.hurry(Instant::now());
+                self.stalls.report_now(Instant::now());
                 self.report_stalls();
                 if self.plan.fails_if_stalled && self.stalls.has_lasted(timeout) {
                     return Err(Failure::failed("the output is incomplete: a partition cannot be read"));
                 }
                 return Ok(());
             }
-            let left = self.plan.timeout.map_or(STEP, |timeout| timeout.saturating_sub(last.elapsed()));
-            self.fetch(Some(left.min(STEP)))?;
+            let left = self.plan.timeout.map_or(BLOCK_MAX, |timeout| timeout.saturating_sub(last.elapsed()));
+            self.fetch(Some(left.min(BLOCK_MAX)))?;
         }
         Ok(())
     }
 
     fn is_done(&self) -> bool {
-        let enough = self.plan.max_messages.is_some_and(|max| self.taken >= max);
+        let enough = self.plan.max_messages.is_some_and(|max| self.delivered >= max);
         let passed = |position: &Position| position.until.is_some_and(|until| position.next >= until);
         let is_at_end = self.plan.until.is_some()
-            && self.is_settled
+            && self.is_assigned
             && self.queue.is_empty()
             && self.positions.values().all(passed);
         enough || is_at_end
     }
 
-    /// Hands out some records of what came first. False if the taker has enough.
-    fn hand_out(&mut self) -> Result<bool, Failure> {
-        let Some(chunk) = self.queue.front_mut() else { return Ok(true) };
-        let place = chunk.place().clone();
+    /// Delivers some records of the oldest completed fetch. Returns false if the sink wants no more.
+    fn deliver(&mut self) -> Result<bool, Failure> {
+        let Some(completed) = self.queue.front_mut() else { return Ok(true) };
+        let place = completed.place().clone();
         let Some(position) = self.positions.get_mut(&place) else {
             self.queue.pop_front();
             return Ok(true);
         };
-        let most = self.plan.max_messages.map_or(SLICE, |max| max.saturating_sub(self.taken).min(SLICE));
-        let end = self.taken + most;
-        let (sink, taken, interrupt) = (&mut self.sink, &mut self.taken, self.interrupt);
-        let (mut is_enough, mut is_over) = (false, false);
-        let is_ended = chunk.each(|record| {
-            is_over = position.until.is_some_and(|until| record.offset >= until);
-            if is_over {
+        let most = self
+            .plan
+            .max_messages
+            .map_or(DELIVER_RECORDS_MAX, |max| max.saturating_sub(self.delivered).min(DELIVER_RECORDS_MAX));
+        let end = self.delivered + most;
+        let (sink, delivered, interrupt) = (&mut self.sink, &mut self.delivered, self.interrupt);
+        let (mut is_sink_done, mut is_past_until) = (false, false);
+        let is_drained = completed.for_each_record(|record| {
+            is_past_until = position.until.is_some_and(|until| record.offset >= until);
+            if is_past_until {
                 position.next = position.next.max(record.offset);
                 return Ok(Flow::Stop);
             }
-            // Also a record that cannot be printed was handed out: it is not to come again with the next start.
+            // The position advances first, so that a record that the sink fails on is not consumed again after a
+            // restart.
             position.next = record.offset + 1;
-            *taken += 1;
-            is_enough = !sink.take(record)?;
-            let is_last = is_enough || *taken >= end || interrupt.load(Ordering::Relaxed);
+            *delivered += 1;
+            is_sink_done = !sink.take(record)?;
+            let is_last = is_sink_done || *delivered >= end || interrupt.load(Ordering::Relaxed);
             Ok(if is_last { Flow::Stop } else { Flow::Go })
         })?;
-        if is_ended {
-            // Behind the last record may be what is none: markers, and what compaction took.
-            position.next = position.next.max(chunk.next());
+        if is_drained {
+            // Skip the offsets after the last record that hold transaction markers or were compacted away.
+            position.next = position.next.max(completed.next());
         }
-        if is_ended || is_over {
+        if is_drained || is_past_until {
             self.queue.pop_front();
         }
-        Ok(!is_enough)
+        Ok(!is_sink_done)
     }
 
-    /// Commits what was handed out, unless nobody looked any more, and leaves the group.
+    /// Commits the delivered offsets, unless the output is closed, and leaves the group.
     fn close(&mut self) -> Result<(), Failure> {
         let flushed = self.sink.flush();
-        if matches!(flushed, Ok(true)) && self.is_settled {
+        if matches!(flushed, Ok(true)) && self.is_assigned {
             self.commit_and_wait()?;
         }
         let flushed = flushed.map(drop);
         if let Some(Listing { member, settings, .. }) = self.listing.take() {
             // A member that cannot leave expires with its session, and holds up no other.
-            _ = self.leave(member, &settings, STEP);
+            _ = self.leave(member, &settings, BLOCK_MAX);
         }
         if let (Some(member), Some(settings)) = (self.member.take(), self.plan.group.clone()) {
             self.leave(member, &settings, Duration::from_secs(1))?;
@@ -310,12 +316,12 @@ impl Consumer<'_> {
         flushed
     }
 
-    fn leave(&mut self, member: Member, settings: &GroupSettings, within: Duration) -> Result<(), Failure> {
+    fn leave(&mut self, member: Member, settings: &GroupSettings, timeout: Duration) -> Result<(), Failure> {
         let id = member.id();
-        if member.leave(within) || id.is_empty() || settings.instance.is_some() || settings.is_modern {
+        if member.leave(timeout) || id.is_empty() || settings.instance.is_some() || settings.is_modern {
             return Ok(());
         }
-        // The thread waits for a rebalance that others hold up: leave in its stead.
+        // The thread is blocked in a rebalance that waits for other members, so leave on its behalf.
         let coordinator = self.client.coordinator(CoordinatorKind::Group, &settings.group)?;
         Ok(classic::leave(&mut self.client, coordinator, &settings.group, &id)?)
     }

@@ -1,51 +1,60 @@
-//! Telling the user about partitions that cannot be read. The consumer keeps retrying, since a failover or a repair may help.
+//! Reports partitions that cannot be read. The consumer keeps retrying, since a failover or a repair may help.
 
 use super::assign::Place;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// A leader change passes within this time, and is not worth a line.
-const QUIET: Duration = Duration::from_secs(3);
-const REPEAT: Duration = Duration::from_secs(60);
+/// A leader change completes within this time, and is not worth a notice.
+const NOTICE_DELAY: Duration = Duration::from_secs(3);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause between attempts once a stall lasts. The leader logs each failed read.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// Partitions that are named at a time: a dead broker may have led thousands.
-const NAMED_MAX: usize = 5;
+/// The most partitions that one report names. A dead broker may have led thousands.
+const REPORTED_MAX: usize = 5;
 
 #[derive(Default)]
 pub(super) struct Stalls(BTreeMap<Place, Stall>);
 
 struct Stall {
-    why: String,
+    reason: String,
     began: Instant,
     last_failed: Instant,
-    tell_at: Instant,
-    is_named: bool,
+    report_at: Instant,
+    is_reported: bool,
 }
 
 impl Stalls {
     /// An attempt to read the partition has failed.
-    pub(super) fn fail(&mut self, place: &Place, why: String, now: Instant) {
-        let first = Stall { why: String::new(), began: now, last_failed: now, tell_at: now + QUIET, is_named: false };
+    pub(super) fn fail(&mut self, place: &Place, reason: String, now: Instant) {
+        let first = Stall {
+            reason: String::new(),
+            began: now,
+            last_failed: now,
+            report_at: now + NOTICE_DELAY,
+            is_reported: false,
+        };
         let stall = self.0.entry(place.clone()).or_insert(first);
-        (stall.why, stall.last_failed) = (why, now);
+        (stall.reason, stall.last_failed) = (reason, now);
     }
 
-    /// Whether a partition has been failing for most of a consumer's `timeout`, unlike in a leader change just before its end.
+    /// Whether a partition has been failing for most of a consumer's `timeout`, unlike in a leader change just before
+    /// its end.
     pub(super) fn has_lasted(&self, timeout: Duration) -> bool {
-        self.0.values().any(|it| it.began.elapsed() >= QUIET.min(timeout / 2))
+        self.0.values().any(|it| it.began.elapsed() >= NOTICE_DELAY.min(timeout / 2))
     }
 
     /// Whether the partition is left out of fetches for now, so that it does not hold up the others.
     pub(super) fn is_backing_off(&self, place: &Place) -> bool {
-        self.0.get(place).is_some_and(|it| it.last_failed >= it.began + QUIET && it.last_failed.elapsed() < BACKOFF)
+        self.0
+            .get(place)
+            .is_some_and(|it| it.last_failed >= it.began + NOTICE_DELAY && it.last_failed.elapsed() < BACKOFF)
     }
 
-    /// The partition was read. Returns a notice if the user was told otherwise.
+    /// Ends a partition's stall. Returns a notice if the stall had been reported.
     pub(super) fn end(&mut self, place: &Place) -> Option<String> {
         self.0
             .remove(place)
-            .filter(|stall| stall.is_named)
+            .filter(|stall| stall.is_reported)
             .map(|_| format!("{}-{} is readable again", place.0, place.1))
     }
 
@@ -54,14 +63,14 @@ impl Stalls {
         let (mut notices, mut unnamed) = (Vec::new(), 0);
         self.0.retain(|place @ (topic, partition), stall| {
             let Some(offset) = offset_of(place) else { return false };
-            if now < stall.tell_at {
+            if now < stall.report_at {
                 return true;
             }
 
-            stall.tell_at = now + REPEAT;
-            if notices.len() < NAMED_MAX {
-                stall.is_named = true;
-                notices.push(format!("{topic}-{partition} cannot be read at offset {offset}: {}", stall.why));
+            stall.report_at = now + NOTICE_INTERVAL;
+            if notices.len() < REPORTED_MAX {
+                stall.is_reported = true;
+                notices.push(format!("{topic}-{partition} cannot be read at offset {offset}: {}", stall.reason));
             } else {
                 unnamed += 1;
             }
@@ -71,9 +80,9 @@ impl Stalls {
         notices
     }
 
-    /// Makes what the user has not been told due, because the consumer gives up.
-    pub(super) fn hurry(&mut self, now: Instant) {
-        self.0.values_mut().filter(|stall| !stall.is_named).for_each(|stall| stall.tell_at = now);
+    /// Makes all unreported stalls due at once, because the consumer is about to stop.
+    pub(super) fn report_now(&mut self, now: Instant) {
+        self.0.values_mut().filter(|stall| !stall.is_reported).for_each(|stall| stall.report_at = now);
     }
 }
 

@@ -1,4 +1,5 @@
-//! Text files as people save them: the reader of the `text-file` crate, and [`Rows`], which splits the lines of a table into cells.
+//! Reads text files that users provide: the decoder of the `text-file` crate, and [`Rows`], which splits CSV lines into
+//! cells.
 
 mod table;
 

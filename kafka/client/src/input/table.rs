@@ -1,4 +1,5 @@
-//! The rows of a CSV file as spreadsheets save it. What the cells mean, and whether there is a header, is up to the caller.
+//! The rows of a CSV file as spreadsheets save it. What the cells mean, and whether there is a header, is up to the
+//! caller.
 
 use crate::failure::Failure;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
@@ -7,8 +8,8 @@ use std::str::from_utf8;
 /// The column separators that are detected, and how a user types each.
 pub(crate) const SEPARATORS: [(u8, &str); 4] = [(b',', ","), (b';', ";"), (b'\t', "\\t"), (b'|', "|")];
 
-/// Splits lines into rows. Call [`take`](Self::take) for each line, [`cells`](Self::cells) after each complete row, and last
-/// [`end`](Self::end). A `sep=` line, blank lines and rows without any content are not rows.
+/// Splits lines into rows. Call [`take`](Self::take) for each line, [`cells`](Self::cells) after each complete row, and
+/// last [`end`](Self::end). A `sep=` line, blank lines and rows without any content are not rows.
 #[derive(Debug)]
 pub struct Rows {
     separator: Option<u8>,
@@ -22,22 +23,23 @@ pub struct Rows {
     row: Row,
 }
 
-/// The row that is read at present.
+/// The current row.
 #[derive(Debug, Default)]
 struct Row {
-    /// The line that it begins in; none between rows.
+    /// The row's first line number, or `None` between rows.
     line: Option<u64>,
-    /// The cells without anything between them, with room behind them.
+    /// The concatenated cells. Only the first `size` bytes are in use.
     bytes: Vec<u8>,
     size: usize,
-    /// Where each ends.
+    /// The end position of each cell. Only the first `count` entries are in use.
     ends: Vec<usize>,
     count: usize,
     /// Where [`Row::trim_cells`] stopped in the row's previous line.
     position: Position,
 }
 
-/// A position in a cell. `csv_core` tracks this too, but does not expose it, and accepts any text after a closing quote.
+/// A position in a cell. `csv_core` tracks this too, but does not expose it, and accepts any text after a closing
+/// quote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Position {
     #[default]
@@ -77,17 +79,17 @@ impl Rows {
             return Ok(None);
         }
         if self.reader.is_none() {
-            let said = said_separator(line);
-            let separator = self.separator.or(said).map_or_else(|| find_separator(line, number), Ok)?;
+            let declared = declared_separator(line);
+            let separator = self.separator.or(declared).map_or_else(|| find_separator(line, number), Ok)?;
             self.reader = Some((Box::new(ReaderBuilder::new().delimiter(separator).build()), separator));
-            if said.is_some() {
+            if declared.is_some() {
                 return Ok(None);
             }
         }
 
         let Some((reader, separator)) = &mut self.reader else { return Ok(None) };
         if is_first_line {
-            if said_separator(line) == Some(*separator) {
+            if declared_separator(line) == Some(*separator) {
                 return Ok(None);
             }
             self.row.clear();
@@ -95,20 +97,20 @@ impl Rows {
                 self.is_spaced = is_spaced(line, *separator);
             }
         }
-        let begun = *self.row.line.get_or_insert(number);
+        let first_line = *self.row.line.get_or_insert(number);
         if !is_first_line && has_text_after_closing_quote(line, *separator) {
-            return Err(open_quote(begun));
+            return Err(open_quote(first_line));
         }
         let line = if self.is_spaced { &self.row.trim_cells(line, *separator) } else { line };
         if !self.row.feed(reader, line) && !self.row.feed(reader, b"\n") {
-            return if self.row.size > self.row_bytes_max { Err(open_quote(begun)) } else { Ok(None) };
+            return if self.row.size > self.row_bytes_max { Err(open_quote(first_line)) } else { Ok(None) };
         }
         (self.row.line, self.row.position) = (None, Position::Start);
 
         // Spreadsheets leave rows of separators behind.
         let has_content = self.row.size > 0;
         self.has_rows |= has_content;
-        Ok(has_content.then_some(begun))
+        Ok(has_content.then_some(first_line))
     }
 
     /// The cells of the row that was just completed, or the index of the first cell that is not UTF-8.
@@ -137,7 +139,7 @@ impl Row {
         line.iter().copied().filter(is_kept).collect()
     }
 
-    /// Takes bytes, which are some; whether the row ends with them.
+    /// Feeds bytes to the parser. Returns whether they complete the row.
     fn feed(&mut self, reader: &mut Reader, mut input: &[u8]) -> bool {
         while !input.is_empty() {
             if self.bytes.len() < self.size + input.len() {
@@ -157,7 +159,7 @@ impl Row {
         false
     }
 
-    /// The cells, or the one that is no text.
+    /// The cells, or the index of the first one that is not UTF-8.
     fn cells(&self) -> Result<Vec<&str>, usize> {
         let begins = std::iter::once(0).chain(self.ends.iter().copied());
         let cells = begins.zip(&self.ends[..self.count]).enumerate();
@@ -170,7 +172,7 @@ impl Row {
 }
 
 /// `sep=;`, which Excel reads and writes above a table.
-fn said_separator(line: &[u8]) -> Option<u8> {
+fn declared_separator(line: &[u8]) -> Option<u8> {
     match line.trim_ascii() {
         [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator] => Some(*separator),
         _ if line.eq_ignore_ascii_case(b"sep=\t") => Some(b'\t'),
@@ -178,7 +180,7 @@ fn said_separator(line: &[u8]) -> Option<u8> {
     }
 }
 
-/// What stands between the names of the columns, if that is clear.
+/// Detects the separator from the first line. Fails if it is ambiguous.
 fn find_separator(line: &[u8], number: u64) -> Result<u8, Failure> {
     let line = without_quoted(line);
     let found: Vec<_> = SEPARATORS.iter().filter(|(separator, _)| line.contains(separator)).collect();
@@ -192,11 +194,11 @@ fn find_separator(line: &[u8], number: u64) -> Result<u8, Failure> {
     }
 }
 
-/// Whether the first row has a blank behind each separator, as people write lists.
+/// Whether the first row has a space after each separator, as in a hand-written list.
 fn is_spaced(line: &[u8], separator: u8) -> bool {
     let line = without_quoted(line);
-    let mut behind = line.split(|byte| *byte == separator).skip(1).peekable();
-    separator != b' ' && behind.peek().is_some() && behind.all(|cell| cell.starts_with(b" "))
+    let mut later_cells = line.split(|byte| *byte == separator).skip(1).peekable();
+    separator != b' ' && later_cells.peek().is_some() && later_cells.all(|cell| cell.starts_with(b" "))
 }
 
 fn without_quoted(line: &[u8]) -> Vec<u8> {
@@ -208,8 +210,8 @@ fn without_quoted(line: &[u8]) -> Vec<u8> {
     line.iter().copied().filter(outside).collect()
 }
 
-/// Whether a line that starts inside quotes closes them in the middle of a cell. The opening quote was then a mistake, which
-/// would merge several rows into one.
+/// Whether a line that starts inside quotes closes them in the middle of a cell. The opening quote was then a mistake,
+/// which would merge several rows into one.
 fn has_text_after_closing_quote(line: &[u8], separator: u8) -> bool {
     let mut position = Position::Quoted;
     for byte in line {

@@ -1,24 +1,24 @@
-//! The verdict over a group: its worst partition's, capped at ERR, with the sums that dashboards show.
+//! The lag status of a group: that of its worst partition, capped at ERR, with the totals that dashboards show.
 
 use super::rules::{Status, Tolerance, Verdict, judge};
 use super::window::Partition;
 
-/// What is said of a whole group.
+/// The lag evaluation of a whole group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupVerdict {
     /// OK, WARN or ERR.
     pub status: Status,
-    /// The share of its partitions whose window is full.
+    /// The fraction of its partitions whose window is full.
     pub complete: f32,
-    /// Records that wait, over all partitions.
+    /// The consumer lag, summed over all partitions.
     pub total_lag: u64,
-    /// The partition with the most of them: the first such one.
+    /// The first partition with the highest lag.
     pub max_lag: Option<(String, i32)>,
-    /// Every partition in the order in which they came.
+    /// The verdict of each partition, in input order.
     pub partitions: Vec<(String, i32, Verdict)>,
 }
 
-/// Judges partitions, which the caller has in the order of their topics and numbers.
+/// Evaluates a group. The caller sorts `partitions` by topic and index.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "a share of a count of partitions")]
 pub fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, tolerance: Tolerance) -> GroupVerdict {
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_partition_counts_and_is_called_err() {
+    fn the_group_takes_the_worst_status_capped_at_err() {
         let good = partition(2, &[(1, 0, 0), (2, 1000, 0)], 3);
         let stopped = partition(4, &[(1, 0, 9), (2, 10, 9)], 9);
         let entries = [("a".to_owned(), 0, good), ("b".to_owned(), 1, stopped)];
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_without_partitions_is_well_and_knows_nothing() {
+    fn a_group_without_partitions_is_ok() {
         let verdict = judge_group(&[], 0, Tolerance::default());
         assert_eq!((verdict.status, verdict.total_lag, verdict.max_lag), (Status::Ok, 0, None));
         assert!(verdict.complete.abs() < f32::EPSILON);

@@ -1,4 +1,4 @@
-//! Commits out of the records of `__consumer_offsets`: which belong to a group, and in which order.
+//! Reconstructs a group's commit history from the records of `__consumer_offsets`.
 
 use super::window::{Commit, Window};
 use crate::Fetched;
@@ -8,37 +8,37 @@ use protocol::batch::{BatchError, ControlRecord, Limits, iter_batches};
 use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
 use std::collections::{BTreeMap, HashMap};
 
-/// How many values of the key's first two bytes mean a commit: 0 was Kafka 0.8's, 1 is today's; their fields are the same.
+/// The key types of an offset commit. Type 0 is Kafka 0.8's and type 1 the current one, with the same fields.
 const COMMIT_TYPES: std::ops::RangeInclusive<i16> = 0..=OffsetCommitKey::RECORD_TYPE;
 
-/// What one record of `__consumer_offsets` tells about a group.
+/// The meaning of one record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of the record")]
 pub enum Entry {
     /// A commit.
     Commit { group: String, topic: String, partition: i32, offset: i64, timestamp_ms: i64 },
-    /// The commit was deleted, also with its group, or has expired; or it is of offset -1, which means none.
+    /// The committed offset was deleted, alone or with its group, or has expired. A commit of offset −1 counts too.
     Forgotten { group: String, topic: String, partition: i32 },
 }
 
-/// Reads one partition of `__consumer_offsets` as its coordinator does: what a transaction commits counts from its marker on, and holds up
-/// nobody else's commits meanwhile.
+/// Reads one partition of `__consumer_offsets` as its coordinator does. A transactional commit takes effect at its
+/// commit marker, and does not delay other commits.
 #[derive(Debug, Default)]
 pub struct Commits {
     /// Where to fetch next, without regard to transactions.
     pub next: i64,
-    /// By producer, then by the record's key.
+    /// The commits of open transactions, by producer id and record key.
     open: HashMap<i64, BTreeMap<Vec<u8>, Entry>>,
 }
 
 impl Commits {
-    /// From this offset on.
+    /// Starts reading at offset `next`.
     #[must_use]
     pub fn at(next: i64) -> Self {
         Self { next, open: HashMap::new() }
     }
 
-    /// Hands out what the answer to such a fetch adds.
+    /// Passes the entries that take effect in a fetch response to `take`. The fetch must have started at `next`.
     pub fn read(&mut self, fetched: Fetched, mut take: impl FnMut(Entry)) -> Result<(), Failure> {
         fetched.error.map_or(Ok(()), Err)?;
         let from = self.next;
@@ -50,7 +50,7 @@ impl Commits {
         };
         for batch in iter_batches(&fetched.records) {
             let batch = match batch {
-                // The answer ended within it.
+                // The response may end in the middle of a batch.
                 Err(_) if self.next > from => break,
                 batch => batch.map_err(damaged)?,
             };
@@ -67,7 +67,7 @@ impl Commits {
                     if batch.is_transactional() {
                         self.open.entry(batch.producer_id()).or_default().insert(key.to_vec(), entry);
                     } else {
-                        // The later record wins, whichever is committed later.
+                        // The record with the higher offset wins, even if an earlier transaction commits after it.
                         self.open.values_mut().for_each(|open| drop(open.remove(key)));
                         take(entry);
                     }
@@ -79,8 +79,8 @@ impl Commits {
     }
 }
 
-/// Reads a record. None for what says nothing of commits: groups' members, and kinds that came later. A group's own
-/// tombstone is among them, for a change of its protocol writes one too.
+/// Decodes a record. Returns `None` unless it is an offset commit or its tombstone. A group's own tombstone is ignored
+/// too, because a change of the group protocol also writes one.
 fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
     let mut reader = Reader::new(key);
     let kind = reader.i16().ok()?;
@@ -109,7 +109,7 @@ pub struct History {
 }
 
 impl History {
-    /// Of `group`, without any commit.
+    /// An empty history for `group`.
     #[must_use]
     pub fn new(group: &str, slots: usize, min_distance_ms: i64) -> Self {
         Self { group: group.to_owned(), slots, min_distance_ms, windows: BTreeMap::new() }
@@ -117,7 +117,7 @@ impl History {
 
     /// Takes the next record, which may belong to any group.
     ///
-    /// A deviation: Burrow ignores deleted commits; here they are forgotten, as nothing is left to be judged.
+    /// Burrow ignores deleted commits. Here they remove the window, since nothing is left to evaluate.
     pub fn take(&mut self, entry: Entry) {
         match entry {
             Entry::Commit { group, topic, partition, offset, timestamp_ms } if group == self.group => {
@@ -146,10 +146,10 @@ impl History {
     }
 }
 
-/// The partition of `__consumer_offsets` that keeps a group: Java's `String.hashCode`, made positive as Kafka does.
+/// The partition of `__consumer_offsets` that stores a group: Java's `String.hashCode`, made positive as in Kafka.
 #[must_use]
 pub fn partition_of(group: &str, partitions: i32) -> i32 {
-    // `Utils.abs` has 0 for the one number whose absolute value is none.
+    // Kafka's `Utils.abs` maps `i32::MIN` to 0.
     crate::java::string_hash(group).checked_abs().unwrap_or(0) % partitions
 }
 
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_commit_is_passed_over() {
+    fn other_records_are_skipped() {
         assert_eq!(read(&[0, 9, 1, 2, 3], Some(&[0, 0])), None);
         assert_eq!(read(&[0], None), None);
         assert_eq!(read(&key("g", "t", 3)[..6], Some(&value(1, 1))), None);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_lie_where_kafka_puts_them() {
+    fn groups_map_to_the_same_partitions_as_in_kafka() {
         // Utils.abs("g1".hashCode()) % 50 and so on, from Kafka's own arithmetic.
         assert_eq!(partition_of("g1", 50), 42);
         assert_eq!(partition_of("test-consumer-group", 50), 31);

@@ -1,7 +1,7 @@
 //! Lag that consists only of transaction markers.
 //!
-//! A consumer that commits the offset after its last record stays one marker short of the end for good. Burrow calls that a fault.
-//! Here the lag keeps Kafka's value, but the partition counts as caught up.
+//! A consumer that commits the offset after its last record stays one marker short of the end for good. Burrow calls
+//! that a fault. Here the lag keeps Kafka's value, but the partition counts as caught up.
 
 use super::rules::{Reason, Status, Verdict};
 use super::{GroupVerdict, Partition};
@@ -32,7 +32,8 @@ impl Verdict {
     }
 }
 
-/// Corrects the verdict over `partitions`. One that cannot be fetched, as without READ on its topic, keeps its status.
+/// Corrects the verdict for `partitions`. A partition that cannot be fetched, for example without READ on its topic,
+/// keeps its status.
 pub fn discount(client: &mut Client, partitions: &[(String, i32, Partition)], group: &mut GroupVerdict) {
     let mut suspects = Vec::new();
     for ((topic, index, partition), (_, _, verdict)) in partitions.iter().zip(&mut group.partitions) {

@@ -1,9 +1,9 @@
-//! How a consumer group is doing: OK, WARN, STOP, STALL or REWIND for each partition, and why.
+//! Evaluates consumer lag: OK, WARN, STOP, STALL or REWIND for each partition, with the reason.
 //!
-//! The rules are those of LinkedIn's Burrow, whose verdicts people's alerts are built on. They look at a sliding window of
-//! a partition's last commits instead of at one number of lag, so that no threshold has to be chosen. Unlike Burrow, which
-//! has to watch a cluster for ten intervals before it knows anything, one call reads the past: the commits with their times
-//! from `__consumer_offsets`, and what each log's end was then from the records' timestamps.
+//! The rules are those of LinkedIn's Burrow, on which many alerts are built. They use a sliding window of a partition's
+//! last commits instead of a single lag value, so no threshold has to be chosen. Burrow must watch a cluster for ten
+//! intervals first. Here one call reads the history: commits and their times from `__consumer_offsets`, and past log
+//! end offsets from record timestamps.
 //!
 //! ```text
 //! __consumer_offsets ─► history ─► window ─┐

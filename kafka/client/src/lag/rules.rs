@@ -1,25 +1,26 @@
 //! The five rules over a window, in Burrow's order: stopped, rewound, once caught up, stalled, falling behind.
 //!
-//! A deviation: Burrow's clock has seconds, ours milliseconds, so that a verdict does not jump at a second's end.
+//! Burrow's clock has a resolution of seconds. This one has milliseconds, so that a verdict does not flip at a second
+//! boundary.
 
 use super::window::{Commit, Partition};
 use crate::text::counted;
 use std::fmt;
 
-/// How a partition or a group is doing; the numbers are Burrow's, and a higher one is worse.
+/// The status of a partition or group. The values are Burrow's, and higher is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
     /// Nothing is wrong.
     Ok = 1,
-    /// It reads, but falls behind.
+    /// The consumer makes progress, but its lag does not decrease.
     Warn = 2,
     /// Of a group only: one of its partitions is worse than WARN.
     Err = 3,
     /// Nothing was committed for longer than the whole window spans.
     Stop = 4,
-    /// It commits the same offset again and again while records wait.
+    /// The consumer keeps committing the same offset although it has lag.
     Stall = 5,
-    /// It went back, and has not reached again what it had read.
+    /// The committed offset moved backwards, and has not reached its earlier value again.
     Rewind = 6,
 }
 
@@ -36,36 +37,36 @@ impl fmt::Display for Status {
     }
 }
 
-/// The rule that decided, with the numbers that made it decide.
+/// The rule that determined a status, with the values behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are the numbers of its sentence")]
 pub enum Reason {
-    /// There is no commit to judge.
+    /// There is no commit to evaluate.
     NoCommits,
-    /// The only commit is too young to say anything.
+    /// The only commit is too recent to evaluate.
     JustBegun { ago_ms: i64, lag: u64 },
-    /// Too few commits for the share that was asked for.
+    /// The window is less full than [`Tolerance::minimum_complete`] requires.
     TooFewCommits { have: usize, slots: usize },
     /// Nothing is left to read, or no more than is allowed.
     CaughtUp { lag: u64 },
-    /// Rule 3.
+    /// Rule 3: the consumer has stopped committing.
     Stopped { silent_ms: i64, span_ms: i64, lag: u64 },
-    /// Rule 2.
+    /// Rule 2: the committed offset moved backwards.
     Rewound { from: i64, to: i64, ago_ms: i64, lag: u64 },
-    /// Rule 1.
+    /// Rule 1: the consumer was caught up at some commit in the window.
     WasCaughtUp { ago_ms: i64, lag: u64 },
-    /// Rule 4; `arrived` records came during it, where that is known.
+    /// Rule 4: the committed offset does not move. `arrived` is how many records were produced meanwhile, if known.
     Stalled { offset: i64, commits: usize, span_ms: i64, arrived: Option<u64>, lag: u64 },
-    /// Rule 5.
+    /// Rule 5: the lag never decreased.
     FallingBehind { first_lag: Option<u64>, last_lag: Option<u64>, span_ms: i64, read: i64, lag: u64 },
     /// No rule found anything.
     Progress { read: i64, span_ms: i64, lag: u64 },
 }
 
-/// What the rules say of a partition.
+/// The lag evaluation of one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Verdict {
-    /// The word.
+    /// The status.
     pub status: Status,
     /// The rule behind it.
     pub reason: Reason,
@@ -73,18 +74,18 @@ pub struct Verdict {
     pub complete: f32,
 }
 
-/// What to let pass.
+/// The tolerances of the evaluation.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Tolerance {
-    /// A lag up to this is none.
+    /// A lag up to this counts as caught up.
     pub allowed_lag: u64,
-    /// A window that is filled less than this is not judged.
+    /// A window that is less full than this fraction is not evaluated.
     pub minimum_complete: f32,
-    /// A first commit that is no older is not judged. Burrow does not wait.
+    /// A single commit that is younger than this is not evaluated. Burrow has no such delay.
     pub first_ms: i64,
 }
 
-/// Judges one partition at `now_ms`.
+/// Evaluates one partition at `now_ms`.
 #[must_use]
 pub fn judge(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdict {
     let commits = partition.window.commits();
@@ -130,7 +131,7 @@ fn decide(commits: &[Commit], broker_offsets: &[i64], lag: u64, now_ms: i64, all
         return (Status::Stall, reason);
     }
     let read = last.offset - first.offset;
-    if never_falls(commits) {
+    if is_lag_non_decreasing(commits) {
         let mut lags = commits.iter().filter_map(|commit| commit.lag);
         let first_lag = lags.next();
         let last_lag = lags.next_back().or(first_lag);
@@ -139,7 +140,7 @@ fn decide(commits: &[Commit], broker_offsets: &[i64], lag: u64, now_ms: i64, all
     (Status::Ok, Reason::Progress { read, span_ms, lag })
 }
 
-/// Rule 1, one commit of it: nothing but what is allowed was left to read then.
+/// Rule 1, for one commit: the lag was within the allowed limit.
 fn is_caught_up(commit: &Commit, allowed: u64) -> bool {
     commit.lag.is_some_and(|lag| lag <= allowed)
 }
@@ -154,24 +155,24 @@ fn is_recovered(commits: &[Commit], at: usize) -> bool {
     commits[at..].iter().any(|commit| commit.offset >= commits[at - 1].offset)
 }
 
-/// Rule 3: silent for longer than the whole window spans.
+/// Rule 3: the time since the last commit exceeds the window's time span.
 fn is_stopped(commits: &[Commit], now_ms: i64) -> bool {
     let (first, last) = (commits[0].timestamp_ms, commits[commits.len() - 1].timestamp_ms);
     now_ms - last > last - first
 }
 
-/// The exception to rule 3: within the last intervals the log ended where the group stands.
+/// The exception to rule 3: at one of the recent intervals, the log end was at or below the committed offset.
 fn was_lag_zero_lately(commits: &[Commit], broker_offsets: &[i64]) -> bool {
     broker_offsets.iter().any(|&end| end <= commits[commits.len() - 1].offset)
 }
 
-/// Rule 4: one offset all along. A single commit counts.
+/// Rule 4: all commits have the same offset. A single commit counts too.
 fn is_stalled(commits: &[Commit]) -> bool {
     commits.windows(2).all(|pair| pair[0].offset == pair[1].offset)
 }
 
-/// Rule 5: from one known lag to the next it never became less.
-fn never_falls(commits: &[Commit]) -> bool {
+/// Rule 5: the lag never decreased from one known value to the next.
+fn is_lag_non_decreasing(commits: &[Commit]) -> bool {
     let lags: Vec<_> = commits.iter().filter_map(|commit| commit.lag).collect();
     lags.windows(2).all(|pair| pair[1] >= pair[0])
 }
@@ -235,12 +236,12 @@ fn records(count: u64) -> String {
     counted(count, "record")
 }
 
-/// Records that are not read yet.
+/// The lag as a phrase.
 fn waiting(lag: u64) -> String {
     format!("{} wait{}", records(lag), if lag == 1 { "s" } else { "" })
 }
 
-/// A time in the unit a person would use.
+/// A duration in milliseconds, displayed in a human-readable unit.
 struct Time(i64);
 
 impl fmt::Display for Time {

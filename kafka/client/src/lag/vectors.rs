@@ -1,11 +1,12 @@
-//! The sixteen windows whose verdicts Burrow's authors wrote down (numbers from `core/internal/evaluator/caching_test.go`),
-//! with what each rule says of them; and what the reasons read like.
+//! Tests the rules against Burrow's sixteen test windows (values from `core/internal/evaluator/caching_test.go`), and
+//! checks the wording of the reasons.
 
 use super::*;
 use crate::lag::window::Window;
 
-/// What each rule says by itself, and the verdict of all in order. First come the first letters of the rules that say yes: `c`aught up
-/// once, `s`topped, s`t`alled, `n`ever falls, `z`ero lately. Then comes the index of the commit that rewinds.
+/// The expected result of each rule, and the overall status. The string has a letter for each rule that applies:
+/// `c`aught up once, `s`topped, s`t`alled, `n`on-decreasing lag, `z`ero lag lately. The index is that of the commit
+/// that rewinds.
 type Expect = (&'static str, Option<usize>, Status);
 
 /// `(offset, time in ms, lag)`, a negative lag being an unknown one.
@@ -28,7 +29,7 @@ fn check(rows: &[Row], broker_offsets: &[i64], current_lag: u64, now_s: i64, all
     assert_eq!(rewind(commits), rewound_at, "rule 2");
     assert_eq!(is_stopped(commits, now_ms), yes.contains('s'), "rule 3");
     assert_eq!(is_stalled(commits), yes.contains('t'), "rule 4");
-    assert_eq!(never_falls(commits), yes.contains('n'), "rule 5");
+    assert_eq!(is_lag_non_decreasing(commits), yes.contains('n'), "rule 5");
     assert_eq!(was_lag_zero_lately(commits, broker_offsets), yes.contains('z'), "recent lag");
 
     let partition = Partition { window, broker_offsets: broker_offsets.to_vec(), current_lag };
@@ -51,7 +52,7 @@ fn back(end: i64) -> Vec<Row> {
     vec![(1000, 100_000, 100), (2000, 200_000, 150), (3000, 300_000, 200), (2000, 400_000, 1250), (end, 500_000, 300)]
 }
 
-/// Fifteen commits about a second apart, each of which left nothing.
+/// Fifteen commits about a second apart, each with zero lag.
 fn busy() -> Vec<Row> {
     let times =
         [18356, 19362, 20366, 21367, 22370, 23373, 24378, 25379, 26383, 27383, 28383, 29388, 30391, 31394, 32397];
@@ -91,7 +92,7 @@ fn a_lag_that_never_falls_is_a_warning() {
     check(&steps([50, 100, 150, 200, 250]), &[5250], 250, 600, 0, ("n", None, Status::Warn));
 }
 
-fn say(commits: &[Row], current_lag: u64, now_ms: i64) -> String {
+fn describe(commits: &[Row], current_lag: u64, now_ms: i64) -> String {
     let partition = Partition { window: window(10, commits), broker_offsets: vec![i64::MAX], current_lag };
     let verdict = judge(&partition, now_ms, Tolerance::default());
     format!("{}: {}", verdict.status, verdict.reason)
@@ -101,31 +102,31 @@ fn say(commits: &[Row], current_lag: u64, now_ms: i64) -> String {
 fn each_verdict_says_why() {
     let rows = [(100, 0, 5), (100, 20_000, 105), (100, 40_000, 305)];
     assert_eq!(
-        say(&rows, 305, 41_000),
+        describe(&rows, 305, 41_000),
         "STALL: offset 100 was committed 3 times over 40 s and did not move while 300 records arrived; 305 records wait"
     );
     assert_eq!(
-        say(&rows, 305, 90_000),
+        describe(&rows, 305, 90_000),
         "STOP: no commit for 50 s, longer than the 40 s that the window spans, while 305 records wait"
     );
     assert_eq!(
-        say(&[(100, 0, 5), (40, 5_000, 70), (60, 10_000, 50)], 50, 11_000),
+        describe(&[(100, 0, 5), (40, 5_000, 70), (60, 10_000, 50)], 50, 11_000),
         "REWIND: the committed offset went back from 100 to 40 6.0 s ago and has not reached 100 again; 50 records wait"
     );
     assert_eq!(
-        say(&[(100, 0, 5), (110, 5_000, 70)], 71, 6_000),
+        describe(&[(100, 0, 5), (110, 5_000, 70)], 71, 6_000),
         "WARN: 10 records read in 5.0 s, but the lag never fell (from 5 to 70); 71 records wait"
     );
     assert_eq!(
-        say(&[(100, 0, 5), (110, 5_000, 0)], 1, 6_000),
+        describe(&[(100, 0, 5), (110, 5_000, 0)], 1, 6_000),
         "OK: everything was read 1.0 s ago; 1 record came since"
     );
-    assert_eq!(say(&[(100, 0, 5), (110, 5_000, 3)], 3, 6_000), "OK: 10 records read in 5.0 s, 3 records wait");
-    assert_eq!(say(&[(100, 0, 9)], 9, 120_000), "STOP: no commit for 2 min, while 9 records wait");
-    assert_eq!(say(&[(100, 0, 5)], 0, 6_000), "OK: everything is read");
-    assert_eq!(say(&[], 7, 6_000), "OK: nothing was committed yet");
+    assert_eq!(describe(&[(100, 0, 5), (110, 5_000, 3)], 3, 6_000), "OK: 10 records read in 5.0 s, 3 records wait");
+    assert_eq!(describe(&[(100, 0, 9)], 9, 120_000), "STOP: no commit for 2 min, while 9 records wait");
+    assert_eq!(describe(&[(100, 0, 5)], 0, 6_000), "OK: everything is read");
+    assert_eq!(describe(&[], 7, 6_000), "OK: nothing was committed yet");
     assert_eq!(
-        say(&[(100, 6_000, 5)], 5, 6_000),
+        describe(&[(100, 6_000, 5)], 5, 6_000),
         "STALL: the only commit known is of offset 100, while 5 records wait"
     );
 }

@@ -1,8 +1,8 @@
-//! The verdict over a group out of what the cluster remembers: commits from `__consumer_offsets`, and the ends of logs at
-//! those moments from the records' timestamps. The rules are in [`rules`](super::rules).
+//! Collects the inputs of the lag evaluation from the cluster: commits from `__consumer_offsets`, and the log end
+//! offsets at their times. The rules are in [`rules`](super::rules).
 //!
-//! A moment's end is the offset of the first record at or after it. Where producers give the timestamps, it is as good as
-//! their clocks.
+//! The log end at a past time is estimated as the offset of the first record at or after that time. With `CreateTime`,
+//! it is only as accurate as the producers' clocks.
 
 use super::history::{self, Commits, History};
 use super::{Partition, Window};
@@ -13,31 +13,32 @@ use crate::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-/// The topic that keeps commits.
+/// The topic that stores committed offsets.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// How many of its newest records are looked at first; eight times as many with each further look.
-const LOOK: i64 = 2_000;
-/// What is looked at in the end, at most.
-const LOOK_MAX: i64 = 2_000_000;
+/// The number of its newest records that the first scan reads. Each further scan reads eight times as many.
+const SCAN_RECORDS_MIN: i64 = 2_000;
+/// Scanning stops once a scan has covered at least this many records.
+const SCAN_RECORDS_MAX: i64 = 2_000_000;
 
-/// How to look.
+/// The size and resolution of the evaluation window.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
-    /// Commits of a partition that count, and intervals that the log's end is looked at.
+    /// The number of commits per partition, and of log end samples.
     pub slots: usize,
-    /// The time between two looks at the end of a log.
+    /// The time between two log end samples.
     pub interval: Duration,
     /// Commits that follow each other more closely count as one.
     pub min_distance: Duration,
 }
 
-/// The partitions of a group with their windows, in order. Those that exist and do not tell their end are added to `silent`.
+/// The partitions of a group with their windows, sorted. Existing partitions whose end offset cannot be fetched are
+/// added to `unavailable`.
 pub fn partitions(
     client: &mut Client,
     group: &str,
     span: Span,
     now_ms: i64,
-    silent: &mut Vec<Place>,
+    unavailable: &mut Vec<Place>,
 ) -> Result<Vec<(String, i32, Partition)>, Failure> {
     let committed = read::committed(client, group)?;
     let places: Vec<Place> = committed.keys().cloned().collect();
@@ -55,7 +56,7 @@ pub fn partitions(
             // A topic that was deleted has nothing left to read.
             let exists =
                 cluster.topic(&place.0).is_some_and(|topic| topic.partitions.iter().any(|it| it.index == place.1));
-            silent.extend(exists.then_some(place));
+            unavailable.extend(exists.then_some(place));
             continue;
         };
         let window = windows.remove(&place).unwrap_or_else(|| Window::new(span.slots, 0));
@@ -72,21 +73,21 @@ fn windows(client: &mut Client, group: &str, places: &[Place], span: Span) -> Re
     let cluster = reset::cluster_of(client, &of_topic)?;
     let count = i32::try_from(cluster.require(OFFSETS_TOPIC)?.partitions.len()).unwrap_or(i32::MAX);
     let partition = history::partition_of(group, count);
-    let begin = point(client, &cluster, partition, At::Earliest)?;
-    let end = point(client, &cluster, partition, At::Latest)?;
-    let mut look = LOOK;
+    let begin = list_offset(client, &cluster, partition, At::Earliest)?;
+    let end = list_offset(client, &cluster, partition, At::Latest)?;
+    let mut scan_records = SCAN_RECORDS_MIN;
     loop {
-        let from = end.saturating_sub(look).max(begin);
+        let from = end.saturating_sub(scan_records).max(begin);
         let mut history = History::new(group, span.slots, millis(span.min_distance));
         read_commits(client, &cluster, partition, from, end, &mut history)?;
-        if from <= begin || look >= LOOK_MAX || history.is_full_for(places) {
+        if from <= begin || scan_records >= SCAN_RECORDS_MAX || history.is_full_for(places) {
             return Ok(history.into_windows());
         }
-        look = look.saturating_mul(8);
+        scan_records = scan_records.saturating_mul(8);
     }
 }
 
-fn point(client: &mut Client, cluster: &Cluster, partition: i32, at: At) -> Result<i64, Failure> {
+fn list_offset(client: &mut Client, cluster: &Cluster, partition: i32, at: At) -> Result<i64, Failure> {
     let found = client.list_offsets(cluster, &[(OFFSETS_TOPIC, partition, at)], Isolation::ReadUncommitted)?;
     let missing = || Failure::failed(format!("{OFFSETS_TOPIC}-{partition}: the start and end offsets are unavailable"));
     Ok(found.into_iter().next().ok_or_else(missing)?.result?.0)
@@ -107,7 +108,7 @@ fn read_commits(
         let wanted = FetchFrom { topic: OFFSETS_TOPIC, partition, offset: from };
         for row in client.fetch(leader, &[wanted], &FetchLimits::default())? {
             commits.read(row, |entry| into.take(entry))?;
-            // Compaction leaves gaps, but never at the end that was just named.
+            // Compaction leaves gaps, but never at the log end, so a fetch without progress is an error.
             if commits.next <= from {
                 let text =
                     format!("{OFFSETS_TOPIC}-{partition} returns no records from offset {from} on, and ends at {end}");
@@ -118,14 +119,15 @@ fn read_commits(
     Ok(())
 }
 
-/// Ends of logs at moments, one for each partition that has one; the end now where no record is as new.
+/// The log end offset of each partition at its timestamp. If no record is that recent, it is the current end from
+/// `ends`.
 fn ends_at(
     client: &mut Client,
     cluster: &Cluster,
-    moments: &[(Place, i64)],
+    timestamps: &[(Place, i64)],
     ends: &BTreeMap<Place, i64>,
 ) -> Result<BTreeMap<Place, i64>, Error> {
-    let wanted: Vec<_> = moments
+    let wanted: Vec<_> = timestamps
         .iter()
         .filter(|(place, _)| ends.contains_key(place))
         .map(|((topic, partition), ms)| (topic.as_str(), *partition, At::Time((*ms).max(0))))
@@ -144,7 +146,7 @@ fn ends_at(
     Ok(at)
 }
 
-/// Gives each commit the lag of its time: one question for the first of every window, one for the second, and so on.
+/// Fills in each commit's lag at its time. It makes one ListOffsets round per window slot, for all partitions together.
 pub fn with_lags(
     client: &mut Client,
     cluster: &Cluster,
@@ -153,10 +155,10 @@ pub fn with_lags(
 ) -> Result<(), Error> {
     let longest = windows.values().map(|window| window.commits().len()).max().unwrap_or(0);
     for slot in 0..longest {
-        let moment =
+        let timestamp =
             |(place, window): (&Place, &Window)| Some((place.clone(), window.commits().get(slot)?.timestamp_ms));
-        let moments: Vec<_> = windows.iter().filter_map(moment).collect();
-        let at = ends_at(client, cluster, &moments, ends)?;
+        let timestamps: Vec<_> = windows.iter().filter_map(timestamp).collect();
+        let at = ends_at(client, cluster, &timestamps, ends)?;
         for (place, window) in windows.iter_mut() {
             if let (Some(end), Some(commit)) = (at.get(place), window.commits_mut().get_mut(slot)) {
                 commit.lag = Some(u64::try_from(end - commit.offset).unwrap_or(0));
@@ -166,7 +168,7 @@ pub fn with_lags(
     Ok(())
 }
 
-/// The ends of the logs now, one interval ago, two intervals ago …
+/// Samples the log end offsets now, one interval ago, two intervals ago, and so on.
 fn past_ends(
     client: &mut Client,
     cluster: &Cluster,
@@ -177,8 +179,8 @@ fn past_ends(
     let mut past: HashMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect();
     for back in 1..span.slots {
         let ago = millis(span.interval).saturating_mul(i64::try_from(back).unwrap_or(i64::MAX));
-        let moments: Vec<_> = ends.keys().map(|place| (place.clone(), now_ms.saturating_sub(ago))).collect();
-        for (place, end) in ends_at(client, cluster, &moments, ends)? {
+        let timestamps: Vec<_> = ends.keys().map(|place| (place.clone(), now_ms.saturating_sub(ago))).collect();
+        for (place, end) in ends_at(client, cluster, &timestamps, ends)? {
             past.entry(place).or_default().push(end);
         }
     }

@@ -1,13 +1,13 @@
-//! The sliding window: the last commits of one partition, oldest first, in a ring of so many slots.
+//! The sliding window: a fixed number of a partition's most recent commits, oldest first.
 
 /// One commit of a group for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// The offset that was committed: the next one to read.
     pub offset: i64,
-    /// When, in milliseconds since 1970.
+    /// The commit time in Unix milliseconds.
     pub timestamp_ms: i64,
-    /// How many records the log held behind it then; none when that is not known.
+    /// The consumer lag at that time, if known.
     pub lag: Option<u64>,
 }
 
@@ -46,13 +46,13 @@ impl Window {
         self.commits.push(commit);
     }
 
-    /// What is in it, oldest first.
+    /// The commits, oldest first.
     #[must_use]
     pub fn commits(&self) -> &[Commit] {
         &self.commits
     }
 
-    /// The same for whoever learns what the lag was at each commit's time.
+    /// The commits, for filling in their lag.
     pub fn commits_mut(&mut self) -> &mut [Commit] {
         &mut self.commits
     }
@@ -65,14 +65,14 @@ impl Window {
     }
 }
 
-/// All that a verdict over a partition is made of.
+/// The input for evaluating one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
     /// Its last commits.
     pub window: Window,
-    /// Ends of the log now and one interval ago, two intervals ago …, in any order.
+    /// The log end offsets now and at earlier intervals, in any order.
     pub broker_offsets: Vec<i64>,
-    /// Records between the last commit and the end of the log, now.
+    /// The current consumer lag.
     pub current_lag: u64,
 }
 
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_makes_room() {
+    fn the_oldest_commit_is_evicted() {
         let mut window = Window::new(2, 0);
         (1..=3).for_each(|n| window.push(at(n * 1000, n)));
         assert_eq!(window.commits(), [at(2000, 2), at(3000, 3)]);

@@ -1,55 +1,55 @@
-//! A batch that is complete, and the same records as other batches: under another identity, or in halves.
+//! A closed record batch and its delivery state. It can be rebuilt with another producer id, or split in two.
 
-use super::lane::Identity;
-use super::trouble::Trouble;
+use super::accumulator::ProducerIdAndEpoch;
+use super::send_error::SendError;
 use protocol::batch::{BatchBuilder, BatchView, Header, Limits, Record};
 use protocol::compress::Codec;
 use std::time::Instant;
 
-/// A request that carries a batch.
+/// Identifies the Produce request that carries a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Flight {
+pub(super) struct RequestId {
     pub(super) leader: i32,
-    pub(super) number: i32,
+    pub(super) correlation_id: i32,
 }
 
-/// Where a batch is.
+/// The delivery state of a batch.
 #[derive(Debug)]
 pub(super) enum State {
-    /// Here.
-    Waiting,
-    /// On its way.
-    Flying(Flight),
-    /// Back, not written.
-    Failed(Trouble),
+    /// It waits to be sent.
+    Queued,
+    /// It was sent, and has no response yet.
+    InFlight(RequestId),
+    /// Its last attempt failed.
+    Failed(SendError),
 }
 
-/// See the module.
+/// An encoded batch that has not been acknowledged.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) records: i32,
-    /// When its first record came.
-    pub(super) since: Instant,
-    /// How often it was sent and came back.
+    /// When its first record was appended.
+    pub(super) created_at: Instant,
+    /// The number of failed attempts.
     pub(super) attempts: u32,
     pub(super) state: State,
-    /// Whether a sequence before its own will never come, so that it waits for another identity.
-    pub(super) is_orphan: bool,
+    /// An earlier sequence number will never be written, so this batch must wait for a new producer id and sequence.
+    pub(super) needs_new_sequence: bool,
 }
 
 impl Batch {
-    pub(super) fn new(bytes: Vec<u8>, records: i32, since: Instant) -> Self {
-        Batch { bytes, records, since, attempts: 0, state: State::Waiting, is_orphan: false }
+    pub(super) fn new(bytes: Vec<u8>, records: i32, created_at: Instant) -> Self {
+        Batch { bytes, records, created_at, attempts: 0, state: State::Queued, needs_new_sequence: false }
     }
 
-    /// Its records as a number of which there are no negative ones.
+    /// The record count as an unsigned number.
     pub(super) fn count(&self) -> u64 {
         u64::try_from(self.records).unwrap_or(0)
     }
 
-    /// How its first record can be told from others, as the end of a sentence.
-    pub(super) fn beginning(&self) -> String {
+    /// Identifies the batch's first record by its key or value, as a suffix for an error message.
+    pub(super) fn describe_first_record(&self) -> String {
         const SHOWN: usize = 40;
         let Ok((view, _)) = BatchView::parse(&self.bytes) else { return String::new() };
         let Ok(records) = view.records(&Limits { decompressed_bytes_max: usize::MAX }) else { return String::new() };
@@ -60,20 +60,20 @@ impl Batch {
         format!("; its {name} is `{}{more}`", printable(shown))
     }
 
-    /// The same under another identity and sequence.
-    pub(super) fn under(self, identity: Identity, sequence: i32, codec: Codec) -> Self {
+    /// Rebuilds the batch with another producer id and base sequence.
+    pub(super) fn with_producer(self, id_and_epoch: ProducerIdAndEpoch, sequence: i32, codec: Codec) -> Self {
         let whole = 0..usize::MAX;
-        let bytes = self.rebuilt(codec, whole).producer(identity.id, identity.epoch, sequence).build();
-        Batch { bytes, is_orphan: false, ..self }
+        let bytes = self.rebuilt(codec, whole).producer(id_and_epoch.id, id_and_epoch.epoch, sequence).build();
+        Batch { bytes, needs_new_sequence: false, ..self }
     }
 
-    /// Its records in two batches, which have no identity yet.
-    pub(super) fn halves(self, codec: Codec) -> [Self; 2] {
+    /// Splits the records into two batches, which have no producer id yet.
+    pub(super) fn split(self, codec: Codec) -> [Self; 2] {
         let middle = self.records / 2;
         let at = usize::try_from(middle).unwrap_or(0);
         let half = |range, records| Batch {
             attempts: self.attempts,
-            ..Batch::new(self.rebuilt(codec, range).build(), records, self.since)
+            ..Batch::new(self.rebuilt(codec, range).build(), records, self.created_at)
         };
         [half(0..at, middle), half(at..usize::MAX, self.records - middle)]
     }
@@ -95,7 +95,7 @@ fn append(builder: &mut BatchBuilder, record: &Record<'_>) {
     let headers: Vec<Header<'_>> = record.headers().collect();
     builder.append(record.timestamp, record.key, record.value, &headers);
 }
-/// Bytes of a record as a terminal may have them: one of its commands among them would be carried out.
+/// Replaces control characters, so that a record cannot send escape sequences to a terminal.
 fn printable(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace(char::is_control, "\u{fffd}")
 }

@@ -1,30 +1,30 @@
-//! Writing records: batches by partition, several requests on their way to each leader, and what failed sent again where that can
-//! help. Idempotent, as Kafka's producer is: what was sent twice is written once, and the order stays.
+//! The producer. It batches records by partition, pipelines requests to each leader, and retries transient errors. Like
+//! Kafka's producer it can be idempotent, so that retries neither duplicate nor reorder records.
 //!
 //! ```text
-//! send(record) ─► Lane (one a partition: grows, queues, decides what failed) ─► Wire (one pipe a leader) ─► broker
-//!                   ▲                                                            │
-//!                   └──────────────── pump(): answers, deadlines ────────────────┘
+//! send(record) ─► Accumulator (one per partition) ─► Sender (one pipe per leader) ─► broker
+//!                   ▲                                  │
+//!                   └── pump(): responses, deadlines ──┘
 //! ```
 //!
-//! Nobody waits in here but in [`Producer::wait`].
+//! Only [`Producer::wait`] waits for Produce responses.
 
+mod accumulator;
 mod batch;
-mod lane;
 mod partition;
+mod send_error;
+mod sender;
 #[cfg(test)]
 mod tests;
 mod transaction;
-mod trouble;
-mod wire;
 
 pub use self::partition::for_key;
 pub use self::transaction::{Decision, TransactionSettings};
 
-use self::lane::{Identity, Lane};
+use self::accumulator::{Accumulator, ProducerIdAndEpoch};
 use self::partition::Sticky;
+use self::sender::Sender;
 use self::transaction::Transactions;
-use self::wire::Wire;
 use crate::failure::Failure;
 use crate::record::Typed;
 use crate::time::now_ms;
@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
-/// How to write.
+/// The settings of a producer.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct ProducerSettings {
@@ -46,67 +46,68 @@ pub struct ProducerSettings {
     /// −1 for all, 1, or 0.
     pub acks: i16,
     pub codec: Codec,
-    /// Bytes of a batch, before compression.
+    /// `batch.size`, in bytes before compression.
     pub batch_size: usize,
-    /// How long a record waits for others.
+    /// `linger.ms`: how long an open batch waits for more records.
     pub linger: Duration,
     pub retries: u32,
     pub retry_backoff: Duration,
     pub request_timeout: Duration,
-    /// Within which a batch is written, retries included, or given up.
+    /// `delivery.timeout.ms`: a batch fails if it is not written within this time, including retries.
     pub delivery_timeout: Duration,
-    /// How long to wait for the topic.
+    /// `max.block.ms`: how long to wait for the topic to have a leader.
     pub max_block: Duration,
     pub metadata_max_age: Duration,
     pub max_request_size: usize,
-    /// Bytes that may wait here; reading stops until there is room.
+    /// `buffer.memory`. [`Producer::has_room`] is false while this many bytes are buffered.
     pub buffer_memory: usize,
-    /// Requests on their way to one leader.
+    /// `max.in.flight.requests.per.connection`.
     pub in_flight_max: usize,
     pub idempotent: bool,
-    /// Each record by itself, acknowledged before the next is read.
+    /// Sends each record alone, and waits for its acknowledgement before accepting the next.
     pub sync: bool,
     /// Requires `idempotent`, and calls of [`Producer::end_transaction`].
     pub transaction: Option<TransactionSettings>,
 }
 
-/// How long a broker may take to create a topic that is asked for.
-const CREATION: Duration = Duration::from_secs(5);
-/// Pause between two looks at a topic that is coming.
+/// How long automatic topic creation may take.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between metadata requests while the topic is being created.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What became of records.
+/// The outcomes of the records so far.
 #[derive(Debug, Default)]
-struct Tally {
+struct Totals {
     written: u64,
-    /// What was not written, and why.
+    /// The record count and the error of each failure.
     lost: Vec<(u64, Failure)>,
 }
 
-/// See the module.
+/// A producer for one topic.
 pub struct Producer {
     client: Client,
     settings: ProducerSettings,
-    /// Without partitions as long as it does not exist.
+    /// The topic's metadata. It has no partitions while the topic does not exist.
     topic: Topic,
     /// Partitions that records without a key may go to.
     available: Vec<u32>,
-    looked: Instant,
-    /// By partition.
-    lanes: BTreeMap<i32, Lane>,
-    wire: Wire,
+    refreshed_at: Instant,
+    /// By partition index.
+    accumulators: BTreeMap<i32, Accumulator>,
+    sender: Sender,
     sticky: Sticky,
-    /// What lanes begin with, if they are idempotent.
-    identity: Option<Identity>,
+    /// The initial producer id of each accumulator, or `None` without idempotence.
+    id_and_epoch: Option<ProducerIdAndEpoch>,
     transactions: Option<Transactions>,
-    /// About how many bytes wait here.
-    held: usize,
-    tally: Tally,
+    /// An estimate of the buffered bytes.
+    buffered_bytes: usize,
+    totals: Totals,
     notices: Vec<String>,
 }
 
 impl Producer {
-    /// Looks for the topic. One that is missing is not made before there is something to write: see [`prepare`](Self::prepare).
+    /// Fetches the topic's metadata. A missing topic is not created until [`prepare`](Self::prepare) is called, so
+    /// empty input creates none.
     pub fn start(mut client: Client, mut settings: ProducerSettings) -> Result<Self, Failure> {
         // Unlike TCP, QUIC stops sending when this process exits, so only a response shows that the records have left.
         let mut notices = Vec::new();
@@ -117,111 +118,114 @@ impl Producer {
         let name = settings.topic.clone();
         let cluster = client.metadata(Topics::Named(&[&name]))?;
         let is_missing = cluster.is_missing(&name);
-        if is_missing && crate::admin::configs::resource::makes_topics(&mut client, &cluster) == Some(false) {
-            return Err(not_made(&mut client, &name));
+        if is_missing && crate::admin::configs::resource::auto_creates_topics(&mut client, &cluster) == Some(false) {
+            return Err(topic_not_created(&mut client, &name));
         }
         let seed = u64::from(std::process::id()) ^ u64::try_from(now_ms()).unwrap_or(1);
         let mut producer = Producer {
-            // The broker may wait for replicas as long as it is told, and has as long as any request takes besides.
-            wire: Wire::new(settings.request_timeout + client.settings().request_timeout),
+            // The broker may wait the whole `request_timeout` for replication, so the client's own timeout is added to
+            // it.
+            sender: Sender::new(settings.request_timeout + client.settings().request_timeout),
             client,
             topic: Topic { name, ..Topic::default() },
             available: Vec::new(),
-            looked: Instant::now(),
-            lanes: BTreeMap::new(),
+            refreshed_at: Instant::now(),
+            accumulators: BTreeMap::new(),
             sticky: Sticky::new(seed),
-            identity: None,
+            id_and_epoch: None,
             transactions: None,
-            held: 0,
-            tally: Tally::default(),
+            buffered_bytes: 0,
+            totals: Totals::default(),
             notices,
             settings,
         };
         if !is_missing {
-            producer.settle(cluster, None)?;
+            producer.initialize(cluster, None)?;
         }
         Ok(producer)
     }
 
-    /// Makes the topic if it is missing, which must be done before the first record is given. Who makes one that another was meant for is
-    /// told.
+    /// Creates the topic if it is missing. It must be called before the first record is sent. Adds a notice if the name
+    /// looks like a typo of an existing topic.
     pub fn prepare(&mut self) -> Result<(), Failure> {
         if !self.topic.partitions.is_empty() {
             return Ok(());
         }
         let name = self.settings.topic.clone();
-        let meant = self.client.nearest_topic(&name);
+        let suggestion = self.client.nearest_topic(&name);
         let cluster = self.client.metadata(Topics::Create(&[&name]))?;
-        self.settle(cluster, meant)
+        self.initialize(cluster, suggestion)
     }
 
     /// Waits for the topic's leaders, then gets a producer id if one is needed.
-    fn settle(&mut self, cluster: Cluster, meant: Option<String>) -> Result<(), Failure> {
-        let topic = await_topic(&mut self.client, &self.settings, cluster, meant.as_deref())?;
+    fn initialize(&mut self, cluster: Cluster, suggestion: Option<String>) -> Result<(), Failure> {
+        let topic = await_topic(&mut self.client, &self.settings, cluster, suggestion.as_deref())?;
         if let Some(partition) = self.settings.partition
             && !topic.partitions.iter().any(|known| known.index == partition)
         {
             let text = format!("topic `{}` has no partition {partition}", topic.name);
             return Err(Failure::not_found(text).hint(format!("it has {}", topic.partitions.len())));
         }
-        self.notices.extend(meant.map(|meant| format!("topic `{}` was created; did you mean `{meant}`?", topic.name)));
+        self.notices.extend(
+            suggestion.map(|suggestion| format!("topic `{}` was created; did you mean `{suggestion}`?", topic.name)),
+        );
         if let Some(settings) = &self.settings.transaction {
             let transactions = self.transactions.insert(Transactions::init(&mut self.client, settings)?);
-            self.identity = Some(transactions.identity);
-            self.wire.version_max = transactions.produce_version_max();
+            self.id_and_epoch = Some(transactions.id_and_epoch);
+            self.sender.version_max = transactions.produce_version_max();
         } else if self.settings.idempotent && self.client.home()?.served().has(ApiKey::InitProducerId) {
-            self.identity = Some(identify(&mut self.client)?);
+            self.id_and_epoch = Some(init_producer_id(&mut self.client)?);
         }
-        (self.available, self.topic, self.looked) = (available(&topic), topic, Instant::now());
+        (self.available, self.topic, self.refreshed_at) = (available(&topic), topic, Instant::now());
         Ok(())
     }
 
     /// Records that were acknowledged; with `acks=0`, sent.
     pub fn written(&self) -> u64 {
-        self.tally.written
+        self.totals.written
     }
 
     /// How many records each partition has written since the last call.
     pub fn take_written(&mut self) -> impl Iterator<Item = (i32, u64)> {
-        self.lanes.iter_mut().map(|(partition, lane)| (*partition, lane.take_written()))
+        self.accumulators.iter_mut().map(|(partition, accumulator)| (*partition, accumulator.take_written()))
     }
 
-    /// What was not written since this was last asked, in words.
+    /// The failures since the last call, each with its record count.
     pub fn take_lost(&mut self) -> Vec<(u64, Failure)> {
-        std::mem::take(&mut self.tally.lost)
+        std::mem::take(&mut self.totals.lost)
     }
 
-    /// What the user should know and is no failure yet.
+    /// The warnings for the user since the last call.
     pub fn take_notices(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notices)
     }
 
-    /// Whether another record may be given.
+    /// Whether the producer can accept another record.
     pub fn has_room(&self) -> bool {
-        if self.settings.sync { self.is_idle() } else { self.held < self.settings.buffer_memory }
+        if self.settings.sync { self.is_idle() } else { self.buffered_bytes < self.settings.buffer_memory }
     }
 
-    /// Whether everything that was given was written or given up.
+    /// Whether every record was written or has failed.
     pub fn is_idle(&self) -> bool {
-        self.lanes.values().all(Lane::is_empty) && self.wire.is_idle()
+        self.accumulators.values().all(Accumulator::is_empty) && self.sender.is_idle()
     }
 
-    /// Records that are neither written nor given up.
+    /// The number of records without an outcome.
     pub fn waiting(&self) -> u64 {
-        self.lanes.values().map(Lane::waiting).sum()
+        self.accumulators.values().map(Accumulator::waiting).sum()
     }
 
-    /// Why some of that was not written yet, if it was tried.
+    /// The error that currently delays buffered records, if any.
     pub fn trouble(&self) -> Option<&Failure> {
-        self.lanes.values().find_map(Lane::trouble)
+        self.accumulators.values().find_map(Accumulator::pending_error)
     }
 
     /// Counts everything that was not acknowledged as lost. Some of it may have been written.
     pub fn give_up(&mut self) {
         let waiting = self.waiting();
-        self.lanes.clear();
+        self.accumulators.clear();
         if waiting > 0 {
-            self.tally.lost.push((waiting, Failure::failed("gave up before a response arrived".to_owned())));
+            self.totals.lost.push((waiting, Failure::failed("gave up before a response arrived".to_owned())));
         }
     }
 
@@ -230,7 +234,7 @@ impl Producer {
         self.settings.max_request_size
     }
 
-    /// Takes a record, which goes with others. One that is too large is lost, with those behind it unharmed.
+    /// Appends a record to its partition's batch. An oversized record fails without affecting later ones.
     pub fn send(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) {
         self.place(record, timestamp_ms);
     }
@@ -246,21 +250,24 @@ impl Producer {
         if let Some(transactions) = &mut self.transactions
             && let Err(error) = transactions.add(&mut self.client, &self.settings.topic, partition)
         {
-            self.tally.lost.push((1, error.into()));
+            self.totals.lost.push((1, error.into()));
             return None;
         }
 
-        let identity = self.identity;
-        let lane = self.lanes.entry(partition).or_insert_with(|| Lane::new(identity));
-        self.held += size;
-        if lane.append(record, size, timestamp_ms.unwrap_or_else(now_ms), &self.settings) {
+        let id_and_epoch = self.id_and_epoch;
+        let accumulator = self.accumulators.entry(partition).or_insert_with(|| Accumulator::new(id_and_epoch));
+        self.buffered_bytes += size;
+        if accumulator.append(record, size, timestamp_ms.unwrap_or_else(now_ms), &self.settings) {
             self.sticky.full();
             self.pump();
         }
         if self.settings.sync {
             self.complete();
         } else if !self.has_room() {
-            self.lanes.values_mut().filter(|lane| !lane.is_backlogged()).for_each(Lane::complete);
+            self.accumulators
+                .values_mut()
+                .filter(|accumulator| !accumulator.is_backlogged())
+                .for_each(Accumulator::complete);
             self.pump();
         }
         Some(partition)
@@ -273,53 +280,57 @@ impl Producer {
         transactions.end(&mut self.client, decision)?;
 
         // Sequences restart with each epoch.
-        if self.identity.replace(transactions.identity) != self.identity {
-            self.lanes.clear();
+        if self.id_and_epoch.replace(transactions.id_and_epoch) != self.id_and_epoch {
+            self.accumulators.clear();
         }
         Ok(())
     }
 
-    /// Notes a record that is larger than a request may be, with its line if it has one.
+    /// Counts an oversized record as lost. `line` is its line number in the input, if known.
     pub fn too_large(&mut self, bytes: u64, line: Option<u64>) {
         let max = self.settings.max_request_size;
         let place = line.map_or_else(String::new, |line| format!("line {line}: "));
         let text = format!("{place}a record of {bytes} bytes is larger than max.request.size, {max} bytes");
         let hint = "raise max.request.size here, and max.message.bytes of the topic";
-        self.tally.lost.push((1, Failure::failed(text).hint(hint)));
+        self.totals.lost.push((1, Failure::failed(text).hint(hint)));
     }
 
-    /// Ends all batches, so that they are sent whatever the linger.
+    /// Closes all open batches, so that they are sent regardless of `linger.ms`.
     pub fn complete(&mut self) {
-        self.lanes.values_mut().for_each(|lane| lane.complete());
+        self.accumulators.values_mut().for_each(|accumulator| accumulator.complete());
         self.pump();
     }
 
-    /// Does what can be done without waiting: answers, deadlines, sending.
+    /// Handles responses and deadlines, and sends the batches that are ready. It does not wait for Produce responses.
     pub fn pump(&mut self) {
         let now = Instant::now();
-        for lane in self.lanes.values_mut() {
-            if lane.complete_if_due(now, &self.settings) {
+        for accumulator in self.accumulators.values_mut() {
+            if accumulator.complete_if_due(now, &self.settings) {
                 self.sticky.full();
             }
         }
-        let mut trouble = self.wire.read(&mut self.lanes, &self.settings, &mut self.tally);
-        self.lanes.values_mut().for_each(|lane| lane.expire(now, &self.settings, &mut self.tally));
-        self.renew();
-        trouble |= self.wire.send(&mut self.client, &self.topic, &mut self.lanes, &self.settings, &mut self.tally);
-        self.notices.extend(self.wire.take_notice());
-        let is_old = !self.topic.partitions.is_empty() && self.looked.elapsed() > self.settings.metadata_max_age;
-        if trouble || is_old {
-            self.look();
+        let mut needs_metadata = self.sender.read(&mut self.accumulators, &self.settings, &mut self.totals);
+        self.accumulators
+            .values_mut()
+            .for_each(|accumulator| accumulator.expire(now, &self.settings, &mut self.totals));
+        self.reset_producer_ids();
+        needs_metadata |=
+            self.sender.send(&mut self.client, &self.topic, &mut self.accumulators, &self.settings, &mut self.totals);
+        self.notices.extend(self.sender.take_notice());
+        let is_old = !self.topic.partitions.is_empty() && self.refreshed_at.elapsed() > self.settings.metadata_max_age;
+        if needs_metadata || is_old {
+            self.refresh_metadata();
         }
-        self.held = self.lanes.values().map(Lane::size_bytes).sum::<usize>() + self.wire.unsent_bytes();
+        self.buffered_bytes =
+            self.accumulators.values().map(Accumulator::size_bytes).sum::<usize>() + self.sender.unsent_bytes();
     }
 
-    /// Waits until [`pump`](Self::pump) has something to do or the input can be read, which is the answer.
+    /// Waits until [`pump`](Self::pump) has work or `input` is readable. Returns whether `input` is readable.
     pub fn wait(&self, input: Option<BorrowedFd<'_>>, at_most: Duration) -> bool {
-        let lanes = self.lanes.values().filter_map(|lane| lane.deadline(&self.settings));
-        let until = lanes.chain(self.wire.deadline()).min();
-        let within = until.map_or(at_most, |until| until.saturating_duration_since(Instant::now()).min(at_most));
-        self.wire.wait(input, within)
+        let accumulators = self.accumulators.values().filter_map(|accumulator| accumulator.deadline(&self.settings));
+        let until = accumulators.chain(self.sender.deadline()).min();
+        let timeout = until.map_or(at_most, |until| until.saturating_duration_since(Instant::now()).min(at_most));
+        self.sender.wait(input, timeout)
     }
 
     fn choose(&mut self, record: &Typed<'_>) -> i32 {
@@ -327,28 +338,28 @@ impl Producer {
             Some(key) => partition::for_key(key, u32::try_from(self.topic.partitions.len()).unwrap_or(u32::MAX)),
             None => self.sticky.choose(&self.available),
         };
-        // Numbers of partitions come from 31 bits.
+        // Partition indexes fit in 31 bits.
         at.cast_signed()
     }
 
-    /// New ids for the lanes that cannot go on with theirs.
-    fn renew(&mut self) {
-        for lane in self.lanes.values_mut().filter(|lane| lane.needs_identity()) {
+    /// Gets a new producer id for each accumulator that has a sequence gap.
+    fn reset_producer_ids(&mut self) {
+        for accumulator in self.accumulators.values_mut().filter(|accumulator| accumulator.needs_producer_id()) {
             // A new producer id would put the records outside the transaction.
             if self.transactions.is_some() {
-                lane.abandon(&mut self.tally);
+                accumulator.abandon(&mut self.totals);
                 continue;
             }
-            // If this fails the lane stays where it is, and its batches run out of time.
-            if let Ok(identity) = identify(&mut self.client) {
-                lane.renew(identity, &self.settings);
+            // After a failure the next pump tries again, until the batches expire.
+            if let Ok(id_and_epoch) = init_producer_id(&mut self.client) {
+                accumulator.reset_producer_id(id_and_epoch, &self.settings);
             }
         }
     }
 
-    /// Looks for the leaders anew. If that fails, the next attempt to send says so.
-    fn look(&mut self) {
-        self.looked = Instant::now();
+    /// Refreshes the topic's leaders. An error is ignored, because the next send attempt reports it.
+    fn refresh_metadata(&mut self) {
+        self.refreshed_at = Instant::now();
         let name = self.settings.topic.clone();
         if let Ok(cluster) = self.client.metadata(Topics::Named(&[&name]))
             && let Some(topic) = cluster.topic(&name)
@@ -359,7 +370,7 @@ impl Producer {
     }
 }
 
-/// Partitions whose leader answers; all of them if none does. Never empty.
+/// The partitions that have a leader, or all partitions if none has one. It is never empty for an existing topic.
 fn available(topic: &Topic) -> Vec<u32> {
     let index = |index: i32| u32::try_from(index).ok();
     let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
@@ -367,7 +378,7 @@ fn available(topic: &Topic) -> Vec<u32> {
     if led.is_empty() { topic.partitions.iter().filter_map(|partition| index(partition.index)).collect() } else { led }
 }
 
-fn identify(client: &mut Client) -> Result<Identity, Error> {
+fn init_producer_id(client: &mut Client) -> Result<ProducerIdAndEpoch, Error> {
     let request = InitProducerIdRequest {
         transactional_id: None,
         transaction_timeout_ms: i32::MAX,
@@ -382,12 +393,12 @@ fn identify(client: &mut Client) -> Result<Identity, Error> {
         let is_denied = response.error_code == ErrorCode::ClusterAuthorizationFailed.code();
         let message = is_denied.then_some("the user needs WRITE on the topic");
         Error::check(response.error_code, message, || "a producer id".to_owned())?;
-        Ok(Identity { id: response.producer_id, epoch: response.producer_epoch })
+        Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
     })
 }
 
-/// What to say of a missing topic on a broker that makes none by itself.
-fn not_made(client: &mut Client, name: &str) -> Failure {
+/// The failure for a missing topic when automatic creation is disabled.
+fn topic_not_created(client: &mut Client, name: &str) -> Failure {
     let text = format!(
         "topic `{name}` does not exist, and automatic topic creation is disabled (auto.create.topics.enable=false)"
     );
@@ -395,15 +406,15 @@ fn not_made(client: &mut Client, name: &str) -> Failure {
     failure.hint(format!("`ringlog topics create {name}` creates it"))
 }
 
-/// The topic as soon as it has partitions with leaders; the broker may be at making it.
+/// Waits until the topic has a partition with a leader. The broker may still be creating it.
 fn await_topic(
     client: &mut Client,
     settings: &ProducerSettings,
     mut cluster: Cluster,
-    meant: Option<&str>,
+    suggestion: Option<&str>,
 ) -> Result<Topic, Failure> {
     let name = settings.topic.as_str();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let error = match cluster.require(name) {
             Ok(topic) if topic.partitions.iter().any(|partition| partition.leader.is_some()) => {
@@ -414,11 +425,11 @@ fn await_topic(
         };
         let limit = match error.code() {
             Some(ErrorCode::LeaderNotAvailable) => settings.max_block,
-            Some(ErrorCode::UnknownTopicOrPartition) => settings.max_block.min(CREATION),
+            Some(ErrorCode::UnknownTopicOrPartition) => settings.max_block.min(CREATION_TIMEOUT),
             _ => return Err(error.into()),
         };
-        if begun.elapsed() > limit || client.is_interrupted(begun) {
-            return Err(Failure::from(error).did_you_mean(name, meant));
+        if started_at.elapsed() > limit || client.is_interrupted(started_at) {
+            return Err(Failure::from(error).did_you_mean(name, suggestion));
         }
         std::thread::sleep(PAUSE);
         cluster = client.metadata(Topics::Create(&[name]))?;

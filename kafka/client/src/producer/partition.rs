@@ -1,5 +1,5 @@
-//! Which partition a record goes to: by its key as every Kafka client does it, or, without a key, to one that sticks
-//! until its batch is full.
+//! The partitioner. A record with a key is hashed as in Kafka's Java client. Records without a key stick to one
+//! partition until its batch is full (KIP-480).
 
 /// The seed that Kafka's producers hash keys with.
 const SEED: u32 = 0x9747_b28c;
@@ -27,13 +27,13 @@ pub(crate) fn murmur2(bytes: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// The partition, of so many, that records with this key go to.
+/// The partition for `key` in a topic with this many partitions.
 #[must_use]
 pub fn for_key(key: &[u8], partitions: u32) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % partitions
 }
 
-/// Chooses for records without a key: the same partition until [`Sticky::full`] says that a batch is done.
+/// The sticky partitioner for records without a key. It keeps its choice until [`Sticky::full`] is called.
 #[derive(Debug)]
 pub(crate) struct Sticky {
     current: Option<u32>,
@@ -41,13 +41,13 @@ pub(crate) struct Sticky {
 }
 
 impl Sticky {
-    /// Begins somewhere that depends on `seed`.
+    /// `seed` determines the sequence of random choices.
     #[must_use]
     pub(crate) fn new(seed: u64) -> Self {
         Self { current: None, random: seed | 1 }
     }
 
-    /// Which of these partitions is next; those whose leader answers. `available` is not empty.
+    /// Chooses one of the `available` partitions, which must not be empty.
     pub(crate) fn choose(&mut self, available: &[u32]) -> u32 {
         if let Some(current) = self.current
             && available.contains(&current)

@@ -1,10 +1,10 @@
-//! A lane by itself, and the whole producer against a broker that fails at every step: whatever happens, each record is written
-//! once and in its place, or said to be lost.
+//! Tests one accumulator alone, and the whole producer against a faulty broker. Each record must be written once and in
+//! order, or be reported as lost.
 
-use super::batch::Flight;
-use super::lane::{Identity, Lane};
-use super::trouble::Trouble;
-use super::{Producer, ProducerSettings, Tally};
+use super::accumulator::{Accumulator, ProducerIdAndEpoch};
+use super::batch::RequestId;
+use super::send_error::SendError;
+use super::{Producer, ProducerSettings, Totals};
 use crate::fake::{self, Asked, Peer};
 use crate::record::Typed;
 use crate::{Client, Error, Settings};
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-const OF_LANE: Identity = Identity { id: 7, epoch: 0 };
+const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { id: 7, epoch: 0 };
 
 fn settings() -> ProducerSettings {
     ProducerSettings {
@@ -60,181 +60,182 @@ fn values(batch: &BatchView<'_>) -> Vec<String> {
     records.iter().map(|record| text(record.expect("a record").value)).collect()
 }
 
-/// A lane whose batches are told what becomes of them.
-struct LaneRig {
-    lane: Lane,
+/// An accumulator with scripted responses.
+struct AccumulatorRig {
+    accumulator: Accumulator,
     settings: ProducerSettings,
-    tally: Tally,
+    totals: Totals,
     now: Instant,
-    flown: i32,
+    sent_count: i32,
 }
 
-impl LaneRig {
-    /// With these batches, the values of each with commas between them.
+impl AccumulatorRig {
+    /// Queues one batch for each string of comma-separated values.
     fn with(batches: &[&str]) -> Self {
-        let (lane, settings) = (Lane::new(Some(OF_LANE)), settings());
-        let mut told = LaneRig { lane, settings, tally: Tally::default(), now: Instant::now(), flown: 0 };
+        let (accumulator, settings) = (Accumulator::new(Some(PRODUCER)), settings());
+        let mut rig =
+            AccumulatorRig { accumulator, settings, totals: Totals::default(), now: Instant::now(), sent_count: 0 };
         for batch in batches {
             for value in batch.split(',') {
-                told.lane.append(&typed(value), value.len(), 5, &told.settings);
+                rig.accumulator.append(&typed(value), value.len(), 5, &rig.settings);
             }
-            told.lane.complete();
+            rig.accumulator.complete();
         }
-        told
+        rig
     }
 
-    /// Sends what can be sent; what that was.
-    fn fly(&mut self) -> Vec<String> {
+    /// Sends every sendable batch, and returns their descriptions.
+    fn send_all(&mut self) -> Vec<String> {
         self.now += Duration::from_millis(2);
         let mut all = Vec::new();
-        while let Some(batch) = self.lane.sendable(self.now) {
+        while let Some(batch) = self.accumulator.sendable(self.now) {
             all.push(shown(&batch.bytes));
-            self.lane.sent(Flight { leader: 1, number: self.flown });
-            self.flown += 1;
+            self.accumulator.sent(RequestId { leader: 1, correlation_id: self.sent_count });
+            self.sent_count += 1;
         }
         all
     }
 
-    /// The flight with this number comes back.
-    fn back(&mut self, number: i32, code: ErrorCode) {
-        let outcome = Error::check(code as i16, None, String::new).map_err(Trouble::from);
-        let matching = |flight: Flight| flight.number == number;
-        self.lane.answered(matching, &outcome, self.now, &self.settings, &mut self.tally);
+    /// Delivers the response to the request with this correlation id.
+    fn respond(&mut self, correlation_id: i32, code: ErrorCode) {
+        let outcome = Error::check(code as i16, None, String::new).map_err(SendError::from);
+        let matching = |request_id: RequestId| request_id.correlation_id == correlation_id;
+        self.accumulator.handle_response(matching, &outcome, self.now, &self.settings, &mut self.totals);
     }
 
-    fn renew(&mut self, id: i64) {
-        assert!(self.lane.needs_identity());
-        self.lane.renew(Identity { id, epoch: 0 }, &self.settings);
+    fn reset_producer_id(&mut self, id: i64) {
+        assert!(self.accumulator.needs_producer_id());
+        self.accumulator.reset_producer_id(ProducerIdAndEpoch { id, epoch: 0 }, &self.settings);
     }
 
     fn lost(&self) -> u64 {
-        self.tally.lost.iter().map(|(records, _)| records).sum()
+        self.totals.lost.iter().map(|(records, _)| records).sum()
     }
 }
 
 #[test]
 fn a_batch_grows_past_its_linger_while_an_earlier_one_is_unsent() {
-    let mut told = LaneRig::with(&["a"]);
-    told.lane.append(&typed("b"), 1, 5, &told.settings);
-    let late = Instant::now() + told.settings.linger;
-    assert!(!told.lane.complete_if_due(late, &told.settings));
-    assert_eq!(told.fly(), ["7:0 a"]);
-    assert!(told.lane.complete_if_due(late, &told.settings));
+    let mut rig = AccumulatorRig::with(&["a"]);
+    rig.accumulator.append(&typed("b"), 1, 5, &rig.settings);
+    let late = Instant::now() + rig.settings.linger;
+    assert!(!rig.accumulator.complete_if_due(late, &rig.settings));
+    assert_eq!(rig.send_all(), ["7:0 a"]);
+    assert!(rig.accumulator.complete_if_due(late, &rig.settings));
 }
 
 #[test]
 fn a_backoff_that_is_over_is_no_deadline() {
-    let mut told = LaneRig::with(&["a", "b"]);
-    told.fly();
-    (0..2).for_each(|number| told.back(number, ErrorCode::NotLeaderOrFollower));
-    assert_eq!(told.fly(), ["7:0 a"]);
-    told.lane.expire(told.now, &told.settings, &mut told.tally);
-    assert!(told.lane.deadline(&told.settings) > Some(told.now));
+    let mut rig = AccumulatorRig::with(&["a", "b"]);
+    rig.send_all();
+    (0..2).for_each(|number| rig.respond(number, ErrorCode::NotLeaderOrFollower));
+    assert_eq!(rig.send_all(), ["7:0 a"]);
+    rig.accumulator.expire(rig.now, &rig.settings, &mut rig.totals);
+    assert!(rig.accumulator.deadline(&rig.settings) > Some(rig.now));
 }
 
 #[test]
-fn sequences_go_on_and_what_is_acknowledged_is_gone() {
-    let mut told = LaneRig::with(&["a,b", "c", "d"]);
-    assert_eq!(told.fly(), ["7:0 a,b", "7:2 c", "7:3 d"]);
-    (0..3).for_each(|number| told.back(number, ErrorCode::None));
-    assert_eq!((told.lane.is_empty(), told.tally.written, told.lost()), (true, 4, 0));
+fn sequences_are_consecutive_and_acknowledged_batches_are_removed() {
+    let mut rig = AccumulatorRig::with(&["a,b", "c", "d"]);
+    assert_eq!(rig.send_all(), ["7:0 a,b", "7:2 c", "7:3 d"]);
+    (0..3).for_each(|number| rig.respond(number, ErrorCode::None));
+    assert_eq!((rig.accumulator.is_empty(), rig.totals.written, rig.lost()), (true, 4, 0));
 }
 
 #[test]
-fn after_one_that_may_go_again_all_go_again_in_their_old_order() {
-    let mut told = LaneRig::with(&["a", "b", "c"]);
-    told.fly();
-    told.back(0, ErrorCode::NotLeaderOrFollower);
-    told.back(1, ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(told.fly(), [""; 0], "one still flies");
-    told.back(2, ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(told.fly(), ["7:0 a"], "by itself");
-    told.back(3, ErrorCode::None);
-    assert_eq!(told.fly(), ["7:1 b", "7:2 c"]);
+fn a_retriable_error_resends_all_batches_in_order() {
+    let mut rig = AccumulatorRig::with(&["a", "b", "c"]);
+    rig.send_all();
+    rig.respond(0, ErrorCode::NotLeaderOrFollower);
+    rig.respond(1, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(rig.send_all(), [""; 0], "one is still in flight");
+    rig.respond(2, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(rig.send_all(), ["7:0 a"], "a retry is sent alone");
+    rig.respond(3, ErrorCode::None);
+    assert_eq!(rig.send_all(), ["7:1 b", "7:2 c"]);
 }
 
 #[test]
-fn behind_one_that_is_refused_for_good_the_others_begin_anew() {
-    let mut told = LaneRig::with(&["a,b", "c", "d"]);
-    told.fly();
-    told.back(0, ErrorCode::InvalidRecord);
-    told.back(1, ErrorCode::OutOfOrderSequenceNumber);
-    told.back(2, ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(told.lost(), 2);
-    assert_eq!(told.fly(), [""; 0], "under the old identity nothing can be written");
-    told.renew(8);
-    assert_eq!(told.fly(), ["8:0 c", "8:1 d"]);
+fn after_a_fatal_error_later_batches_get_a_new_producer_id() {
+    let mut rig = AccumulatorRig::with(&["a,b", "c", "d"]);
+    rig.send_all();
+    rig.respond(0, ErrorCode::InvalidRecord);
+    rig.respond(1, ErrorCode::OutOfOrderSequenceNumber);
+    rig.respond(2, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(rig.lost(), 2);
+    assert_eq!(rig.send_all(), [""; 0], "with the old producer id nothing can be written");
+    rig.reset_producer_id(8);
+    assert_eq!(rig.send_all(), ["8:0 c", "8:1 d"]);
 }
 
 #[test]
-fn a_batch_that_is_too_large_goes_in_halves_and_a_record_that_is_too_large_is_lost_alone() {
-    let mut told = LaneRig::with(&["a,b,c", "d"]);
-    told.fly();
-    told.back(0, ErrorCode::MessageTooLarge);
-    told.back(1, ErrorCode::OutOfOrderSequenceNumber);
-    told.renew(8);
-    assert_eq!(told.fly(), ["8:0 a"], "by itself");
-    told.back(2, ErrorCode::MessageTooLarge);
-    assert_eq!(told.lost(), 1);
-    told.renew(9);
-    assert_eq!(told.fly(), ["9:0 b,c"], "by itself");
-    told.back(3, ErrorCode::None);
-    assert_eq!(told.fly(), ["9:2 d"]);
+fn an_oversized_batch_is_split_and_only_an_oversized_record_is_lost() {
+    let mut rig = AccumulatorRig::with(&["a,b,c", "d"]);
+    rig.send_all();
+    rig.respond(0, ErrorCode::MessageTooLarge);
+    rig.respond(1, ErrorCode::OutOfOrderSequenceNumber);
+    rig.reset_producer_id(8);
+    assert_eq!(rig.send_all(), ["8:0 a"], "a retry is sent alone");
+    rig.respond(2, ErrorCode::MessageTooLarge);
+    assert_eq!(rig.lost(), 1);
+    rig.reset_producer_id(9);
+    assert_eq!(rig.send_all(), ["9:0 b,c"], "a retry is sent alone");
+    rig.respond(3, ErrorCode::None);
+    assert_eq!(rig.send_all(), ["9:2 d"]);
 }
 
 #[test]
-fn when_retries_are_used_up_those_behind_are_saved_by_a_new_identity() {
-    let mut told = LaneRig::with(&["a", "b"]);
-    assert_eq!(told.fly(), ["7:0 a", "7:1 b"]);
-    told.back(1, ErrorCode::OutOfOrderSequenceNumber);
-    told.back(0, ErrorCode::NotEnoughReplicas);
+fn after_the_last_retry_later_batches_get_a_new_producer_id() {
+    let mut rig = AccumulatorRig::with(&["a", "b"]);
+    assert_eq!(rig.send_all(), ["7:0 a", "7:1 b"]);
+    rig.respond(1, ErrorCode::OutOfOrderSequenceNumber);
+    rig.respond(0, ErrorCode::NotEnoughReplicas);
     for number in 2..5 {
-        assert_eq!(told.fly(), ["7:0 a"], "{number}");
-        told.back(number, ErrorCode::NotEnoughReplicas);
+        assert_eq!(rig.send_all(), ["7:0 a"], "{number}");
+        rig.respond(number, ErrorCode::NotEnoughReplicas);
     }
-    assert_eq!(told.lost(), 1);
-    // Whether `a` was written is not known: `b` is asked for under its old sequence first.
-    assert_eq!(told.fly(), ["7:1 b"]);
-    told.back(5, ErrorCode::OutOfOrderSequenceNumber);
-    told.renew(8);
-    assert_eq!(told.fly(), ["8:0 b"]);
+    assert_eq!(rig.lost(), 1);
+    // The outcome of `a` is unknown, so `b` is first retried with its old sequence number.
+    assert_eq!(rig.send_all(), ["7:1 b"]);
+    rig.respond(5, ErrorCode::OutOfOrderSequenceNumber);
+    rig.reset_producer_id(8);
+    assert_eq!(rig.send_all(), ["8:0 b"]);
 }
 
 #[test]
-fn what_is_too_old_is_given_up_with_the_reason_that_is_known() {
-    let mut told = LaneRig::with(&["a", "b"]);
+fn expired_batches_fail_with_the_last_error() {
+    let mut rig = AccumulatorRig::with(&["a", "b"]);
     let why = crate::failure::Failure::failed("nobody home");
-    told.lane.hold(told.now + Duration::from_secs(9), &why);
-    assert_eq!(told.fly(), [""; 0]);
-    told.lane.expire(told.now + Duration::from_secs(61), &told.settings, &mut told.tally);
-    let lost: Vec<_> = told.tally.lost.iter().map(|(records, failure)| (*records, failure.message.as_str())).collect();
+    rig.accumulator.back_off(rig.now + Duration::from_secs(9), &why);
+    assert_eq!(rig.send_all(), [""; 0]);
+    rig.accumulator.expire(rig.now + Duration::from_secs(61), &rig.settings, &mut rig.totals);
+    let lost: Vec<_> = rig.totals.lost.iter().map(|(records, failure)| (*records, failure.message.as_str())).collect();
     assert_eq!(lost, [(1, "nobody home"), (1, "nobody home")]);
-    assert!(told.lane.is_empty());
+    assert!(rig.accumulator.is_empty());
 }
 
-/// Under another identity a batch that was written without our hearing of it would be written once more.
+/// With a new producer id, a batch that was written but not acknowledged would be duplicated.
 #[test]
-fn what_may_have_been_written_is_settled_before_others_get_a_new_identity() {
-    let mut told = LaneRig::with(&["a", "b,c"]);
-    told.fly();
-    told.back(0, ErrorCode::RequestTimedOut);
-    told.back(1, ErrorCode::MessageTooLarge);
-    assert_eq!(told.fly(), ["7:0 a"]);
-    assert!(!told.lane.needs_identity());
-    told.back(2, ErrorCode::None);
-    told.renew(8);
-    assert_eq!(told.fly(), ["8:0 b"]);
+fn an_unknown_outcome_is_resolved_before_the_producer_id_changes() {
+    let mut rig = AccumulatorRig::with(&["a", "b,c"]);
+    rig.send_all();
+    rig.respond(0, ErrorCode::RequestTimedOut);
+    rig.respond(1, ErrorCode::MessageTooLarge);
+    assert_eq!(rig.send_all(), ["7:0 a"]);
+    assert!(!rig.accumulator.needs_producer_id());
+    rig.respond(2, ErrorCode::None);
+    rig.reset_producer_id(8);
+    assert_eq!(rig.send_all(), ["8:0 b"]);
 }
 
-/// One partition as an idempotent broker keeps it, and what it does wrong.
+/// A model of one partition on a broker, with idempotence and injected faults.
 #[derive(Default)]
 struct Model {
     values: Vec<String>,
-    /// The sequences that were written last, by producer id: first of the batch, and behind its last.
+    /// The sequence range of each written batch, by producer id. The end is exclusive.
     batches: BTreeMap<i64, Vec<(i32, i32)>>,
     random: u64,
     in_flight_seen: usize,
-    /// The largest batch that is taken.
+    /// The most records that a batch may have.
     records_max: i32,
 }
 
@@ -258,7 +259,7 @@ impl Model {
     }
 }
 
-/// Answers a Produce, with a fault in three cases of eight; false cuts the connection.
+/// Handles a Produce request, with a fault in three of eight cases. Returning false closes the connection.
 fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
     assert_eq!(asked.key, ApiKey::Produce);
     let request = ProduceRequest::decode(&mut asked.body(), asked.version).expect("a request");
@@ -268,7 +269,7 @@ fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
     for row in &request.topic_data[0].partition_data {
         let (batch, _) = BatchView::parse(row.records.bytes().expect("records")).expect("a batch");
         let code = match fault {
-            // Not written, and said so, or not.
+            // The batch is not written. The client gets an error, or loses the connection.
             0 => ErrorCode::NotLeaderOrFollower,
             1 => return false,
             _ if batch.record_count() > model.records_max => ErrorCode::MessageTooLarge,
@@ -276,7 +277,7 @@ fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
         };
         rows.push(PartitionProduceResponse { index: row.index, error_code: code as i16, ..Default::default() });
     }
-    // Written, and nobody hears of it.
+    // The batch is written, but the response is lost.
     if fault == 3 {
         return false;
     }
@@ -323,15 +324,15 @@ fn whatever_a_broker_does_every_record_is_written_once_and_in_order() {
     }
 }
 
-/// A broker that takes its time is asked for more meanwhile, but for no more than it may be.
+/// The producer keeps sending to a slow broker, but only up to `in_flight_max` requests.
 #[test]
-fn requests_are_on_their_way_together() {
+fn requests_are_pipelined_up_to_the_in_flight_limit() {
     let model = Arc::new(Mutex::new(Model::default()));
     let seen = Arc::clone(&model);
     let address = fake::serve("t", 1, move |_, asked| {
         assert_eq!(asked.key, ApiKey::Produce);
         seen.lock().expect("the model").in_flight_seen += 1;
-        // Never answered: what comes all the same was not waiting for it.
+        // The broker never responds, so every further request must have been pipelined.
         true
     });
     let mut producer = producer(address, settings());
@@ -348,7 +349,7 @@ fn requests_are_on_their_way_together() {
 }
 
 #[test]
-fn a_slow_broker_stops_the_reading_not_the_memory_from_growing() {
+fn a_slow_broker_causes_backpressure_at_buffer_memory() {
     let address = fake::serve("t", 2, |_, _| true);
     let mut producer = producer(address, ProducerSettings { buffer_memory: 10_000, ..settings() });
     let mut taken = 0;

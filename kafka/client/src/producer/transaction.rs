@@ -1,9 +1,10 @@
 //! A producer's requests to its transaction coordinator.
 //!
-//! Like Kafka's producer, it follows the cluster's `transaction.version` (KIP-890). From version 2, leaders add partitions to the transaction
-//! and each transaction has a new epoch. Brokers infer the protocol from request versions, so version 1 must use older ones.
+//! Like Kafka's producer, it follows the cluster's `transaction.version` (KIP-890). From version 2, leaders add
+//! partitions to the transaction and each transaction has a new epoch. Brokers infer the protocol from request
+//! versions, so version 1 must use older ones.
 
-use super::lane::Identity;
+use super::accumulator::ProducerIdAndEpoch;
 use crate::{Client, CoordinatorKind, Error};
 use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest};
@@ -26,10 +27,10 @@ pub enum Decision {
 
 /// One transaction after another: [`add`](Self::add) before each record, then [`end`](Self::end).
 pub(super) struct Transactions {
-    pub(super) identity: Identity,
+    pub(super) id_and_epoch: ProducerIdAndEpoch,
     coordinator: Coordinator,
     is_version_2: bool,
-    /// Those of the open transaction, sorted.
+    /// The partitions of the open transaction, sorted.
     partitions: Vec<i32>,
 }
 
@@ -40,7 +41,7 @@ impl Transactions {
         let is_version_2 = client.hello(&home)?.finalized.get("transaction.version").is_some_and(|level| *level >= 2);
 
         let mut coordinator = Coordinator { transactional_id: settings.id.clone(), broker: None };
-        let mut identity = Identity { id: -1, epoch: -1 };
+        let mut id_and_epoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
         coordinator.call(client, &mut |client, broker, id| {
             let request = InitProducerIdRequest {
                 transactional_id: Some(id.into()),
@@ -50,10 +51,10 @@ impl Transactions {
                 ..InitProducerIdRequest::default()
             };
             let response = client.broker(broker, &request)?.read();
-            identity = Identity { id: response.producer_id, epoch: response.producer_epoch };
+            id_and_epoch = ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch };
             Ok(response.error_code)
         })?;
-        Ok(Transactions { identity, coordinator, is_version_2, partitions: Vec::new() })
+        Ok(Transactions { id_and_epoch, coordinator, is_version_2, partitions: Vec::new() })
     }
 
     pub(super) fn produce_version_max(&self) -> i16 {
@@ -66,8 +67,8 @@ impl Transactions {
             self.coordinator.call(client, &mut |client, broker, id| {
                 let request = AddPartitionsToTxnRequest {
                     v3_and_below_transactional_id: id.into(),
-                    v3_and_below_producer_id: self.identity.id,
-                    v3_and_below_producer_epoch: self.identity.epoch,
+                    v3_and_below_producer_id: self.id_and_epoch.id,
+                    v3_and_below_producer_epoch: self.id_and_epoch.epoch,
                     v3_and_below_topics: vec![AddPartitionsToTxnTopic {
                         name: topic.into(),
                         partitions: vec![partition],
@@ -84,7 +85,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Ends the open transaction, if any. This may change the identity.
+    /// Ends the open transaction, if any. This may change the producer id and epoch.
     pub(super) fn end(&mut self, client: &mut Client, decision: Decision) -> Result<(), Error> {
         if std::mem::take(&mut self.partitions).is_empty() {
             return Ok(());
@@ -92,14 +93,14 @@ impl Transactions {
         self.coordinator.call(client, &mut |client, broker, id| {
             let request = EndTxnRequest {
                 transactional_id: id.into(),
-                producer_id: self.identity.id,
-                producer_epoch: self.identity.epoch,
+                producer_id: self.id_and_epoch.id,
+                producer_epoch: self.id_and_epoch.epoch,
                 committed: decision == Decision::Commit,
             };
             let version_max = if self.is_version_2 { i16::MAX } else { 4 };
             let response = client.broker_up_to(broker, &request, version_max)?.read();
             if response.error_code == 0 && response.producer_id >= 0 {
-                self.identity = Identity { id: response.producer_id, epoch: response.producer_epoch };
+                self.id_and_epoch = ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch };
             }
             Ok(response.error_code)
         })

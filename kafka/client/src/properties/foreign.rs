@@ -1,7 +1,8 @@
-//! Text files in another format that a user names as a properties file. Java would read meaningless settings out of them.
+//! Detects files in other formats that were passed as a properties file. Java would parse them into meaningless
+//! settings.
 
 /// Why `text` is not a properties file, and what to do; `None` if it may be one.
-pub(super) fn refuse(text: &str) -> Option<&'static str> {
+pub(super) fn detect(text: &str) -> Option<&'static str> {
     let significant = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with(['#', '!']);
     let first = text.lines().find(significant)?.trim();
     if first.starts_with('<') {
@@ -12,13 +13,13 @@ pub(super) fn refuse(text: &str) -> Option<&'static str> {
     if first.starts_with('{') || first.starts_with('[') && serde_json::from_str::<serde_json::Value>(text).is_ok() {
         return Some("this is JSON; write a line KEY=VALUE for each setting");
     }
-    // `a: b` is a setting in Java's syntax, too. What only YAML has are documents, and keys with what belongs to them below.
+    // `a: b` is valid in Java's syntax too, so only a document marker or a nested key identifies YAML.
     let lines: Vec<&str> = text.lines().filter(significant).collect();
     let is_nested = |pair: &[&str]| {
         let [key, below] = pair else { return false };
         let depth = |line: &str| line.len() - line.trim_start_matches(' ').len();
-        let is_alone = key.trim_end().strip_suffix(':').is_some_and(|key| !key.contains(['=', ':']));
-        is_alone && (depth(below) > depth(key) || below.trim_start().starts_with("- "))
+        let has_no_value = key.trim_end().strip_suffix(':').is_some_and(|key| !key.contains(['=', ':']));
+        has_no_value && (depth(below) > depth(key) || below.trim_start().starts_with("- "))
     };
     let is_yaml = first == "---" || lines.windows(2).any(is_nested);
     is_yaml.then_some("this is YAML; write a line KEY=VALUE for each setting")
@@ -29,8 +30,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_save_by_mistake_is_named() {
-        for (text, said) in [
+    fn other_formats_are_detected() {
+        for (text, expected) in [
             ("\n<!DOCTYPE html>\n<html>", "a web page"),
             ("{\n  \"broker.id\": 1,\n}", "JSON"),
             ("[{\"key\": \"broker.id\"}]", "JSON"),
@@ -38,13 +39,13 @@ mod tests {
             ("# compose\nservices:\n  kafka:\n    image: x\n", "YAML"),
             ("environment:\n- KAFKA_BROKER_ID=1\n", "YAML"),
         ] {
-            let why = refuse(text);
-            assert!(why.is_some_and(|why| why.contains(said)), "{text:?}: {why:?}");
+            let why = detect(text);
+            assert!(why.is_some_and(|why| why.contains(expected)), "{text:?}: {why:?}");
         }
     }
 
     #[test]
-    fn what_java_reads_stays_a_properties_file() {
+    fn valid_properties_are_accepted() {
         for text in [
             "",
             "#\n",
@@ -55,7 +56,7 @@ mod tests {
             "log.dirs=/data/f\u{fc}r\n",
             "listeners:\\\n  PLAINTEXT://:9092\n",
         ] {
-            assert_eq!(refuse(text), None, "{text:?}");
+            assert_eq!(detect(text), None, "{text:?}");
         }
     }
 }

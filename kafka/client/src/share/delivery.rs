@@ -6,7 +6,7 @@ use crate::record::Consumed;
 use protocol::batch::iter_batches;
 use protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords, PartitionData};
 
-/// What becomes of a delivered record.
+/// The acknowledgement type of a delivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledge {
     /// It was processed.

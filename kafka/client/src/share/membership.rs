@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// A partition is assigned only after its state is initialized, which the first heartbeat triggers. So the interval starts this short,
-/// and doubles up to the coordinator's.
+/// A partition is assigned only after its state is initialized, which the first heartbeat triggers. So the interval
+/// starts this short, and doubles up to the coordinator's.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
 

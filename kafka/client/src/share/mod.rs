@@ -1,7 +1,7 @@
 //! A share consumer (KIP-932): a member of a share group that acquires records and acknowledges each one.
 //!
-//! It has no thread of its own. A caller that does not poll loses its acquisition locks and later its membership, and rejoins with
-//! the next poll. Locks are not renewed.
+//! It has no thread of its own. A caller that does not poll loses its acquisition locks and later its membership, and
+//! rejoins with the next poll. Locks are not renewed.
 
 mod delivery;
 mod membership;
@@ -62,8 +62,8 @@ pub struct Totals {
     pub failed: u64,
 }
 
-/// Call [`poll`](Self::poll) in a loop, then [`close`](Self::close). Each call sends the acknowledgements of the previous one, so the
-/// caller can make its work durable in between.
+/// Call [`poll`](Self::poll) in a loop, then [`close`](Self::close). Each call sends the acknowledgements of the
+/// previous one, so the caller can make its work durable in between.
 #[derive(Debug)]
 pub struct ShareConsumer {
     client: Client,
@@ -96,8 +96,8 @@ impl ShareConsumer {
         }
     }
 
-    /// Requests `max_records` from each leader, waits up to `timeout`, and passes the records that have arrived to `handler`.
-    /// Returns the errors that the consumer recovers from by itself.
+    /// Requests `max_records` from each leader, waits up to `timeout`, and passes the records that have arrived to
+    /// `handler`. Returns the errors that the consumer recovers from by itself.
     pub fn poll(&mut self, max_records: i32, timeout: Duration, handler: Handler<'_>) -> Result<Vec<Error>, Failure> {
         assert!(max_records > 0, "a poll requests records");
         self.refresh_metadata().or_else(|error| self.recover(error))?;

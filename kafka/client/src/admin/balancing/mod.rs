@@ -23,7 +23,8 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// What the active controller reports. Fails with `UnsupportedVersion` if it, or the broker that forwards the request, has no balancer.
+/// What the active controller reports. Fails with `UnsupportedVersion` if it, or the broker that forwards the request,
+/// has no balancer.
 pub fn status(client: &mut Client) -> Result<Status, Error> {
     let request = describe_request(protocol::region::RESOURCE_TYPE, [balancer::status::RESOURCE_NAME]);
     let answer = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
@@ -43,8 +44,8 @@ pub fn status(client: &mut Client) -> Result<Status, Error> {
     Status::decode(result.configs.iter().map(|entry| &*entry.name)).ok_or_else(unsupported)
 }
 
-/// The nodes in maintenance and the decommissioned ones, as a broker knows them. Unlike [`status`], it needs no controller, and finds
-/// none if the broker does not tell.
+/// The nodes in maintenance and the decommissioned ones, according to one broker. Unlike [`status`], it needs no
+/// controller. The lists are empty if the broker does not report them.
 pub fn withdrawn_nodes(client: &mut Client, broker: i32) -> (Vec<i32>, Vec<i32>) {
     let timeout = client.settings().connect_timeout;
     let ids = |key| {
@@ -53,9 +54,10 @@ pub fn withdrawn_nodes(client: &mut Client, broker: i32) -> (Vec<i32>, Vec<i32>)
     [MAINTENANCE, DECOMMISSIONED].map(ids).into()
 }
 
-/// Hands a job to the controller, which refuses it while another runs. Submitting the running task again changes its options.
+/// Hands a job to the controller, which refuses it while another runs. Submitting the running task again changes its
+/// options.
 pub fn submit(client: &mut Client, job: &Job) -> Result<(), Error> {
-    // An earlier job's outcome must not pass for this one's.
+    // An earlier job's outcome must not be mistaken for this one's.
     let is_stale = status(client)?.last_job.is_some_and(|last| last.task == job.task);
     if is_stale {
         alter(client, LAST_JOB, DELETE, "")?;

@@ -28,7 +28,7 @@ pub fn preview(client: &mut Client, picture: &mut Picture, status: &Status, job:
         }
     }
 
-    read::add_moves(client, &mut picture.topics)?;
+    read::add_reassignments(client, &mut picture.topics)?;
     let (dirs, cordons): (Vec<_>, Vec<_>) = log_dirs::read_with_cordons(client, &running, &[])?.into_iter().unzip();
     let brokers = status.brokers.iter().map(|&(id, state)| Broker {
         rack: picture.nodes.get(&id).and_then(|node| node.rack.clone()),

@@ -10,15 +10,15 @@ use protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// A broker that takes longer is left out of this report.
-const SIZES_WITHIN: Duration = Duration::from_secs(5);
+/// A broker that takes longer to report its replica sizes is left out.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
     /// The partition, its size, and its old and new replicas.
     pub change: Move,
-    /// What its new replicas lack together. One on a broker that is down counts as empty.
+    /// The bytes that its new replicas still have to copy. A replica on a broker that is down counts as empty.
     pub bytes_left: u64,
 }
 
@@ -40,7 +40,7 @@ pub fn reassignments(client: &mut Client) -> Result<Vec<Reassignment>, Error> {
     Ok(ongoing.iter().map(reassignment).collect())
 }
 
-/// By topic, partition and broker.
+/// The replica sizes, by topic, partition and broker.
 fn sizes(client: &mut Client, ongoing: &[(TopicPartition, Moving)]) -> Result<HashMap<(String, i32, i32), u64>, Error> {
     let wanted = grouped(ongoing.iter().map(|(at, _)| (at.topic.as_str(), at.partition))).into_iter();
     let wanted = wanted.map(|(topic, partitions)| DescribableLogDirTopic { topic: topic.into(), partitions });
@@ -49,7 +49,7 @@ fn sizes(client: &mut Client, ongoing: &[(TopicPartition, Moving)]) -> Result<Ha
 
     let mut sizes = HashMap::new();
     for broker in client.metadata(crate::Topics::None)?.brokers.iter().filter(|it| involved.contains(&it.id)) {
-        let Ok(answer) = client.broker_within(broker.id, &request, SIZES_WITHIN) else { continue };
+        let Ok(answer) = client.broker_within(broker.id, &request, SIZES_TIMEOUT) else { continue };
         for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
             for row in topic.partitions.iter().filter(|row| !row.is_future_key) {
                 sizes.insert(

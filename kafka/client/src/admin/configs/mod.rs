@@ -10,7 +10,7 @@ use resource::{Change, Kind, Resource, Strange};
 
 /// Fails for a topic or broker that does not exist, with the most similar name as a hint.
 pub fn require(client: &mut Client, resource: &Resource) -> Outcome {
-    // Groups may have settings before they exist, and so may subscriptions of metrics.
+    // Groups and client metrics subscriptions may have configs before they exist.
     let must_exist = matches!(resource.kind, Kind::Topics | Kind::Brokers | Kind::BrokerLoggers);
     if must_exist && !resource.exists(client)? {
         let known = resource::list(client, resource.kind)?;
@@ -30,13 +30,13 @@ pub fn alter_known(client: &mut Client, resource: &Resource, changes: &[Change],
     alter(client, resource, changes, validate_only).map_err(crate::units::explain)
 }
 
-/// Changes settings; a refused name gets the nearest one that the broker knows.
+/// Alters configs. If a name is rejected, the hint suggests the most similar one that the broker knows.
 pub fn alter(client: &mut Client, resource: &Resource, changes: &[Change], validate_only: bool) -> Outcome {
     let Err(error) = resource.change(client, changes, validate_only) else { return Ok(()) };
     let is_config = error.code() == Some(ErrorCode::InvalidConfig);
     let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
     let failure = Failure::from(error);
-    // What may help is asked for on the same connection; if that fails too, the first error is the one to tell.
+    // The hints need further requests. Their errors are ignored, so that the original error is reported.
     if is_missing {
         let known = resource::list(client, resource.kind).unwrap_or_default();
         return Err(failure.did_you_mean(&resource.name, known.iter().map(String::as_str)));

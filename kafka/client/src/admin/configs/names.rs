@@ -1,6 +1,6 @@
-//! Names of settings that Kafka 4.4.0 knows, for "did you mean": the broker decides what is valid.
+//! The config names of Kafka 4.4.0, for "did you mean" hints only. The broker decides what is valid.
 
-/// Settings of topics.
+/// The topic configs.
 pub const TOPIC: &[&str] = &[
     "cleanup.policy",
     "compression.gzip.level",

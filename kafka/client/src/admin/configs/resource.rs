@@ -1,4 +1,4 @@
-//! Resources that have settings: reading them, changing them, listing which there are.
+//! Config resources: listing them, and describing and altering their configs.
 
 use crate::failure::Failure;
 use crate::java;
@@ -12,7 +12,7 @@ use protocol::messages::{
 };
 use std::time::Duration;
 
-/// Kinds of things that have settings, by the names that Kafka's tools give them.
+/// The types of config resources, named as in Kafka's tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Kind {
@@ -35,13 +35,13 @@ impl Kind {
         }
     }
 
-    /// The plural without its last letter, which is how Kafka's tool names one of them.
+    /// The singular, which Kafka's tool forms by dropping the last letter.
     pub fn singular(self) -> &'static str {
         let plural = self.plural();
         &plural[..plural.len() - 1]
     }
 
-    /// The number on the wire.
+    /// The resource type on the wire.
     pub fn code(self) -> i8 {
         match self {
             Kind::Topics => 2,
@@ -82,22 +82,22 @@ impl Source {
     }
 }
 
-/// One setting of a resource.
+/// One config of a resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// Its name.
     pub name: String,
-    /// Its value; none if it is secret or has none.
+    /// Its value, or `None` if it is sensitive or unset.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: Source,
-    /// Whether values are secret.
+    /// Whether the value is sensitive, and therefore hidden.
     pub is_sensitive: bool,
-    /// Whether it can be changed while the broker runs.
+    /// Whether it cannot be changed dynamically.
     pub is_read_only: bool,
-    /// Nobody knows what it is: a broker keeps it for plug-ins.
+    /// The broker does not know this config, and only stores it for plug-ins.
     pub is_strange: bool,
-    /// Every place that has a value, strongest first: source, name there, value.
+    /// Every level that sets a value, highest precedence first, as source, name and value.
     pub synonyms: Vec<(Source, String, Option<String>)>,
 }
 
@@ -126,7 +126,7 @@ impl Resource {
         }
     }
 
-    /// For messages.
+    /// The resource as messages name it.
     pub fn shown(&self) -> String {
         match self.name.as_str() {
             "" => format!("the defaults of {}", self.kind.plural()),
@@ -134,7 +134,7 @@ impl Resource {
         }
     }
 
-    /// The source of settings that were made on exactly this resource; none where everything counts.
+    /// The source of configs that are set on this resource itself, or `None` if all sources count.
     fn own_source(&self) -> Option<Source> {
         match self.kind {
             Kind::Topics => Some(Source::TOPIC),
@@ -146,7 +146,7 @@ impl Resource {
         }
     }
 
-    /// The broker that must be asked: only it knows its own settings and loggers.
+    /// The broker that requests must go to. Only a broker itself knows its configs and loggers.
     fn broker(&self) -> Option<i32> {
         match self.kind {
             Kind::Brokers | Kind::BrokerLoggers => self.name.parse().ok(),
@@ -154,20 +154,20 @@ impl Resource {
         }
     }
 
-    /// Whether the resource exists, as far as the kind knows existence.
+    /// Whether the resource exists. It is true if that cannot be determined.
     pub fn exists(&self, client: &mut Client) -> Result<bool, Error> {
-        // Where nobody can say which groups have settings, any may.
+        // An older broker cannot list the groups that have configs, so any group may have some.
         if self.name.is_empty() || (self.kind == Kind::Groups && !lists_all_kinds(client)?) {
             return Ok(true);
         }
         Ok(list(client, self.kind)?.contains(&self.name))
     }
 
-    /// The settings by name; with `all`, also those that were made elsewhere or nowhere.
+    /// The resource's own configs, sorted by name. With `all`, inherited and default values are included.
     pub fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
         let request =
             DescribeConfigsRequest { include_synonyms: true, ..describe_request(self.kind.code(), [&*self.name]) };
-        let answer = self.ask(client, &request)?;
+        let answer = self.send(client, &request)?;
         let response = answer.read();
         let result = response.results.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())?;
@@ -183,7 +183,7 @@ impl Resource {
     pub fn entry(&self, client: &mut Client, key: &str) -> Result<Option<Entry>, Error> {
         let mut request = describe_request(self.kind.code(), [&*self.name]);
         request.resources[0].configuration_keys = Some(vec![key.into()]);
-        let answer = self.ask(client, &request)?;
+        let answer = self.send(client, &request)?;
         let response = answer.read();
         Ok(response.results.first().and_then(|result| result.configs.iter().find(|it| it.name == key)).map(Entry::new))
     }
@@ -196,10 +196,10 @@ impl Resource {
         answer.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
     }
 
-    /// Changes settings, or only asks whether they could be.
+    /// Alters configs, or only validates the changes.
     pub fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
         let request = self.alter_request(changes.iter().map(Change::row).collect(), validate_only);
-        let answer = self.ask(client, &request)?;
+        let answer = self.send(client, &request)?;
         let response = answer.read();
         let result = response.responses.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())
@@ -215,7 +215,7 @@ impl Resource {
         IncrementalAlterConfigsRequest { resources: vec![resource], validate_only }
     }
 
-    /// What is to be set on brokers and is none of their settings. Brokers store it all the same, for plug-ins.
+    /// The names in `changes` that are not broker configs. A broker would store them anyway, for plug-ins.
     pub fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
         let set: Vec<&str> =
             changes.iter().filter(|change| matches!(change, Change::Set(..))).map(Change::name).collect();
@@ -233,7 +233,7 @@ impl Resource {
         Ok(strange.map(|name| Strange { name: name.to_owned(), nearest: nearest(name) }).collect())
     }
 
-    fn ask<Q: Api>(&self, client: &mut Client, request: &Q) -> Result<crate::Answer<Q>, Error> {
+    fn send<Q: Api>(&self, client: &mut Client, request: &Q) -> Result<crate::Answer<Q>, Error> {
         client.retrying(|client| match self.broker() {
             Some(id) => client.broker(id, request),
             None => client.any(request),
@@ -258,7 +258,7 @@ impl Entry {
     }
 }
 
-/// Settings that brokers have, and list only where somebody made them.
+/// Valid broker configs that DescribeConfigs lists only once they are set.
 const UNLISTED: &[&str] = &[
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
@@ -266,7 +266,7 @@ const UNLISTED: &[&str] = &[
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// A setting that brokers do not have, and the one that was perhaps meant.
+/// An unknown broker config, with the most similar known name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Strange {
@@ -274,12 +274,12 @@ pub struct Strange {
     pub nearest: Option<String>,
 }
 
-/// A change of one setting.
+/// A change to one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It gets this value.
+    /// Sets the value.
     Set(String, String),
-    /// It gets back the value it would have without this resource's own.
+    /// Deletes the override, so that the inherited value applies again.
     Delete(String),
 }
 
@@ -289,7 +289,7 @@ impl Change {
         Change::Set(name.trim().to_owned(), crate::units::plain(name.trim(), value.trim()))
     }
 
-    /// The setting.
+    /// The config's name.
     pub fn name(&self) -> &str {
         match self {
             Change::Set(name, _) | Change::Delete(name) => name,
@@ -319,20 +319,20 @@ pub(crate) fn describe_request<'a>(
     DescribeConfigsRequest { resources: names.into_iter().map(resource).collect(), ..Default::default() }
 }
 
-/// The names of a kind's resources, in the order the cluster gives them.
+/// The names of all resources of one type, in the cluster's order.
 pub fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topics => client.metadata(Topics::All)?.as_answered,
         Kind::Brokers | Kind::BrokerLoggers => {
             client.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id.to_string()).collect()
         }
-        Kind::ClientMetrics => with_settings(client, kind)?,
+        Kind::ClientMetrics => with_configs(client, kind)?,
         Kind::Groups => groups(client)?,
     })
 }
 
-/// Resources that have settings of their own (KIP-1142).
-fn with_settings(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+/// The resources that have configs of their own (KIP-1142).
+fn with_configs(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     // The first version of this API knew client metrics only and had no list of types.
     let is_first = client.home()?.version_for::<ListConfigResourcesRequest>()? == 0;
     let resource_types = if is_first { Vec::new() } else { vec![kind.code()] };
@@ -348,7 +348,7 @@ fn lists_all_kinds(client: &mut Client) -> Result<bool, Error> {
     Ok(client.home()?.version_for::<ListConfigResourcesRequest>().is_ok_and(|version| version >= 1))
 }
 
-/// Groups that exist, as a map of Java's Admin client has them, and behind them those that have settings without existing.
+/// The existing groups, in the map order of Java's Admin client, followed by the groups that only have configs.
 fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
     for broker in client.metadata(Topics::None)?.brokers {
@@ -359,15 +359,15 @@ fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     }
     java::hash_order(&mut names, 16, |name| java::string_hash(name));
     if lists_all_kinds(client)? {
-        names.extend(with_settings(client, Kind::Groups)?);
+        names.extend(with_configs(client, Kind::Groups)?);
     }
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     Ok(names)
 }
 
-/// Whether the brokers of this cluster make topics that a producer asks for; none if they do not say.
-pub(crate) fn makes_topics(client: &mut Client, cluster: &Cluster) -> Option<bool> {
+/// The brokers' `auto.create.topics.enable`, or `None` if it cannot be read.
+pub(crate) fn auto_creates_topics(client: &mut Client, cluster: &Cluster) -> Option<bool> {
     let broker = Resource::new(Kind::Brokers, cluster.brokers.first()?.id.to_string());
     let entries = broker.read(client, true).ok()?;
     entries.iter().find(|entry| entry.name == "auto.create.topics.enable")?.value.as_deref()?.parse().ok()
@@ -378,13 +378,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_a_kind_as_kafkas_tool_names_it() {
+    fn singular_names_match_kafkas_tool() {
         let kinds = [Kind::Topics, Kind::Brokers, Kind::BrokerLoggers, Kind::ClientMetrics, Kind::Groups];
         assert_eq!(kinds.map(Kind::singular), ["topic", "broker", "broker-logger", "client-metric", "group"]);
     }
 
     #[test]
-    fn who_must_be_asked() {
+    fn broker_resources_are_sent_to_that_broker() {
         for (kind, name, expect) in [
             (Kind::Brokers, "3", Some(3)),
             (Kind::BrokerLoggers, "3", Some(3)),

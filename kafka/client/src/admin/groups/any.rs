@@ -1,4 +1,5 @@
-//! Operations on consumer, share and streams groups alike. A share group's start offsets take the place of committed offsets.
+//! Operations on consumer, share and streams groups alike. A share group's start offsets take the place of committed
+//! offsets.
 
 use super::plan::Place;
 use super::read::{self, Committed, Group, Kind, Listed, Member};
@@ -44,7 +45,8 @@ fn if_of_this_type(described: Result<Group, Error>) -> Result<Option<Group>, Err
     }
 }
 
-/// Lists the groups that one broker coordinates, and calls `visit` with the group id for each member that consumes topics.
+/// Lists the groups that one broker coordinates, and calls `visit` with the group id for each member that consumes
+/// topics.
 ///
 /// For monitoring: it does not retry, and ignores error codes, so that one failing group does not hide the others.
 /// A request describes up to `batch_size` groups, which must be positive.

@@ -1,4 +1,4 @@
-//! What can be done to groups: committing for them, forgetting their offsets, deleting them.
+//! Changes to groups: committing offsets, deleting offsets and deleting groups.
 
 use super::plan::Place;
 use crate::{Client, CoordinatorKind, Error, grouped};
@@ -12,14 +12,14 @@ pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result
     commit_with_metadata(client, id, offsets.iter().map(|(place, offset)| (place, *offset, "")))
 }
 
-/// The same with a text for each.
+/// Like [`commit`], with a metadata string for each offset.
 pub fn commit_with_metadata<'a>(
     client: &mut Client,
     id: &str,
     offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
 ) -> Result<(), Error> {
     let request = commit_request(id, offsets);
-    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let what = || format!("group `{id}`, {}-{}", topic.name, partition.partition_index);
@@ -30,7 +30,7 @@ pub fn commit_with_metadata<'a>(
     })
 }
 
-/// A commit from outside the group. A member adds its identity.
+/// Builds a commit from outside the group. A member adds its member id and generation.
 pub(crate) fn commit_request<'a, 'o: 'a>(
     id: &'a str,
     offsets: impl Iterator<Item = (&'o Place, i64, &'o str)>,
@@ -56,7 +56,8 @@ pub(crate) fn commit_request<'a, 'o: 'a>(
     }
 }
 
-/// Forgets what a group has committed for these partitions: what became of each, or why nothing was tried.
+/// Deletes a group's committed offsets for these partitions. Returns a result for each, or an error for the whole
+/// group.
 pub fn delete_offsets(
     client: &mut Client,
     id: &str,
@@ -68,7 +69,7 @@ pub fn delete_offsets(
     let topics =
         topics.into_iter().map(|(name, partitions)| OffsetDeleteRequestTopic { name: name.into(), partitions });
     let request = OffsetDeleteRequest { group_id: id.into(), topics: topics.collect() };
-    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
         Error::check(response.error_code, None, || format!("group `{id}`"))?;
         let mut outcome = BTreeMap::new();
         for topic in &response.topics {
@@ -85,7 +86,7 @@ pub fn delete_offsets(
 /// Deletes a group with its offsets.
 pub fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
-    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
         response
             .results
             .iter()

@@ -1,4 +1,4 @@
-//! What a group has read and what it has still to read, partition by partition.
+//! A group's committed offsets and consumer lag, by partition.
 
 use super::plan::Place;
 use super::read::{self, Committed, Group, Kind, Member};
@@ -7,7 +7,7 @@ use crate::{At, Client, Error, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// A partition that a group has committed, or that one of its members has.
+/// A partition that has a committed offset, or is assigned to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Row {
@@ -21,13 +21,13 @@ pub struct Row {
 }
 
 impl Row {
-    /// Records that are left to read.
+    /// The consumer lag, if it is known.
     pub fn lag(&self) -> Option<i64> {
         self.share_lag.or_else(|| Some(self.end? - self.committed.as_ref()?.offset))
     }
 }
 
-/// The rows in the order of Kafka's tool: members with the most partitions first, then what nobody has.
+/// The rows in the order of Kafka's tool: members with the most partitions first, and unassigned partitions last.
 pub fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
     if group.kind == Kind::Share {
         return of_share_group(client, &group.id);
@@ -52,7 +52,7 @@ fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
     Ok(rows.collect())
 }
 
-/// Ends of logs. Partitions that are gone, or that nobody leads, have none.
+/// The latest offsets. Omits partitions that were deleted or have no leader.
 pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
     let cluster = reset::cluster_of(client, places)?;
     let partitions = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
@@ -76,9 +76,9 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
     let held: HashSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect();
-    let mut free: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
-    crate::sort::by_key(&mut free, |(_, partition)| *partition);
-    rows.extend(free.into_iter().map(|place| row(place, None)));
+    let mut unassigned: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
+    crate::sort::by_key(&mut unassigned, |(_, partition)| *partition);
+    rows.extend(unassigned.into_iter().map(|place| row(place, None)));
     rows
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_with_more_come_first_and_orphans_last() {
+    fn members_with_more_partitions_come_first_and_unassigned_partitions_last() {
         let member = |id: &str, assigned: &[i32]| Member {
             id: id.to_owned(),
             assigned: assigned.iter().map(|&partition| ("t".to_owned(), partition)).collect(),

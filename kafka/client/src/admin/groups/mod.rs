@@ -1,4 +1,5 @@
-//! Groups and their offsets. [`read`] and [`change`] are for consumer groups; [`any`] also covers [`share`] and [`streams`] groups.
+//! Groups and their offsets. [`read`] and [`change`] are for consumer groups; [`any`] also covers [`share`] and
+//! [`streams`] groups.
 
 pub mod any;
 pub mod change;

@@ -1,12 +1,12 @@
-//! What a reset is about: which partitions, which offsets, and the CSV that carries both from one run to another.
+//! The input of an offset reset: topic and partition arguments, and the CSV format for exported plans.
 
 use super::plan_file::PlanFile;
 use crate::failure::Failure;
 
-/// A partition by the name of its topic.
+/// A topic partition, as topic name and partition index.
 pub type Place = (String, i32);
 
-/// A topic that was asked for, with some of its partitions or all.
+/// A requested topic with its selected partitions, or `None` for all of them.
 pub type Asked = (String, Option<Vec<i32>>);
 
 /// Parses topics given as `name` or `name:0,1`.
@@ -14,7 +14,7 @@ pub fn parse_topics(topics: &[String]) -> Result<Vec<Asked>, Failure> {
     topics.iter().map(|topic| parse_topic(topic)).collect()
 }
 
-/// The partitions of `topic:0,1`; none for a topic without any, which means all of them.
+/// Parses `topic:0,1`. A topic without a partition list selects all its partitions.
 fn parse_topic(arg: &str) -> Result<Asked, Failure> {
     if !arg.contains(':') {
         return Ok((arg.to_owned(), None));
@@ -45,7 +45,7 @@ pub fn parse_csv(text: &str) -> Result<Vec<Row>, Failure> {
     Ok(PlanFile::parse(text)?.rows.into_iter().map(|(_, row)| row).collect())
 }
 
-/// A field as it goes into a line. A topic's name never needs quotes, a group's may.
+/// Quotes a CSV field if necessary. A topic name never needs quotes, but a group id may.
 pub fn quote(field: &str) -> String {
     if field.contains([',', '"', '\n', '\r', ' ']) {
         format!("\"{}\"", field.replace('"', "\"\""))
@@ -54,15 +54,14 @@ pub fn quote(field: &str) -> String {
     }
 }
 
-/// The offset that a reset may set: what was asked for, but no lower than the log begins and no higher than it ends. The
-/// second value says which of the two was in the way.
-pub(crate) fn clamp(asked: i64, begin: i64, end: i64) -> (i64, Option<&'static str>) {
-    if asked > end {
+/// Clamps the requested offset to the log's range. The second value names the bound that was exceeded, if any.
+pub(crate) fn clamp(requested: i64, log_start: i64, end: i64) -> (i64, Option<&'static str>) {
+    if requested > end {
         (end, Some("higher than latest offset"))
-    } else if asked < begin {
-        (begin, Some("lower than earliest offset"))
+    } else if requested < log_start {
+        (log_start, Some("lower than earliest offset"))
     } else {
-        (asked, None)
+        (requested, None)
     }
 }
 

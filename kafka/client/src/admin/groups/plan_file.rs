@@ -31,7 +31,8 @@ struct Columns {
 }
 
 impl PlanFile {
-    /// Parses rows of `topic,partition,offset` or `group,topic,partition,offset`. A header row may name the columns in any order.
+    /// Parses rows of `topic,partition,offset` or `group,topic,partition,offset`. A header row may name the columns in
+    /// any order.
     pub fn parse(text: &str) -> Result<PlanFile, Failure> {
         let text = input::with_unix_line_endings(text);
         // Concatenated files have a byte order mark in the middle.
@@ -112,7 +113,7 @@ impl Columns {
         [self.partition, self.offset].iter().all(|at| !cells[*at].contains(|c: char| c.is_ascii_digit()))
     }
 
-    /// The error is what was expected.
+    /// Parses one row. The error describes what was expected.
     fn row(&self, cells: &[&str]) -> Result<Row, &'static str> {
         if cells.len() > self.count {
             return Err("no more cells than the header has");

@@ -1,4 +1,4 @@
-//! What there is to know about groups: which there are, their members, their committed offsets.
+//! Lists and describes groups, their members and their committed offsets.
 
 use super::plan::Place;
 use crate::{Broker, Client, CoordinatorKind, Error, Topics};
@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The type of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The members' clients agree among themselves.
+    /// The classic protocol, in which the group leader assigns the partitions.
     Classic,
-    /// The broker says who gets what (KIP-848).
+    /// The consumer protocol, in which the coordinator assigns the partitions (KIP-848).
     Consumer,
     /// Members share partitions, and acknowledge each record (KIP-932).
     Share,
@@ -23,12 +23,12 @@ pub enum Kind {
     Streams,
 }
 
-/// A line of the list.
+/// One group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Listed {
     pub id: String,
-    /// `Classic`, `Consumer`, `Share`, `Streams`; `Unknown` from brokers that do not say.
+    /// `Classic`, `Consumer`, `Share` or `Streams`. It is `Unknown` if the broker does not report the type.
     pub kind: String,
     pub state: String,
     /// The protocol type, such as `consumer` or `connect`; empty for a group that only commits offsets.
@@ -79,10 +79,10 @@ pub struct Member {
     pub client: String,
     pub host: String,
     pub assigned: Vec<Place>,
-    /// What it shall have; of the consumer protocol only.
+    /// The target assignment. Only consumer-protocol and streams groups report one.
     pub target: Vec<Place>,
     pub epoch: Option<i32>,
-    /// Whether it speaks the new protocol; none if the broker does not say.
+    /// Whether it uses the new protocol, or `None` if the broker does not report that.
     pub is_upgraded: Option<bool>,
 }
 
@@ -103,16 +103,16 @@ impl Committed {
     }
 }
 
-/// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
+/// The consumer groups of all brokers, in broker order. `states` and `types` filter them, unless empty.
 pub fn list(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
     let mut groups = list_all(client, states, types)?;
     groups.retain(|group| matches!(group.consumes_as(), Some(Kind::Classic | Kind::Consumer)));
     Ok(groups)
 }
 
-/// The same for groups of every type and protocol.
+/// Like [`list`], for groups of every type and protocol.
 pub fn list_all(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
-    // From the beginning, because the groups of a broker that fails go to those that have answered already.
+    // A retry starts over, because a failed broker's groups may move to brokers that were already queried.
     client.retrying(|client| list_once(client, states, types))
 }
 
@@ -122,7 +122,7 @@ fn list_once(client: &mut Client, states: &[String], types: &[String]) -> Result
     for broker in &cluster.brokers {
         groups.extend(list_on(client, broker.id, states, types)?);
     }
-    // A group whose coordinator moves meanwhile is named by both brokers.
+    // A group whose coordinator moves during the listing may be reported by both brokers.
     let mut seen = BTreeSet::new();
     groups.retain(|group| seen.insert(group.id.clone()));
     Ok(groups)
@@ -160,14 +160,14 @@ fn title(text: &str) -> String {
 pub fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     client.retrying(|client| {
         let broker = coordinator(client, id)?;
-        let said = match describe_consumer(client, id, &broker)? {
-            Looked::Found(group) => return Ok(group),
-            Looked::Elsewhere(said) => said,
+        let not_found_message = match describe_consumer(client, id, &broker)? {
+            ConsumerDescription::Found(group) => return Ok(group),
+            ConsumerDescription::NotConsumerGroup(not_found_message) => not_found_message,
         };
-        // Of two answers that there is no such group, Kafka's tools give the words of the first.
+        // If both requests report a missing group, Kafka's tools print the first message.
         describe_classic(client, id, &broker).map_err(|error| match error {
             Error::Refused { what, code: code @ ErrorCode::GroupIdNotFound, message } => {
-                Error::Refused { what, code, message: said.or(message) }
+                Error::Refused { what, code, message: not_found_message.or(message) }
             }
             error => error,
         })
@@ -179,39 +179,39 @@ pub fn coordinator(client: &mut Client, id: &str) -> Result<Broker, Error> {
     let broker_id = client.coordinator(CoordinatorKind::Group, id)?;
     let known = client.metadata(Topics::None)?.brokers;
     let found = known.into_iter().find(|broker| broker.id == broker_id);
-    // It was fenced between the two questions.
+    // The coordinator may have been fenced between the two requests.
     found.ok_or_else(|| Error::refused(ErrorCode::CoordinatorNotAvailable, format!("group `{id}`")))
 }
 
-/// What the description of groups of the new protocol brought.
-enum Looked {
+/// The result of ConsumerGroupDescribe.
+enum ConsumerDescription {
     Found(Group),
-    /// The group is a classic one or none, in the broker's words, or the broker has no others.
-    Elsewhere(Option<String>),
+    /// The group is classic or missing, or the broker lacks the consumer protocol. Holds the broker's message, if any.
+    NotConsumerGroup(Option<String>),
 }
 
-fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<Looked, Error> {
+fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<ConsumerDescription, Error> {
     if !client.home()?.served().has(ApiKey::ConsumerGroupDescribe) {
-        return Ok(Looked::Elsewhere(None));
+        return Ok(ConsumerDescription::NotConsumerGroup(None));
     }
     let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], include_authorized_operations: false };
     let answer = match client.broker(broker.id, &request) {
-        Err(Error::NotServed { .. }) => return Ok(Looked::Elsewhere(None)),
+        Err(Error::NotServed { .. }) => return Ok(ConsumerDescription::NotConsumerGroup(None)),
         answer => answer?,
     };
     let response = answer.read();
     let Some(group) = response.groups.into_iter().next() else {
-        return Ok(Looked::Elsewhere(None));
+        return Ok(ConsumerDescription::NotConsumerGroup(None));
     };
     // Offsets may be committed under the name "", which groups of the new protocol cannot have.
     let is_other =
         [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion, ErrorCode::InvalidGroupId].map(ErrorCode::code);
     if is_other.contains(&group.error_code) {
-        let said = group.error_message.filter(|_| group.error_code == ErrorCode::GroupIdNotFound.code());
-        return Ok(Looked::Elsewhere(said.map(|words| words.to_string())));
+        let not_found_message = group.error_message.filter(|_| group.error_code == ErrorCode::GroupIdNotFound.code());
+        return Ok(ConsumerDescription::NotConsumerGroup(not_found_message.map(|text| text.to_string())));
     }
     Error::check(group.error_code, group.error_message.as_deref(), || format!("group `{id}`"))?;
-    Ok(Looked::Found(Group {
+    Ok(ConsumerDescription::Found(Group {
         id: id.to_owned(),
         kind: Kind::Consumer,
         coordinator: broker.clone(),
@@ -281,7 +281,8 @@ pub(super) fn classic_member(member: &describe_groups::DescribedGroupMember<'_>)
     }
 }
 
-/// The partitions of a classic member's assignment. Bytes that are none belong to a client with a protocol of its own.
+/// Decodes the partitions of a classic member's assignment. A client with a custom protocol may send other bytes, which
+/// yield no partitions.
 pub fn assigned(bytes: &[u8]) -> Vec<Place> {
     /// A member chooses the bytes, and each partition costs a copy of its topic's name.
     const PARTITIONS_MAX: usize = 100_000;
@@ -297,11 +298,12 @@ pub fn assigned(bytes: &[u8]) -> Vec<Place> {
 
 /// Every committed offset of a group.
 pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
-    committed_once(client, id, None)
+    fetch_committed_offsets(client, id, None)
 }
 
-/// The same; with `stable` only for these partitions, and once no open transaction has the group's offset for one of them.
-pub(crate) fn committed_once(
+/// The committed offsets of a group. With `stable`, it fetches only those partitions, and retries while a transactional
+/// commit is pending for one of them (KIP-447).
+pub(crate) fn fetch_committed_offsets(
     client: &mut Client,
     id: &str,
     stable: Option<&[Place]>,

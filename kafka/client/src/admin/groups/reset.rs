@@ -1,4 +1,4 @@
-//! Where a group shall go on: each scenario of a reset, worked out against what the logs hold.
+//! Computes the new offsets of an offset reset, and checks them against the logs.
 
 use super::plan::{self, Place};
 use super::read::{Committed, Kind};
@@ -10,13 +10,13 @@ use crate::{At, Client, Cluster, Error, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What to set offsets to.
+/// The target of an offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Scenario {
     Earliest,
     Latest,
-    /// What is committed; the end of the log where nothing is.
+    /// The committed offset, or the log end if there is none.
     Current,
     Offset(i64),
     ShiftBy(i64),
@@ -31,9 +31,9 @@ pub enum Scenario {
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Prepared {
     pub offsets: BTreeMap<Place, i64>,
-    /// Partitions without a record at or after the moment, which are set to their end.
+    /// The partitions without a record at or after the timestamp. They are reset to the log end.
     pub without_record: BTreeSet<Place>,
-    /// Offsets that lay outside the log, and what became of them.
+    /// A notice for each offset that was out of range and has been clamped.
     pub moved: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ impl From<ResetError> for Failure {
     }
 }
 
-fn wrong_place(text: &str) -> Failure {
+fn invalid_target(text: &str) -> Failure {
     Failure::usage(format!(
         "--to {text}: expected earliest, latest, current, an offset, +N, -N, @TIMESTAMP or @-DURATION"
     ))
@@ -74,7 +74,7 @@ fn wrong_place(text: &str) -> Failure {
 impl Scenario {
     /// Parses `earliest`, `latest`, `current`, an offset, `+N`, `-N`, `@TIMESTAMP` or `@-DURATION`.
     pub fn parse(text: &str) -> Result<Scenario, Failure> {
-        let number = |text: &str| text.parse::<i64>().map_err(|_| wrong_place(text));
+        let number = |text: &str| text.parse::<i64>().map_err(|_| invalid_target(text));
         Ok(match text {
             "earliest" | "start" => Scenario::Earliest,
             "latest" | "end" => Scenario::Latest,
@@ -90,7 +90,7 @@ impl Scenario {
         })
     }
 
-    /// So long before now.
+    /// The timestamp that lies `duration` before now.
     pub fn ago(duration: &str) -> Result<Self, TimeError> {
         time::before_now(duration).map(Scenario::Moment)
     }
@@ -109,7 +109,8 @@ pub struct Preview {
     pub notices: Vec<String>,
 }
 
-/// Computes a reset of `topics` (`name` or `name:0,1`), or of all committed partitions if there are none. Fails for an active group.
+/// Computes a reset of `topics` (`name` or `name:0,1`), or of all committed partitions if there are none. Fails for an
+/// active group.
 pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &Scenario) -> Result<Preview, Failure> {
     // A reset creates a missing group.
     let described = if_found(any::describe(client, group))?;
@@ -132,10 +133,10 @@ pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &S
     Ok(Preview { kind, offsets: prepared.offsets.into_iter().collect(), before, notices: prepared.moved })
 }
 
-/// The partitions of `wanted`, all of a topic's where none is named.
+/// Expands `wanted` into partitions. A topic without a partition list selects all its partitions.
 ///
 /// # Errors
-/// Topics and partitions that are not there, and partitions that nobody leads.
+/// A topic or partition does not exist, or a partition has no leader.
 pub fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
     let cluster = client.metadata_of(&mut wanted.iter().map(|(topic, _)| topic.as_str()))?;
     let mut found = Vec::new();
@@ -160,7 +161,7 @@ fn check(cluster: &Cluster, places: &[Place]) -> Result<(), ResetError> {
     if without.is_empty() { Ok(()) } else { Err(ResetError::NoLeader(without)) }
 }
 
-/// Works a scenario out for a group's partitions.
+/// Computes the new offsets of a group's partitions.
 pub fn prepare(
     client: &mut Client,
     kind: Kind,
@@ -171,60 +172,60 @@ pub fn prepare(
     match scenario {
         Scenario::Earliest => at(client, places, At::Earliest),
         Scenario::Latest => at(client, places, At::Latest),
-        Scenario::Moment(ms) => at_moment(client, places, *ms),
+        Scenario::Moment(ms) => at_timestamp(client, places, *ms),
         Scenario::Offset(offset) => {
-            let asked = places.iter().map(|place| (place.clone(), *offset)).collect_map();
-            within_log(client, asked)
+            let requested = places.iter().map(|place| (place.clone(), *offset)).collect_map();
+            clamp_to_log(client, requested)
         }
-        Scenario::Plan(asked) => {
-            let asked_of: Vec<_> = asked.keys().cloned().collect();
-            check(&cluster_of(client, &asked_of)?, &asked_of)?;
-            within_log(client, asked.clone())
+        Scenario::Plan(requested) => {
+            let partitions: Vec<_> = requested.keys().cloned().collect();
+            check(&cluster_of(client, &partitions)?, &partitions)?;
+            clamp_to_log(client, requested.clone())
         }
         Scenario::ShiftBy(by) => shifted(&any::offsets(client, kind, group)?, client, places, *by),
         Scenario::Current => current(&any::offsets(client, kind, group)?, client, places),
     }
 }
 
-/// The picture of the cluster with these partitions' topics.
+/// Fetches metadata for the topics of these partitions.
 pub(crate) fn cluster_of(client: &mut Client, places: &[Place]) -> Result<Cluster, Error> {
     client.metadata_of(&mut places.iter().map(|(topic, _)| topic.as_str()))
 }
 
-/// A point of each log. Every partition must answer.
-fn points(client: &mut Client, places: &[Place], at: At) -> Result<BTreeMap<Place, i64>, ResetError> {
+/// Looks up one offset in each partition. Fails if any partition does.
+fn list_offsets(client: &mut Client, places: &[Place], at: At) -> Result<BTreeMap<Place, i64>, ResetError> {
     let cluster = cluster_of(client, places)?;
     let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, at)).collect();
     let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;
-    let points = found.into_iter().map(|row| Ok(((row.topic, row.partition), row.result?.0)));
-    Ok(points.collect::<Result<_, Error>>()?)
+    let offsets = found.into_iter().map(|row| Ok(((row.topic, row.partition), row.result?.0)));
+    Ok(offsets.collect::<Result<_, Error>>()?)
 }
 
 fn at(client: &mut Client, places: &[Place], at: At) -> Result<Prepared, ResetError> {
-    Ok(Prepared { offsets: points(client, places, at)?, ..Prepared::default() })
+    Ok(Prepared { offsets: list_offsets(client, places, at)?, ..Prepared::default() })
 }
 
-fn at_moment(client: &mut Client, places: &[Place], ms: i64) -> Result<Prepared, ResetError> {
-    let mut offsets = points(client, places, At::Time(ms.max(0)))?;
+fn at_timestamp(client: &mut Client, places: &[Place], ms: i64) -> Result<Prepared, ResetError> {
+    let mut offsets = list_offsets(client, places, At::Time(ms.max(0)))?;
     let without: Vec<Place> =
         offsets.iter().filter(|(_, offset)| **offset < 0).map(|(place, _)| place.clone()).collect();
-    offsets.extend(points(client, &without, At::Latest)?);
+    offsets.extend(list_offsets(client, &without, At::Latest)?);
     Ok(Prepared { offsets, without_record: without.into_iter().collect_set(), ..Prepared::default() })
 }
 
-fn within_log(client: &mut Client, asked: BTreeMap<Place, i64>) -> Result<Prepared, ResetError> {
-    let places: Vec<Place> = asked.keys().cloned().collect();
-    let begins = points(client, &places, At::Earliest)?;
-    let ends = points(client, &places, At::Latest)?;
+fn clamp_to_log(client: &mut Client, requested: BTreeMap<Place, i64>) -> Result<Prepared, ResetError> {
+    let places: Vec<Place> = requested.keys().cloned().collect();
+    let log_starts = list_offsets(client, &places, At::Earliest)?;
+    let ends = list_offsets(client, &places, At::Latest)?;
     let mut prepared = Prepared::default();
-    for (place, asked) in asked {
-        let begin = begins.get(&place).copied().unwrap_or(0);
+    for (place, requested) in requested {
+        let log_start = log_starts.get(&place).copied().unwrap_or(0);
         let end = ends.get(&place).copied().unwrap_or(i64::MAX);
-        let (offset, moved) = plan::clamp(asked, begin, end);
+        let (offset, moved) = plan::clamp(requested, log_start, end);
         if let Some(why) = moved {
             let (topic, partition) = &place;
             let text = format!(
-                "New offset ({asked}) is {why} for topic partition {topic}-{partition}. Value will be set to {offset}"
+                "New offset ({requested}) is {why} for topic partition {topic}-{partition}. Value will be set to {offset}"
             );
             prepared.moved.push(text);
         }
@@ -239,13 +240,13 @@ fn shifted(
     places: &[Place],
     by: i64,
 ) -> Result<Prepared, ResetError> {
-    let mut asked = BTreeMap::new();
+    let mut requested = BTreeMap::new();
     for place in places {
         let nothing = || ResetError::NothingToShift { topic: place.0.clone(), partition: place.1 };
         let offset = committed.get(place).ok_or_else(nothing)?.offset;
-        asked.insert(place.clone(), offset.saturating_add(by));
+        requested.insert(place.clone(), offset.saturating_add(by));
     }
-    within_log(client, asked)
+    clamp_to_log(client, requested)
 }
 
 fn current(
@@ -254,7 +255,7 @@ fn current(
     places: &[Place],
 ) -> Result<Prepared, ResetError> {
     let without: Vec<Place> = places.iter().filter(|place| !committed.contains_key(*place)).cloned().collect();
-    let mut offsets = points(client, &without, At::Latest)?;
+    let mut offsets = list_offsets(client, &without, At::Latest)?;
     for place in places {
         if let Some(committed) = committed.get(place) {
             offsets.insert(place.clone(), committed.offset);
@@ -268,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_to_go_on_at() {
+    fn reset_targets_are_parsed() {
         assert_eq!(Scenario::parse("latest").expect("good"), Scenario::Latest);
         assert_eq!(Scenario::parse("+5").expect("good"), Scenario::ShiftBy(5));
         assert_eq!(Scenario::parse("-5").expect("good"), Scenario::ShiftBy(-5));

@@ -82,7 +82,7 @@ pub(super) fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<M
 
 /// The start offsets and lag of a group.
 pub fn offsets(client: &mut Client, id: &str) -> Result<Offsets, Error> {
-    client.ask_coordinator(CoordinatorKind::Group, id, &offsets_request(&[id]), |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &offsets_request(&[id]), |response| {
         offsets_in(response.groups.last().ok_or_else(|| Error::omitted(format!("group `{id}`")))?)
     })
 }
@@ -120,7 +120,8 @@ fn offsets_in(group: &DescribeShareGroupOffsetsResponseGroup<'_>) -> Result<Offs
     Ok(offsets.collect_map())
 }
 
-/// Sets start offsets of a group without members, and creates the group if necessary. Discards the partitions' delivery state.
+/// Sets start offsets of a group without members, and creates the group if necessary. Discards the partitions' delivery
+/// state.
 pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
     let mut offsets = offsets.to_vec();
     crate::sort::ascending(&mut offsets);
@@ -134,7 +135,7 @@ pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(Place, i64)]) ->
     });
     let request = AlterShareGroupOffsetsRequest { group_id: id.into(), topics: topics.collect() };
 
-    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref(), || format!("group `{id}`"))?;
 
         for topic in &response.responses {
@@ -152,7 +153,7 @@ pub fn delete_offsets(client: &mut Client, id: &str, topics: &[String]) -> Resul
     let rows = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.into() });
     let request = DeleteShareGroupOffsetsRequest { group_id: id.into(), topics: rows.collect() };
 
-    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref(), || format!("group `{id}`"))?;
 
         let result = |name: &str| {

@@ -1,7 +1,7 @@
 //! Problems that show in no metadata, and that only Ringlog's brokers can report. They need DESCRIBE on the cluster.
 
-use super::judge::Node;
-use super::look::Status;
+use super::collect::Status;
+use super::diagnose::Node;
 use crate::admin::configs::resource::BROKER_DEFAULTS;
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::tiers::{self, Report, Scope};
@@ -15,12 +15,12 @@ use protocol::sickness::Sickness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Time for each response.
+/// The timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Brokers find a new controller within so many pauses.
-const PAUSES: usize = 12;
+/// Brokers find a new controller within this many pauses.
+const ATTEMPTS_MAX: usize = 12;
 const PAUSE: Duration = Duration::from_millis(250);
-/// Partitions that one sentence names.
+/// The most partitions that one message names.
 const NAMED_MAX: usize = 5;
 
 /// One sentence for each problem.
@@ -88,9 +88,10 @@ fn reporting_brokers(status: &Status) -> impl Iterator<Item = (&i32, &Node)> + C
     })
 }
 
-/// Those of `brokers` that the controller still has no fetch from after a while. It accepts the heartbeats of one whose log it refuses.
+/// The `brokers` that still have not fetched the metadata log after a grace period. They are not fenced, because the
+/// controller accepts heartbeats even from a broker whose log it rejects.
 fn without_metadata(client: &mut Client, mut brokers: Vec<i32>) -> Vec<i32> {
-    for _ in 0..PAUSES {
+    for _ in 0..ATTEMPTS_MAX {
         if brokers.is_empty() {
             break;
         }
@@ -102,14 +103,14 @@ fn without_metadata(client: &mut Client, mut brokers: Vec<i32>) -> Vec<i32> {
     brokers
 }
 
-/// The controller is asked only while there is a job, since it may be Kafka's.
+/// Queries the controller only while a job exists, because it may be a Kafka controller.
 fn stalled_job(client: &mut Client, broker: i32) -> Option<String> {
     BROKER_DEFAULTS.value_on(client, broker, JOB, TIMEOUT)?;
-    let lines = strays::ask_private(client, broker, BALANCER, None, TIMEOUT).ok()?;
+    let lines = strays::describe_private_resource(client, broker, BALANCER, None, TIMEOUT).ok()?;
     lines.iter().find_map(|line| line.strip_prefix(STALLED_PREFIX)).map(str::to_owned)
 }
 
-/// `None` if there are none.
+/// Lists the first few partitions for a message. Returns `None` if there are none.
 fn named(partitions: impl Iterator<Item = String>) -> Option<String> {
     let partitions = BTreeSet::from_iter(partitions);
     let first = joined(partitions.iter().take(NAMED_MAX), ", ");

@@ -1,10 +1,10 @@
 //! Cluster health: [`describe`] collects the state, and its [`Picture`] finds the problems in it.
 
+mod collect;
+mod diagnose;
 mod hidden;
-mod judge;
-mod look;
 mod stop;
 
-pub use judge::{Finding, Harm, Node, Picture, Seat};
-pub use look::{Status, describe, status};
+pub use collect::{Status, describe, status};
+pub use diagnose::{Finding, Harm, Node, Picture, Seat};
 pub use stop::Risk;

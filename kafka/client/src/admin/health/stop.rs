@@ -21,7 +21,7 @@ pub enum Risk {
 }
 
 impl Picture {
-    /// Everything that speaks against stopping a node.
+    /// All risks of stopping a node.
     pub fn risks_of_stopping(&self, id: i32) -> Vec<Risk> {
         if self.quorum.is_none() {
             return vec![Risk::NoController];
@@ -79,7 +79,8 @@ impl Picture {
         risks.iter().filter(is_permanent).collect()
     }
 
-    /// The topics on a running broker that this user may not describe. Metadata omits them, so they would pass unchecked.
+    /// The topics on a running broker that this user may not describe. Metadata omits them, so they would pass
+    /// unchecked.
     pub fn hidden_risks(&self, client: &mut Client, id: i32) -> Result<Vec<Risk>, Error> {
         if !self.nodes.get(&id).is_some_and(|node| node.is_broker && node.silence.is_none() && !node.is_fenced) {
             return Ok(Vec::new());
@@ -90,7 +91,7 @@ impl Picture {
             topics.remove(&described.topic.name);
         }
 
-        // One that is being created or deleted is not denied.
+        // A topic that is being created or deleted is not hidden by an ACL.
         let named = client.metadata(Topics::Named(&Vec::from_iter(topics.iter().map(String::as_str))))?;
         topics.retain(|name| named.topic(name).is_none() && !named.is_missing(name));
         Ok(topics.into_iter().map(|topic| Risk::Hidden { topic }).collect())
@@ -119,7 +120,8 @@ impl Picture {
     }
 }
 
-/// A voter that has not had the whole metadata log for so long is not counted on. An idle one fetches at least twice a second.
+/// A voter that has not had the whole metadata log for so long is not counted on. An idle one fetches at least twice a
+/// second.
 const CAUGHT_UP_AGE_MS_MAX: i64 = 2000;
 
 impl fmt::Display for Risk {

@@ -1,4 +1,4 @@
-//! Making, growing and deleting topics.
+//! Creates topics, adds partitions and deletes topics.
 
 use crate::{Client, Error};
 use protocol::messages::create_partitions::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -9,22 +9,22 @@ use protocol::messages::{
     DeleteTopicsResponse,
 };
 
-/// A topic to be made.
+/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
     /// Its name.
     pub name: String,
-    /// How many partitions; none for the broker's default.
+    /// The partition count, or `None` for the broker's default.
     pub partitions: Option<i32>,
-    /// How many replicas of each; none for the broker's default.
+    /// The replication factor, or `None` for the broker's default.
     pub replication_factor: Option<i16>,
-    /// Brokers by partition, in place of the two numbers.
+    /// The replicas of each partition. If not empty, it overrides the partition count and replication factor.
     pub assignment: Vec<Vec<i32>>,
-    /// Settings.
+    /// The topic's config overrides.
     pub configs: Vec<(String, String)>,
 }
 
-/// Creates one topic, or only asks whether it could be.
+/// Creates one topic, or only validates the request.
 pub fn create(client: &mut Client, topic: &NewTopic, validate_only: bool) -> Result<(), Error> {
     let request = CreateTopicsRequest {
         topics: vec![creatable(topic)],
@@ -39,12 +39,12 @@ pub fn create(client: &mut Client, topic: &NewTopic, validate_only: bool) -> Res
 }
 
 fn creatable(topic: &NewTopic) -> CreatableTopic<'_> {
-    let by_hand = !topic.assignment.is_empty();
+    let is_manual = !topic.assignment.is_empty();
     let assignment = (0..).zip(&topic.assignment);
     CreatableTopic {
         name: topic.name.as_str().into(),
-        num_partitions: if by_hand { -1 } else { topic.partitions.unwrap_or(-1) },
-        replication_factor: if by_hand { -1 } else { topic.replication_factor.unwrap_or(-1) },
+        num_partitions: if is_manual { -1 } else { topic.partitions.unwrap_or(-1) },
+        replication_factor: if is_manual { -1 } else { topic.replication_factor.unwrap_or(-1) },
         assignments: assignment
             .map(|(partition_index, brokers)| CreatableReplicaAssignment {
                 partition_index,
@@ -62,21 +62,21 @@ fn creatable(topic: &NewTopic) -> CreatableTopic<'_> {
     }
 }
 
-/// Partitions for a topic that exists.
+/// A request to add partitions to an existing topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MorePartitions {
     /// The topic.
     pub topic: String,
-    /// How many there shall be.
+    /// The new total partition count.
     pub count: i32,
-    /// Brokers of the new ones; empty for the broker's choice.
+    /// The replicas of each new partition. If empty, the controller chooses them.
     pub assignment: Vec<Vec<i32>>,
 }
 
-/// A topic and what became of it.
+/// A topic name with its result.
 pub type PerTopic = (String, Result<(), Error>);
 
-/// Adds partitions to topics; the result of each.
+/// Adds partitions to topics, and returns the result for each topic.
 pub fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTopic>, Error> {
     let row = |more: &MorePartitions| CreatePartitionsTopic {
         name: more.topic.clone().into(),
@@ -102,7 +102,7 @@ pub fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTop
     Ok(topics.iter().map(|more| (more.topic.clone(), result(&more.topic))).collect())
 }
 
-/// Deletes topics; the result of each.
+/// Deletes topics, and returns the result for each.
 pub fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Error> {
     if names.is_empty() {
         return Ok(Vec::new());
@@ -134,9 +134,9 @@ mod tests {
     use protocol::messages::delete_topics::DeletableTopicResult;
     use std::sync::atomic::{AtomicI32, Ordering};
 
-    /// A broker that works with ZooKeeper does not pass such requests on.
+    /// A ZooKeeper-based broker does not forward controller requests.
     #[test]
-    fn a_broker_that_is_not_the_controller_is_asked_who_is() {
+    fn not_controller_is_retried_on_the_controller() {
         let asked = AtomicI32::new(0);
         let address = fake::serve("t", 1, move |peer, request| {
             let is_controller = asked.fetch_add(1, Ordering::Relaxed) > 0;

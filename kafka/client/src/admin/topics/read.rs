@@ -1,4 +1,4 @@
-//! What there is to know about topics: metadata, the settings that differ from the defaults, replicas on the move.
+//! Describes topics: their metadata, configs and ongoing reassignments.
 
 use crate::admin::configs::resource::{Entry, Kind, Source, describe_request};
 use crate::admin::reassignments;
@@ -10,7 +10,7 @@ use protocol::messages::{DescribeTopicPartitionsRequest, ListPartitionReassignme
 use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, HashMap};
 
-/// Partitions that one answer describes, unless the caller says otherwise.
+/// The default number of partitions per DescribeTopicPartitions response.
 pub const PARTITIONS_PER_ANSWER: i32 = 2000;
 
 /// A topic with all that a description shows.
@@ -18,31 +18,31 @@ pub const PARTITIONS_PER_ANSWER: i32 = 2000;
 pub struct Described {
     /// Name, id, partitions.
     pub topic: Topic,
-    /// Eligible leader replicas by partition; none if the broker does not say.
+    /// The eligible leader replicas, by partition. Empty if the broker does not report them.
     pub elr: BTreeMap<i32, Elr>,
-    /// Every setting with its value, in the broker's order.
+    /// Every config with its value, in the broker's order.
     pub configs: Vec<Entry>,
-    /// Replicas on the move, by partition.
+    /// The ongoing reassignments, by partition.
     pub moving: BTreeMap<i32, Moving>,
 }
 
-/// A partition whose replicas are being moved (KIP-455).
+/// An ongoing reassignment of one partition (KIP-455).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moving {
-    /// All replicas, coming and going ones among them.
+    /// All replicas, including those being added and removed.
     pub replicas: Vec<i32>,
-    /// Those that are coming.
+    /// The replicas being added.
     pub adding: Vec<i32>,
-    /// Those that are going.
+    /// The replicas being removed.
     pub removing: Vec<i32>,
 }
 
 /// Replicas that may lead although they are not in sync (KIP-966).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Elr {
-    /// Those that are eligible.
+    /// The eligible leader replicas (ELR).
     pub eligible: Vec<i32>,
-    /// The last ones that were.
+    /// The last known ELR.
     pub last_known: Vec<i32>,
 }
 
@@ -57,7 +57,7 @@ impl Moving {
 }
 
 impl Described {
-    /// How many replicas a partition has when nothing moves.
+    /// A partition's replication factor, without the replicas that a reassignment is adding.
     pub fn replica_count(&self, partition: &Partition) -> usize {
         let moves =
             |moving: &&Moving| moving.adding.iter().chain(&moving.removing).any(|id| partition.replicas.contains(id));
@@ -83,7 +83,7 @@ impl Described {
     }
 }
 
-/// Why some partitions deserve a look; filters of a description.
+/// The filters for unhealthy partitions that `kafka-topics --describe` has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// Fewer replicas in sync than there are.
@@ -92,43 +92,44 @@ pub enum Trouble {
     UnderMinIsr,
     /// Exactly as many in sync as `min.insync.replicas`.
     AtMinIsr,
-    /// Nobody leads, or the leader is down.
+    /// The partition has no leader, or its leader is down.
     Unavailable,
 }
 
 impl Trouble {
-    /// Whether a partition is in this kind of trouble.
+    /// Whether a partition matches this filter.
     pub fn is_that_of(self, topic: &Described, partition: &Partition, cluster: &Cluster) -> bool {
-        let lives = |id: i32| cluster.brokers.iter().any(|broker| broker.id == id);
+        let is_alive = |id: i32| cluster.brokers.iter().any(|broker| broker.id == id);
         let min_isr = topic.min_isr();
         match self {
             Trouble::UnderReplicated => partition.isr.len() < topic.replica_count(partition),
             Trouble::UnderMinIsr => partition.leader.is_none() || partition.isr.len() < min_isr,
             Trouble::AtMinIsr => partition.isr.len() == min_isr,
-            Trouble::Unavailable => !partition.leader.is_some_and(lives),
+            Trouble::Unavailable => !partition.leader.is_some_and(is_alive),
         }
     }
 }
 
-/// Describes topics by name, in the order of the names. Brokers that know DescribeTopicPartitions are asked by it, page by page.
-pub fn by_name(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Described>, Error> {
+/// Describes topics in the order of `names`. Uses paginated DescribeTopicPartitions requests if the broker supports
+/// them.
+pub fn by_name(client: &mut Client, names: &[&str], page_size: i32) -> Result<Vec<Described>, Error> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let topics = partitions(client, names, per_answer)?;
+    let topics = partitions(client, names, page_size)?;
     complete(client, topics)
 }
 
-/// What a broker knows by itself: all but the moves, which [`add_moves`] asks the controller for.
+/// Describes topics without their reassignments, which only the controller knows.
 pub fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
     let topics = partitions(client, names, PARTITIONS_PER_ANSWER)?;
-    with_settings(client, topics)
+    with_configs(client, topics)
 }
 
-/// Adds the replicas that are on the move.
-pub(crate) fn add_moves(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
+/// Adds the ongoing reassignments.
+pub(crate) fn add_reassignments(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
     let mut moving: HashMap<String, BTreeMap<i32, Moving>> = HashMap::new();
-    for (at, it) in moves(client, topics)? {
+    for (at, it) in list_reassignments(client, topics)? {
         moving.entry(at.topic).or_default().insert(at.partition, it);
     }
     for described in topics {
@@ -137,10 +138,10 @@ pub(crate) fn add_moves(client: &mut Client, topics: &mut [Described]) -> Result
     Ok(())
 }
 
-fn partitions(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<WithElr>, Error> {
+fn partitions(client: &mut Client, names: &[&str], page_size: i32) -> Result<Vec<WithElr>, Error> {
     let pages = client.home()?.served().has(DescribeTopicPartitionsRequest::KEY);
     match pages {
-        true => paged(client, names, per_answer),
+        true => paged(client, names, page_size),
         false => {
             let cluster = client.metadata(Topics::Named(names))?;
             let found = names.iter().map(|name| Ok((cluster.require(name)?.clone(), BTreeMap::new())));
@@ -167,10 +168,10 @@ pub fn by_id(client: &mut Client, id: Uuid) -> Result<Option<Described>, Error> 
     Ok(complete(client, vec![topic])?.pop())
 }
 
-/// Asks DescribeTopicPartitions until the last page.
-fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<WithElr>, Error> {
+/// Sends DescribeTopicPartitions requests until the last page.
+fn paged(client: &mut Client, names: &[&str], page_size: i32) -> Result<Vec<WithElr>, Error> {
     let mut found: HashMap<String, WithElr> = HashMap::new();
-    // The broker answers in the order of names, whatever the request's; its cursor counts on it.
+    // The broker responds in topic name order, whatever the request's order, and its cursor relies on that.
     let mut sorted = names.to_vec();
     crate::sort::ascending(&mut sorted);
     let mut next: Option<(String, i32)> = None;
@@ -179,7 +180,7 @@ fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Wit
         let left = sorted.iter().filter(|name| **name >= from);
         let request = DescribeTopicPartitionsRequest {
             topics: left.map(|name| TopicRequest { name: (*name).into() }).collect(),
-            response_partition_limit: per_answer,
+            response_partition_limit: page_size,
             cursor: next
                 .as_ref()
                 .map(|(topic, partition)| Cursor { topic_name: topic.as_str().into(), partition_index: *partition }),
@@ -199,13 +200,13 @@ fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Wit
             into.partitions.extend(topic.partitions.iter().map(partition));
             elr.extend(topic.partitions.iter().filter_map(|row| Some((row.partition_index, eligible(row)?))));
         }
-        let follows =
+        let next_cursor =
             response.next_cursor.as_ref().map(|cursor| (cursor.topic_name.to_string(), cursor.partition_index));
-        // A cursor that stands still would ask for the same page for ever.
-        if follows.is_none() || follows <= next {
+        // A cursor that does not advance would request the same page forever.
+        if next_cursor.is_none() || next_cursor <= next {
             break;
         }
-        next = follows;
+        next = next_cursor;
     }
     names.iter().map(|name| found.remove(*name).ok_or_else(|| missing(name))).collect()
 }
@@ -230,14 +231,14 @@ fn eligible(row: &DescribeTopicPartitionsResponsePartition) -> Option<Elr> {
     Some(Elr { eligible: row.eligible_leader_replicas.clone()?, last_known })
 }
 
-/// Adds settings and moves, each in one request.
+/// Adds configs and reassignments, with one request each.
 fn complete(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Described>, Error> {
-    let mut described = with_settings(client, topics)?;
-    add_moves(client, &mut described)?;
+    let mut described = with_configs(client, topics)?;
+    add_reassignments(client, &mut described)?;
     Ok(described)
 }
 
-fn with_settings(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Described>, Error> {
+fn with_configs(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Described>, Error> {
     let mut configs = configs(client, topics.iter().map(|(topic, _)| topic))?;
     let described = topics.into_iter().map(|(topic, elr)| {
         let configs = configs.remove(&topic.name).unwrap_or_default();
@@ -262,8 +263,8 @@ pub fn configs<'a>(
     Ok(configs)
 }
 
-/// The moves by topic and partition; none where the broker cannot say, as Kafka's tool has it.
-fn moves(client: &mut Client, topics: &[Described]) -> Result<Vec<(TopicPartition, Moving)>, Error> {
+/// The ongoing reassignments of `topics`. As in Kafka's tool, the list is empty if the broker cannot report them.
+fn list_reassignments(client: &mut Client, topics: &[Described]) -> Result<Vec<(TopicPartition, Moving)>, Error> {
     if !client.home()?.served().has(ListPartitionReassignmentsRequest::KEY) {
         return Ok(Vec::new());
     }
@@ -273,9 +274,10 @@ fn moves(client: &mut Client, topics: &[Described]) -> Result<Vec<(TopicPartitio
     });
     let request = ListPartitionReassignmentsRequest { topics: Some(asked.collect()), ..reassignments::request(client) };
     match reassignments::listed_in(client.any(&request)?.read()) {
-        // Who may describe topics need not be one who may see moves.
+        // A principal that may describe topics may still lack DESCRIBE on the cluster.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(Vec::new()),
-        // Without a controller no move goes on, and the rest of the description is needed most. Kafka's tool fails here.
+        // Without a controller no reassignment progresses, and the rest of the description matters most. Kafka's tool
+        // fails here.
         Err(error) if error.is_retriable() => Ok(Vec::new()),
         outcome => outcome,
     }
@@ -301,13 +303,13 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_trouble() {
+    fn filters_match_unhealthy_partitions() {
         let broker = crate::Broker { id: 1, address: "a:1".parse().unwrap(), rack: None };
         let cluster = Cluster { controller: 1, brokers: vec![broker], ..Cluster::default() };
-        let whole = partition(0, &[1, 2], &[1, 2]);
-        let thin = partition(0, &[1, 2], &[1]);
-        let orphan = Partition { leader: None, isr: vec![], ..whole.clone() };
-        let strange = Partition { leader: Some(9), ..whole.clone() };
+        let healthy = partition(0, &[1, 2], &[1, 2]);
+        let under_replicated = partition(0, &[1, 2], &[1]);
+        let leaderless = Partition { leader: None, isr: vec![], ..healthy.clone() };
+        let dead_leader = Partition { leader: Some(9), ..healthy.clone() };
         for (trouble, min_isr, expect) in [
             (Trouble::UnderReplicated, "1", [false, true, true, false]),
             (Trouble::UnderMinIsr, "2", [false, true, true, false]),
@@ -317,13 +319,14 @@ mod tests {
             (Trouble::Unavailable, "1", [false, false, true, true]),
         ] {
             let topic = described(min_isr);
-            let got = [&whole, &thin, &orphan, &strange].map(|p| trouble.is_that_of(&topic, p, &cluster));
+            let got = [&healthy, &under_replicated, &leaderless, &dead_leader]
+                .map(|p| trouble.is_that_of(&topic, p, &cluster));
             assert_eq!(got, expect, "{trouble:?} with min.insync.replicas={min_isr}");
         }
     }
 
     #[test]
-    fn replicas_on_the_move_do_not_count_twice() {
+    fn a_reassignment_does_not_raise_the_replication_factor() {
         let topic = described("1");
         assert_eq!(topic.replica_count(&partition(7, &[1, 2, 3], &[1, 2])), 2, "while they move");
         assert_eq!(

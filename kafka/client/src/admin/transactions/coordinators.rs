@@ -1,4 +1,5 @@
-//! What coordinators know and do: ListTransactions, DescribeTransactions, and InitProducerId to fence a producer.
+//! Requests to transaction coordinators: ListTransactions, DescribeTransactions, and InitProducerId to fence a
+//! producer.
 
 use crate::{Client, CoordinatorKind, Error, TopicPartition, Topics};
 use protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
@@ -26,9 +27,9 @@ pub struct Transaction {
     pub producer_epoch: i16,
     pub state: String,
     pub timeout_ms: i32,
-    /// When it began, since 1970. A coordinator keeps this after the end.
+    /// The start time in Unix milliseconds. The coordinator keeps it after the transaction has ended.
     pub start_ms: Option<i64>,
-    /// The partitions that will get a marker, in the order of the answer.
+    /// The partitions that will get a marker, in response order.
     pub places: Vec<TopicPartition>,
 }
 
@@ -39,7 +40,7 @@ impl Transaction {
     }
 }
 
-/// What all brokers that run list. One that does not answer fails the whole.
+/// Lists the transactions of all live brokers. Fails if any of them does not respond.
 pub fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>) -> Result<Vec<Listed>, Error> {
     client.retrying(|client| {
         let brokers: Vec<i32> = client.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id).collect();
@@ -47,7 +48,7 @@ pub fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>) -> Resul
     })
 }
 
-/// What these brokers list, in their order. Asks each once.
+/// Lists the transactions of these brokers, in their order, without retries.
 pub(super) fn list_on(
     client: &mut Client,
     brokers: &[i32],
@@ -68,7 +69,7 @@ pub(super) fn list_on(
     Ok(listed)
 }
 
-/// Asks the coordinator of `id`. An id that it does not know is TRANSACTIONAL_ID_NOT_FOUND.
+/// Describes a transactional id. Fails with `TRANSACTIONAL_ID_NOT_FOUND` if its coordinator does not know it.
 pub fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
     client.retrying(|client| {
         let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
@@ -93,15 +94,15 @@ pub fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
     })
 }
 
-/// Takes `id` over as a new producer would: the coordinator aborts what is ongoing and refuses the old producer from now on. It
-/// answers CONCURRENT_TRANSACTIONS until the markers are written, which is waited for. An id that was unknown exists afterwards.
+/// Fences the producer of `id`, as a new producer would, which aborts its ongoing transaction. Retries on
+/// `CONCURRENT_TRANSACTIONS` until the markers are written. An unknown id is created as a side effect.
 pub fn fence(client: &mut Client, id: &str, transaction_timeout_ms: i32) -> Result<(), Error> {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
         transaction_timeout_ms,
         ..InitProducerIdRequest::default()
     };
-    client.ask_coordinator(CoordinatorKind::Transaction, id, &request, |response| {
+    client.request_coordinator(CoordinatorKind::Transaction, id, &request, |response| {
         Error::check(response.error_code, None, || named(id))
     })
 }

@@ -1,8 +1,9 @@
-//! Which transactions hang: they are open in a partition, and no coordinator will write a marker there.
+//! Finds hanging transactions (KIP-664): those that are open in a partition to which no coordinator will write a
+//! marker.
 //!
-//! Aborting one that does not hang tears it: the other partitions commit. So silence never counts. Every coordinator must
-//! answer, also those that are missing from the list of brokers because they are down, and the partition must say afterwards
-//! that the same transaction is still open.
+//! Aborting a transaction that is not hanging breaks its atomicity, because the other partitions may commit. So a
+//! missing response never counts as evidence. Every coordinator must respond, including those that are absent from the
+//! broker list because they are down. The partition must then confirm that the same transaction is still open.
 
 use super::coordinators::{self, Transaction};
 use super::partitions::{self, Open, Replica};
@@ -18,14 +19,14 @@ use std::time::Duration;
 /// The leaders of this topic's partitions are the coordinators.
 const STATE_TOPIC: &str = "__transaction_state";
 
-/// The time between two looks at what seems to hang. A broker that has just become a coordinator lists nothing and no error in
-/// the moment before it begins to load.
-const SECOND_LOOK: Duration = Duration::from_millis(250);
+/// The delay before suspects are checked again. A broker that has just become a coordinator returns an empty list
+/// without an error until it begins to load its state.
+const RECHECK_DELAY: Duration = Duration::from_millis(250);
 
 /// Where to search.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
-    /// All, the cluster's own too, if none is named.
+    /// The topics to search. If empty, all topics are searched, including internal ones.
     pub topics: &'a [String],
     /// Only this partition of each topic.
     pub partition: Option<i32>,
@@ -35,16 +36,16 @@ pub struct Scope<'a> {
     pub idle_ms_min: Option<i64>,
 }
 
-/// The end of a search.
+/// The result of a search.
 #[derive(Debug)]
 pub struct Found {
-    /// By partition and offset.
+    /// The hanging transactions, sorted by partition and offset.
     pub hanging: Vec<Open>,
     /// Why partitions or topics could not be searched.
     pub unsearched: Vec<Failure>,
 }
 
-/// Searches. Fails as a whole if something is open and a coordinator cannot be asked.
+/// Finds hanging transactions. Fails as a whole if a transaction is open and a coordinator cannot be reached.
 pub fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
     let names: Vec<&str> = scope.topics.iter().map(String::as_str).collect();
     let cluster = client.metadata(if names.is_empty() { Topics::All } else { Topics::Named(&names) })?;
@@ -64,16 +65,16 @@ pub fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
     Ok(Found { hanging: among(client, open, scope.replica)?, unsearched })
 }
 
-/// Those of `open` that hang.
+/// Filters `open` down to the hanging transactions.
 pub fn among(client: &mut Client, open: Vec<Open>, replica: Replica) -> Result<Vec<Open>, Failure> {
-    let suspects = look(client, open, replica)?;
+    let suspects = verify(client, open, replica)?;
     if !suspects.is_empty() {
-        std::thread::sleep(SECOND_LOOK);
+        std::thread::sleep(RECHECK_DELAY);
     }
-    look(client, suspects, replica)
+    verify(client, suspects, replica)
 }
 
-/// The transaction of a coordinator that `open` is part of.
+/// The coordinator's transaction that `open` belongs to, if any.
 pub fn owner(client: &mut Client, open: &Open) -> Result<Option<Transaction>, Failure> {
     Ok(known(client, std::slice::from_ref(open))?.into_iter().find(|known| owns(known, open)))
 }
@@ -88,15 +89,16 @@ fn places(cluster: &Cluster, scope: Scope<'_>) -> Result<Vec<TopicPartition>, Er
     let mut places = Vec::new();
     for topic in &cluster.topics {
         let held = topic.partitions.iter().filter(|row| broker.is_none_or(|id| row.replicas.contains(&id)));
-        // A partition that was named is asked for, so that its broker says what is wrong with it.
+        // An explicitly named partition is always requested, so that the broker reports any error for it.
         let indexes = scope.partition.map_or_else(|| held.map(|row| row.index).collect(), |index| vec![index]);
         places.extend(indexes.into_iter().map(|partition| TopicPartition { topic: topic.name.clone(), partition }));
     }
     Ok(places)
 }
 
-/// Asks the coordinators, and then the partitions again: a transaction that ended in between is unknown to its coordinator too.
-fn look(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Vec<Open>, Failure> {
+/// Keeps the transactions that no coordinator owns and that are still open afterwards. The second check is needed
+/// because a transaction that has just ended is unknown to its coordinator too.
+fn verify(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Vec<Open>, Failure> {
     if open.is_empty() {
         return Ok(open);
     }
@@ -138,7 +140,7 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
         let running = before.brokers.iter().map(|broker| broker.id);
         let brokers: BTreeSet<i32> = running.chain(leaders.iter().map(|(leader, _)| *leader)).collect_set();
         let listed = coordinators::list_on(client, &Vec::from_iter(brokers), &filters)?;
-        // Ids that moved from a broker not yet asked to one already asked are in no list.
+        // An id that moved from a broker not yet queried to one already queried would be in no list.
         if self::leaders(&client.metadata(Topics::Named(&[STATE_TOPIC]))?)? != leaders {
             let message = Some("a coordinator moved while the brokers were queried".to_owned());
             return Err(Error::Refused { what: STATE_TOPIC.to_owned(), code: ErrorCode::NotCoordinator, message });
@@ -156,8 +158,8 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
     Ok(known)
 }
 
-/// Leader and leader epoch of each partition of [`STATE_TOPIC`]; an error if one has none. Before the first transactional id
-/// there is no such topic.
+/// Leader and leader epoch of each partition of [`STATE_TOPIC`]; an error if one has none. Before the first
+/// transactional id there is no such topic.
 fn leaders(cluster: &Cluster) -> Result<Vec<(i32, i32)>, Error> {
     let topic = match cluster.require(STATE_TOPIC) {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(Vec::new()),
@@ -172,7 +174,7 @@ mod tests {
     use crate::{Partition, Topic, TopicError};
 
     #[test]
-    fn a_coordinator_that_is_down_is_missed() {
+    fn a_state_partition_without_a_leader_is_an_error() {
         let check = |led: &[Option<i32>], code: Option<ErrorCode>| {
             let partition = |(&leader, index)| Partition { index, leader, leader_epoch: 4, ..Partition::default() };
             let partitions = led.iter().zip(0..).map(partition).collect();

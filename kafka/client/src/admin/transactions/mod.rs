@@ -1,4 +1,5 @@
-//! Transactions as their [`coordinators`] and their [`partitions`] report them. One that only a partition knows is [`hanging`].
+//! Transactions as their [`coordinators`] and their [`partitions`] report them. One that only a partition knows is
+//! [`hanging`].
 
 pub mod coordinators;
 pub mod hanging;

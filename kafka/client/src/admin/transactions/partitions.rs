@@ -1,4 +1,4 @@
-//! What partitions know and do: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
+//! Transaction requests to partitions: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
 
 use crate::failure::Failure;
 use crate::{Client, Error, PartitionResult, TopicPartition, Topics};
@@ -6,10 +6,10 @@ use protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 
-/// So many partitions are asked for in one request, so that a search of a large cluster does not hold a broker up.
+/// The most partitions in one request, so that a search of a large cluster does not stall a broker.
 const PARTITIONS_MAX: usize = 500;
 
-/// Which replica of a partition is asked.
+/// The replica of a partition to query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Replica {
@@ -18,7 +18,7 @@ pub enum Replica {
     On(i32),
 }
 
-/// A partition with the producers that it remembers, or why it did not say.
+/// A partition with its active producers, or an error.
 pub type Producers = PartitionResult<Vec<ProducerState>>;
 
 /// A transaction that is open in a partition.
@@ -29,7 +29,7 @@ pub struct Open {
     pub producer: ProducerState,
 }
 
-/// Whose transaction a marker ends.
+/// The producer and epochs of a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Marker {
@@ -56,7 +56,7 @@ impl Open {
         now_ms.saturating_sub(self.producer.last_timestamp)
     }
 
-    /// What ends it.
+    /// The marker that would end this transaction.
     pub fn marker(&self) -> Result<Marker, Failure> {
         let ProducerState { producer_id, producer_epoch, coordinator_epoch, .. } = self.producer;
         let wrong = |_| {
@@ -70,14 +70,14 @@ impl Open {
     }
 }
 
-/// The producers of partitions, a row for each. A partition that its broker refuses, or that has no leader, fails alone.
+/// The active producers of each partition. An error or a missing leader in one partition does not fail the others.
 pub fn producers(client: &mut Client, places: &[TopicPartition], replica: Replica) -> Result<Vec<Producers>, Error> {
     let wanted = Vec::from_iter(places.iter().map(|place| (place.topic.as_str(), place.partition, ())));
     if let Replica::On(broker) = replica {
-        return client.retrying(|client| ask(client, broker, &wanted));
+        return client.retrying(|client| request_producers(client, broker, &wanted));
     }
     let cluster = client.metadata_of(&mut places.iter().map(|place| place.topic.as_str()))?;
-    client.ask_leaders(&cluster, &wanted, ask)
+    client.request_leaders(&cluster, &wanted, request_producers)
 }
 
 /// The producers of one partition.
@@ -128,7 +128,7 @@ pub fn abort(client: &mut Client, place: &TopicPartition, marker: Marker) -> Res
     })
 }
 
-fn ask(client: &mut Client, broker: i32, places: &[(&str, i32, ())]) -> Result<Vec<Producers>, Error> {
+fn request_producers(client: &mut Client, broker: i32, places: &[(&str, i32, ())]) -> Result<Vec<Producers>, Error> {
     let mut rows = Vec::new();
     for places in places.chunks(PARTITIONS_MAX) {
         let topics = crate::grouped(places.iter().map(|&(topic, partition, ())| (topic, partition)));

@@ -1,6 +1,6 @@
-//! The questions behind a status. Only one of them needs the controller, and that one has little time.
+//! Collects the cluster's status. It must work without a controller, so the DescribeQuorum request has a short timeout.
 
-use super::judge::{Node, Picture, Seat};
+use super::diagnose::{Node, Picture, Seat};
 use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::tiers::{BackupStatus, Report};
@@ -13,10 +13,10 @@ use protocol::sickness::Sickness;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time for the controller's answer. Without a majority a broker holds the question back for longer.
-const QUORUM_WITHIN: Duration = Duration::from_secs(3);
-/// Time for a connection to a controller's listener, which a firewall may hide from clients.
-const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
+/// The timeout for DescribeQuorum. Without a majority, a broker would hold the request for longer.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for connecting to a controller listener, which a firewall may hide from clients.
+const CONTROLLER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The version and commit of each node that reports them, by node id.
 type Builds = BTreeMap<i32, Build>;
@@ -48,12 +48,12 @@ impl Status {
 
 /// Collects the state of nodes, quorum and topics.
 pub fn describe(client: &mut Client) -> Result<Picture, Error> {
-    look_with_retry(client).map(|status| status.picture)
+    collect_with_retry(client).map(|status| status.picture)
 }
 
 /// As [`describe`], with the version of each node and with [further problems](Status::problems).
 pub fn status(client: &mut Client) -> Result<Status, Error> {
-    let mut status = look_with_retry(client)?;
+    let mut status = collect_with_retry(client)?;
     status.tiers = super::hidden::tiers(client, &status);
     status.hidden = super::hidden::problems(client, &status);
 
@@ -64,21 +64,21 @@ pub fn status(client: &mut Client) -> Result<Status, Error> {
     Ok(status)
 }
 
-fn look_with_retry(client: &mut Client) -> Result<Status, Error> {
-    match look(client) {
+fn collect_with_retry(client: &mut Client) -> Result<Status, Error> {
+    match collect_status(client) {
         // A topic was deleted between two requests.
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => look(client),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => collect_status(client),
         result => result,
     }
 }
 
-fn look(client: &mut Client) -> Result<Status, Error> {
+fn collect_status(client: &mut Client) -> Result<Status, Error> {
     let cluster = client.metadata(Topics::All)?;
     let registered = client.nodes()?;
     let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
     let mut topics = read::without_controller(client, &names)?;
     let quorum =
-        match client.any_within(&quorum::request(), QUORUM_WITHIN).and_then(|answer| Quorum::new(&answer.read())) {
+        match client.any_within(&quorum::request(), QUORUM_TIMEOUT).and_then(|answer| Quorum::new(&answer.read())) {
             Ok(quorum) => Some(quorum),
             Err(error) if error.is_retriable() || matches!(error, Error::Late { .. }) => None,
             Err(error) => return Err(error),
@@ -94,20 +94,22 @@ fn look(client: &mut Client) -> Result<Status, Error> {
     let duplicates = duplicates(client, &nodes, &builds);
     match &quorum {
         Some(quorum) => {
-            seat(&mut nodes, quorum);
-            // The leader remembers for minutes an observer that has left.
-            nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_late());
+            add_quorum_roles(&mut nodes, quorum);
+            // The leader keeps listing an observer for minutes after it has left.
+            nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_fetch_overdue());
             builds.extend(examine_controllers(client, &mut nodes, quorum));
             for (_, node) in nodes.iter_mut().filter(|(id, _)| duplicates.contains(id)) {
                 node.sickness.push(Sickness::Duplicated);
             }
+            // A replica outside the ISR may only be the target of a reassignment, which is not a fault.
             if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
-                read::add_moves(client, &mut topics)?;
+                read::add_reassignments(client, &mut topics)?;
             }
         }
         None => {
-            let answering = nodes.iter().find(|(_, node)| node.silence.is_none()).map(|(id, _)| *id);
-            for (id, address) in answering.and_then(|id| configured_voters(client, id)).unwrap_or_default() {
+            // Without an active controller, the voters are known only from a broker's static config.
+            let responding = nodes.iter().find(|(_, node)| node.silence.is_none()).map(|(id, _)| *id);
+            for (id, address) in responding.and_then(|id| configured_voters(client, id)).unwrap_or_default() {
                 nodes.entry(id).or_insert_with(|| Node { address: Some(address), ..Node::default() }).seat =
                     Some(Seat::Voter);
             }
@@ -127,7 +129,7 @@ fn probe<'n>(client: &Client, nodes: impl Iterator<Item = (&'n i32, &'n mut Node
     let (addresses, findings): (Vec<_>, Vec<_>) = nodes
         .filter_map(|(id, node)| Some((node.address.as_ref()?, (*id, &mut node.silence, &mut node.sickness))))
         .unzip();
-    let results = client.examine(&addresses, client.settings().connect_timeout);
+    let results = client.probe_with_reports(&addresses, client.settings().connect_timeout);
 
     let mut builds = Builds::new();
     for ((id, silence, sickness), result) in findings.into_iter().zip(results) {
@@ -145,12 +147,13 @@ fn probe<'n>(client: &Client, nodes: impl Iterator<Item = (&'n i32, &'n mut Node
 /// The node ids that a second process is claiming, as a healthy broker of release 0.4 or later knows them.
 fn duplicates(client: &mut Client, nodes: &BTreeMap<i32, Node>, builds: &Builds) -> Vec<i32> {
     let broker = nodes.iter().find(|(id, node)| builds.contains_key(id) && !node.is_fenced);
-    let list = broker.and_then(|(id, _)| BROKER_DEFAULTS.value_on(client, *id, duplicate::KEY, QUORUM_WITHIN));
+    let list = broker.and_then(|(id, _)| BROKER_DEFAULTS.value_on(client, *id, duplicate::KEY, QUORUM_TIMEOUT));
     let refused = Duplicate::parse_list(&list.unwrap_or_default()).into_iter();
     refused.filter(|it| it.address.is_some()).map(|it| it.broker_id).collect()
 }
 
-/// Adds what controller-only nodes report. Their listeners may be closed to this client, so a failure is no finding.
+/// Adds what controller-only nodes report. Their listeners may be closed to this client, so a connection failure is not
+/// reported as a problem.
 fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) -> Builds {
     // DescribeQuorum has the addresses of voters only.
     if nodes.values().any(|node| node.address.is_none())
@@ -159,8 +162,8 @@ fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum:
         let settings = Settings {
             bootstrap: vec![leader.clone()],
             quic: None,
-            connect_timeout: CONTROLLER_WITHIN,
-            request_timeout: QUORUM_WITHIN,
+            connect_timeout: CONTROLLER_CONNECT_TIMEOUT,
+            request_timeout: QUORUM_TIMEOUT,
             ..client.settings().clone()
         };
         let registered = Client::connect_to_controllers(settings).and_then(|mut client| client.nodes());
@@ -176,7 +179,9 @@ fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum:
         controllers.filter_map(|(id, node)| Some((node.address.as_ref()?, (*id, &mut node.sickness)))).unzip();
 
     let mut builds = Builds::new();
-    for ((id, sickness), result) in findings.into_iter().zip(client.examine(&addresses, CONTROLLER_WITHIN)) {
+    for ((id, sickness), result) in
+        findings.into_iter().zip(client.probe_with_reports(&addresses, CONTROLLER_CONNECT_TIMEOUT))
+    {
         let report = result.unwrap_or_default();
         *sickness = report.sickness;
         builds.extend(report.build.map(|build| (id, build)));
@@ -184,15 +189,16 @@ fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum:
     builds
 }
 
-/// Adds what the leader knows. Voters come last: a node with a new disk is there twice, and its vote is what counts.
-fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+/// Adds each node's quorum role, lag and fetch time. A node with a new disk is listed as both observer and voter, so
+/// voters are applied later and take precedence.
+fn add_quorum_roles(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
     let seats = [
         (&quorum.observers[..], Seat::Observer),
         (&quorum.voters, Seat::Voter),
         (std::slice::from_ref(&quorum.leader), Seat::Leader),
     ];
     for (replicas, seat) in seats {
-        // Of a broker that was emptied, the new disk has fetched last.
+        // A broker whose disk was wiped is listed twice, and the entry for the new disk has the later fetch.
         let mut replicas: Vec<_> = replicas.iter().collect();
         crate::sort::by_key(&mut replicas, |replica| replica.last_fetch_timestamp);
         for replica in replicas {
@@ -208,10 +214,10 @@ fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
     }
 }
 
-/// The voters that a broker's file names, if it names any and tells.
+/// The voters in a broker's `controller.quorum.voters`, if it is set and readable.
 fn configured_voters(client: &mut Client, broker: i32) -> Option<Vec<(i32, Address)>> {
     let resource = Resource::new(Kind::Brokers, broker.to_string());
     let voter =
         |text: &str| text.trim().split_once('@').and_then(|(id, at)| Some((id.parse().ok()?, at.parse().ok()?)));
-    resource.value_on(client, broker, "controller.quorum.voters", QUORUM_WITHIN)?.split(',').map(voter).collect()
+    resource.value_on(client, broker, "controller.quorum.voters", QUORUM_TIMEOUT)?.split(',').map(voter).collect()
 }

@@ -1,4 +1,4 @@
-//! What is wrong in a picture of the cluster, and why. Nothing is asked here.
+//! Diagnoses a snapshot of the cluster: what is unhealthy, and why. It sends no requests.
 
 use crate::admin::quorum::Quorum;
 use crate::admin::topics::read::Described;
@@ -10,15 +10,16 @@ use std::collections::BTreeMap;
 /// A voter that has not fetched for so long counts as gone. One that runs fetches at least twice a second.
 const FETCH_AGE_MS_MAX: i64 = 5000;
 
-/// Every node reports these, and none is at fault.
-const OF_CLUSTER: [Sickness; 3] = [Sickness::NewerMetadata, Sickness::RecoveryUnfinished, Sickness::RestoreUnfinished];
+/// Conditions of the whole cluster. Every node reports them, so no single node is blamed.
+const CLUSTER_WIDE: [Sickness; 3] =
+    [Sickness::NewerMetadata, Sickness::RecoveryUnfinished, Sickness::RestoreUnfinished];
 
-/// What the cluster says of itself.
+/// A snapshot of the cluster's quorum, nodes and topics.
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Picture {
     pub cluster_id: String,
-    /// None if no controller answers.
+    /// `None` if no controller responds.
     pub quorum: Option<Quorum>,
     pub nodes: BTreeMap<i32, Node>,
     pub topics: Vec<Described>,
@@ -32,19 +33,19 @@ pub struct Node {
     pub rack: Option<String>,
     pub is_broker: bool,
     pub is_fenced: bool,
-    /// Why it does not answer us, if it was tried and does not.
+    /// Why the node is unreachable, if a connection was attempted and failed.
     pub silence: Option<String>,
-    /// What it says is wrong with it.
+    /// The problems that the node reports about itself.
     pub sickness: Vec<Sickness>,
     pub seat: Option<Seat>,
-    /// Records of the metadata log that it lacks.
+    /// Its lag in the metadata log, in records.
     pub lag: Option<i64>,
     pub fetched_ms_ago: Option<i64>,
-    /// It is a voter, and has fetched with another `directory.id` since the voter's did.
+    /// It is a voter, but its most recent fetch came from another `directory.id`.
     pub has_other_disk: bool,
 }
 
-/// A node's part in the quorum.
+/// A node's role in the controller quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Seat {
@@ -53,7 +54,7 @@ pub enum Seat {
     Observer,
 }
 
-/// How bad it is with a partition, the worst first.
+/// The state of an unhealthy partition, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Harm {
@@ -62,7 +63,7 @@ pub enum Harm {
     UnderReplicated,
 }
 
-/// A partition that is not well.
+/// An unhealthy partition, with the reason.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Finding<'p> {
@@ -78,7 +79,7 @@ impl Node {
         matches!(self.seat, Some(Seat::Leader | Seat::Voter))
     }
 
-    pub(super) fn is_late(&self) -> bool {
+    pub(super) fn is_fetch_overdue(&self) -> bool {
         self.fetched_ms_ago.is_none_or(|age| age > FETCH_AGE_MS_MAX)
     }
 
@@ -122,13 +123,13 @@ impl Picture {
         (leads, self.partitions().filter(|partition| partition.replicas.contains(&id)).count())
     }
 
-    /// What is wrong with a node, by its own account.
+    /// The problems that a node reports, without those that are not its own fault.
     pub fn causes(&self, node: &Node) -> Vec<Sickness> {
         let has_controller =
             |it: &Node| it.is_broker && it.silence.is_none() && !it.sickness.contains(&Sickness::NoController);
         let is_its_own = |cause: &Sickness| match cause {
             Sickness::DiskSlow => false,
-            cause if OF_CLUSTER.contains(cause) => false,
+            cause if CLUSTER_WIDE.contains(cause) => false,
             // If no broker reaches a controller, the fault is the quorum's.
             Sickness::NoController => self.quorum.is_some() || self.nodes.values().any(has_controller),
             // The node's metadata may be behind the leader's.
@@ -143,7 +144,7 @@ impl Picture {
         self.nodes.values().any(|node| node.sickness.contains(&cause))
     }
 
-    /// A word for a node that is not well, and the reason.
+    /// The state name and the reason, if the node is unhealthy.
     pub fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
         let (symptom, causes) = (self.symptom(node), self.causes(node));
         if causes.is_empty() {
@@ -152,7 +153,7 @@ impl Picture {
         Some((symptom.map_or("sick", |(word, _)| word), joined(causes.into_iter().map(Sickness::description), "; ")))
     }
 
-    /// The same, as far as it shows from outside.
+    /// Like [`ailment`](Self::ailment), but without the node's own report.
     fn symptom(&self, node: &Node) -> Option<(&'static str, String)> {
         match &node.silence {
             Some(cause) if node.is_fenced => Some(("down", cause.clone())),
@@ -162,7 +163,7 @@ impl Picture {
             }
             None if self.quorum.is_some()
                 && node.seat == Some(Seat::Voter)
-                && (node.is_late() || node.has_other_disk) =>
+                && (node.is_fetch_overdue() || node.has_other_disk) =>
             {
                 let cause = if node.has_other_disk {
                     "it runs with another directory.id than it votes with. If that lasts, replace the voter with \
@@ -188,11 +189,12 @@ impl Picture {
             .into_iter()
             .chain(nodes)
             .chain(self.shared_addresses())
-            .chain(OF_CLUSTER.into_iter().filter(|it| self.reports(*it)).map(|it| it.description().to_owned()))
+            .chain(CLUSTER_WIDE.into_iter().filter(|it| self.reports(*it)).map(|it| it.description().to_owned()))
             .collect()
     }
 
-    /// A voter that advertises another's address follows as usual, but nobody can ask for its vote or fetch from it.
+    /// A voter that advertises another's address replicates as usual, but other nodes cannot request its vote or fetch
+    /// from it.
     fn shared_addresses(&self) -> impl Iterator<Item = String> {
         let mut holders = BTreeMap::new();
         self.quorum.iter().flat_map(|quorum| &quorum.listeners).filter_map(move |(id, listeners)| {
@@ -227,7 +229,7 @@ impl Picture {
     }
 
     fn finding<'p>(&self, topic: &'p Described, partition: &'p Partition) -> Option<Finding<'p>> {
-        // Without a controller the metadata keeps the dead as leaders and in sync.
+        // Without a controller, the metadata still lists dead brokers as leaders and ISR members.
         let is_gone = |id: &i32| self.quorum.is_none() && self.nodes.get(id).is_none_or(|node| node.silence.is_some());
         let in_sync: Vec<i32> = partition.isr.iter().copied().filter(|id| !is_gone(id)).collect();
         // Replicas that are being added count only while there are eligible leader replicas, as at the leader.
@@ -236,24 +238,25 @@ impl Picture {
             topic.min_isr().min(if has_eligible { partition.replicas.len() } else { topic.replica_count(partition) });
         let (harm, effect) = if partition.leader.as_ref().is_none_or(is_gone) {
             let eligible = topic.elr.get(&partition.index).map_or(&[][..], |elr| &elr.eligible);
-            let heirs = [&partition.isr, eligible].concat();
-            let waits = partition.leader.is_none() && !heirs.is_empty();
+            // Only ISR members and eligible leader replicas (KIP-966) can be elected without data loss.
+            let candidates = [&partition.isr, eligible].concat();
+            let waits = partition.leader.is_none() && !candidates.is_empty();
             let runs = |id: &i32| self.nodes.get(id).is_some_and(|node| node.silence.is_none() && !node.is_fenced);
-            let why = if heirs.iter().all(runs) {
+            let why = if candidates.iter().all(runs) {
                 "; if this lasts, the active controller's log says why none does"
             } else {
                 ""
             };
-            let (nodes, ids) = (plural(heirs.len()), joined(&heirs, ","));
+            let (nodes, ids) = (plural(candidates.len()), joined(&candidates, ","));
             let is_healthy = |id: &i32| self.nodes.get(id).is_some_and(|node| self.ailment(node).is_none());
             let is_damaged =
                 |id: &i32| self.nodes.get(id).is_some_and(|node| node.sickness.contains(&Sickness::ReplicaDamaged));
-            let effect = if heirs.iter().all(|id| is_healthy(id) && partition.offline.contains(id)) {
+            let effect = if candidates.iter().all(|id| is_healthy(id) && partition.offline.contains(id)) {
                 format!(
                     "it waits for the log directory that had its records on node{nodes} {ids}: restart with that directory, or \
                      give them up with kafka-leader-election --election-type unclean"
                 )
-            } else if heirs.iter().all(|id| is_damaged(id) && partition.offline.contains(id)) {
+            } else if candidates.iter().all(|id| is_damaged(id) && partition.offline.contains(id)) {
                 format!(
                     "it waits for its damaged or missing log on node{nodes} {ids}: if no replica repairs that, restore its files, or \
                      see what kafka-leader-election --election-type unclean would lose with --dry-run"
@@ -307,7 +310,8 @@ mod tests {
     use crate::admin::configs::resource::Entry;
     use crate::admin::topics::read::Elr;
 
-    /// Three voters and one partition on all of them, with min.insync.replicas=2. A majority has a controller.
+    /// Three voters, and one partition on all of them with min.insync.replicas=2. There is a controller while a
+    /// majority is alive.
     fn picture(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> Picture {
         let quorum = (dead.len() < 2).then(Quorum::default);
         let node = |id| Node {
@@ -329,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_and_why() {
+    fn unhealthy_partitions_are_explained() {
         let check = |picture: Picture, expect: &str| {
             assert_eq!(
                 joined(picture.findings().iter().map(|one| format!("{}: {}", one.harm.name(), one.why)), ""),
@@ -360,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_own_account_replaces_the_symptom() {
+    fn a_nodes_own_report_replaces_the_symptom() {
         let with = |mut picture: Picture, cause| {
             picture.nodes.get_mut(&3).unwrap().sickness = vec![cause];
             picture
@@ -384,13 +388,13 @@ mod tests {
     }
 
     #[test]
-    fn nodes_and_why() {
-        let mut well = picture(&[], Some(1), &[1]);
-        assert!(well.problems().is_empty());
-        well.nodes.get_mut(&2).unwrap().fetched_ms_ago = None;
-        assert!(well.problems()[0].starts_with("node 2 is silent"));
-        well.nodes.get_mut(&1).unwrap().has_other_disk = true;
-        assert!(well.problems()[0].starts_with("node 1 is silent: it runs with another directory.id"));
+    fn unhealthy_nodes_are_explained() {
+        let mut healthy = picture(&[], Some(1), &[1]);
+        assert!(healthy.problems().is_empty());
+        healthy.nodes.get_mut(&2).unwrap().fetched_ms_ago = None;
+        assert!(healthy.problems()[0].starts_with("node 2 is silent"));
+        healthy.nodes.get_mut(&1).unwrap().has_other_disk = true;
+        assert!(healthy.problems()[0].starts_with("node 1 is silent: it runs with another directory.id"));
         assert_eq!(picture(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
         assert!(
             picture(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")

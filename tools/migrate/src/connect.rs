@@ -6,9 +6,9 @@ use std::time::Instant;
 
 /// Connects, and retries for up to the request timeout while a broker times out.
 ///
-/// All addresses share the connect timeout, so each of three brokers gets one second by default. A Kafka that has just started can
-/// take longer for its first handshake, while its JVM loads classes. Refused connections fail at once, and so does a connect
-/// timeout that the operator has changed.
+/// All addresses share the connect timeout, so each of three brokers gets one second by default. A Kafka that has just
+/// started can take longer for its first handshake, while its JVM loads classes. Refused connections fail at once, and
+/// so does a connect timeout that the operator has changed.
 pub(super) fn with_retries(settings: Settings) -> Result<Client, Error> {
     if settings.connect_timeout != Settings::default().connect_timeout {
         return Client::connect(settings);

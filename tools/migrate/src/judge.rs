@@ -1,4 +1,4 @@
-//! What a look at a cluster means for a migration. Nothing here asks or changes anything.
+//! Pure functions that decide what a survey of the cluster means for a migration. Nothing here sends a request.
 
 use broker::config::broker::{self as keys, Standing};
 use broker::config::topic::OWN;
@@ -13,48 +13,52 @@ use std::collections::BTreeMap;
 
 /// The highest `metadata.version` of Kafka 4.0.
 const KAFKA_4_0: i16 = 25;
-/// Free bytes that a data folder needs: for journals and indexes, and for a segment of an old format while it is rewritten.
-const ROOM_BYTES: i64 = 1 << 30;
-/// Names in one sentence.
+/// The free bytes that a log directory needs: for journals, indexes, and rewriting a segment of an old message format.
+const FREE_BYTES_MIN: i64 = 1 << 30;
+/// The most names that one message lists.
 const NAMES_MAX: usize = 5;
 
-fn named(names: impl IntoIterator<Item = String>) -> Option<String> {
+fn list_names(names: impl IntoIterator<Item = String>) -> Option<String> {
     let names = Vec::from_iter(names);
     let more = if names.len() > NAMES_MAX { format!(" and {} more", names.len() - NAMES_MAX) } else { String::new() };
     (!names.is_empty()).then(|| names[..names.len().min(NAMES_MAX)].join(", ") + &more)
 }
 
 /// The topics that match, for a message.
-fn named_topics(survey: &Survey, matches: impl Fn(&Topic) -> bool) -> Option<String> {
-    named(survey.topics.iter().filter(|topic| matches(topic)).map(|topic| topic.name.clone()))
+fn list_topics(survey: &Survey, matches: impl Fn(&Topic) -> bool) -> Option<String> {
+    list_names(survey.topics.iter().filter(|topic| matches(topic)).map(|topic| topic.name.clone()))
 }
 
 fn partitions(survey: &Survey) -> impl Iterator<Item = (&Topic, &Partition)> {
     survey.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
 }
 
-/// The level of a feature that is in force.
-pub(super) fn level(survey: &Survey, feature: &str) -> i16 {
+/// The finalized level of a feature, or 0.
+pub(super) fn finalized_level(survey: &Survey, feature: &str) -> i16 {
     let of_kafka = survey.nodes.values().filter_map(|node| node.hello.as_ref()?.finalized.get(feature));
     of_kafka.copied().max().unwrap_or(0)
 }
 
-/// What keeps any node from becoming `to`, each with what to do.
+/// The problems that prevent any node from switching to `to`, each with a hint for the operator.
 pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> Vec<Failure> {
-    let hidden = named(inventory.hidden.iter().cloned()).map(|topics| {
+    let hidden = list_names(inventory.hidden.iter().cloned()).map(|topics| {
         Failure::failed(format!("not authorized to describe these topics, so their ISR is unknown: {topics}"))
             .hint("name a broker's server.properties, or a super user in --command-config")
     });
     let found = match to {
-        Program::Ringlog => [of_versions(survey), of_tiers(survey), of_brokers(survey, inventory)].concat(),
-        Program::Kafka => of_ours(survey, inventory).into_iter().chain(of_own_level(survey)).collect(),
+        Program::Ringlog => {
+            [version_blockers(survey), tiered_storage_blockers(survey), broker_blockers(survey, inventory)].concat()
+        }
+        Program::Kafka => {
+            ringlog_setting_blockers(survey, inventory).into_iter().chain(ringlog_version_blocker(survey)).collect()
+        }
     };
     hidden.into_iter().chain(found).collect()
 }
 
-/// The topics for which a Ringlog does not wait for the disk.
-pub(super) fn lazy(survey: &Survey) -> Option<String> {
-    named_topics(survey, |topic| topic.is_lazy)
+/// The topics whose records Ringlog acknowledges without an fsync.
+pub(super) fn unflushed_topics(survey: &Survey) -> Option<String> {
+    list_topics(survey, |topic| topic.is_lazy)
 }
 
 /// Warns of a broker's dynamic security settings. They block nothing, because its file may have the same values.
@@ -71,29 +75,29 @@ pub(super) fn dynamic_warnings(id: i32, names: &[String]) -> Vec<String> {
             ignored.join(", ")
         )
     });
-    let truststores = named(stores.into_iter().filter(|name| name.contains("ssl.truststore."))).map(|names| {
+    let truststores = list_names(stores.into_iter().filter(|name| name.contains("ssl.truststore."))).map(|names| {
         format!("broker {id} has a dynamic truststore, and Ringlog does not start unless it can load it: {names}")
     });
     ignored.into_iter().chain(truststores).collect()
 }
 
-fn of_versions(survey: &Survey) -> Vec<Failure> {
+fn version_blockers(survey: &Survey) -> Vec<Failure> {
     let hellos = || survey.nodes.iter().filter_map(|(id, node)| Some((id, node.hello.as_ref()?)));
     let old = hellos().filter(|(_, hello)| hello.supported.get(METADATA_VERSION).is_none_or(|max| *max < KAFKA_4_0));
-    let mut found = Vec::from_iter(named(old.map(|(id, _)| id.to_string())).map(|ids| {
+    let mut found = Vec::from_iter(list_names(old.map(|(id, _)| id.to_string())).map(|ids| {
         Failure::failed(format!("these nodes run a Kafka before 4.0: {ids}"))
             .hint("upgrade them to Kafka 4.0 to 4.4, or copy the cluster with `ringlog mirror`")
     }));
-    let in_force: BTreeMap<&str, i16> =
+    let finalized_levels: BTreeMap<&str, i16> =
         hellos().flat_map(|(_, hello)| &hello.finalized).map(|(name, level)| (name.as_str(), *level)).collect_map();
     let highest = |name: &str| SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
-    let lacking = in_force.into_iter().filter(|(name, level)| !features::has(SUPPORTED, name, *level));
-    let (newer, lowered): (Vec<_>, Vec<_>) = lacking.partition(|(name, _)| *name == METADATA_VERSION);
+    let unsupported = finalized_levels.into_iter().filter(|(name, level)| !features::has(SUPPORTED, name, *level));
+    let (newer, lowered): (Vec<_>, Vec<_>) = unsupported.partition(|(name, _)| *name == METADATA_VERSION);
     found.extend(newer.first().map(|(name, level)| {
         Failure::failed(format!("the cluster has {name}={level}, of a Kafka after 4.4, and Kafka does not lower that"))
             .hint("take a newer Ringlog, or copy the cluster with `ringlog mirror`")
     }));
-    found.extend(named(lowered.iter().map(|(name, level)| format!("{name}={level}"))).map(|levels| {
+    found.extend(list_names(lowered.iter().map(|(name, level)| format!("{name}={level}"))).map(|levels| {
         let options: String = lowered.iter().map(|(name, _)| format!(" --feature {name}={}", highest(name))).collect();
         let at =
             survey.nodes.values().find_map(|node| node.broker.as_ref()).map(ToString::to_string).unwrap_or_default();
@@ -103,20 +107,20 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
     found
 }
 
-fn of_tiers(survey: &Survey) -> Vec<Failure> {
+fn tiered_storage_blockers(survey: &Survey) -> Vec<Failure> {
     let is_tiered = |topic: &Topic| {
         topic.own.get("remote.storage.enable").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"))
     };
-    // Ringlog's own tiered topics need ringlog.version, which keeps Kafka out.
-    let is_of_kafka = level(survey, RINGLOG_VERSION) < 2;
-    let tiered = named_topics(survey, is_tiered).filter(|_| is_of_kafka).map(|topics| {
+    // Ringlog's own tiered topics need `ringlog.version` 2, and Kafka cannot join such a cluster.
+    let is_of_kafka = finalized_level(survey, RINGLOG_VERSION) < 2;
+    let tiered = list_topics(survey, is_tiered).filter(|_| is_of_kafka).map(|topics| {
         Failure::failed(format!("these topics have records in Kafka's tiered storage, which Ringlog does not read: {topics}"))
             .hint("`ringlog mirror` copies them whole. remote.storage.enable=false with remote.log.delete.on.disable=true DELETES those records")
     });
     Vec::from_iter(tiered)
 }
 
-fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
+fn broker_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     let is_kafka = |id: &i32| survey.nodes.get(id).and_then(Node::program) == Some(Program::Kafka);
     let mut refused: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (id, settings) in inventory.settings.iter().filter(|(id, _)| is_kafka(id)) {
@@ -139,31 +143,32 @@ fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         Failure::failed(format!("broker {} has {what}", ids.join(", ")))
             .hint("let Kafka and its clients do without it first")
     });
-    let folders = inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
-        None => Some(
-            Failure::failed(format!("{path} of broker {id} has failed"))
-                .hint("mend it, or take it out of log.dirs, under Kafka"),
-        ),
-        Some(free) if free < ROOM_BYTES => Some(
-            Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))
-                .hint(format!("make room for {}", bytes(ROOM_BYTES.unsigned_abs()))),
-        ),
-        Some(_) => None,
-    });
-    settings.chain(folders).collect()
+    let log_dirs =
+        inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
+            None => Some(
+                Failure::failed(format!("{path} of broker {id} has failed"))
+                    .hint("mend it, or take it out of log.dirs, under Kafka"),
+            ),
+            Some(free) if free < FREE_BYTES_MIN => Some(
+                Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))
+                    .hint(format!("make room for {}", bytes(FREE_BYTES_MIN.unsigned_abs()))),
+            ),
+            Some(_) => None,
+        });
+    settings.chain(log_dirs).collect()
 }
 
-fn of_own_level(survey: &Survey) -> Option<Failure> {
-    (level(survey, RINGLOG_VERSION) > 0).then(|| {
+fn ringlog_version_blocker(survey: &Survey) -> Option<Failure> {
+    (finalized_level(survey, RINGLOG_VERSION) > 0).then(|| {
         Failure::failed(format!("the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it"))
             .hint(format!("kafka-features --bootstrap-server HOST:PORT disable --feature {RINGLOG_VERSION}"))
     })
 }
 
-/// What was begun here and Kafka does not know.
-fn of_ours(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
+/// The Ringlog-only topic settings and region roles that are in use, which Kafka does not know.
+fn ringlog_setting_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     let with = |key: &&str| {
-        let topics = named_topics(survey, |topic| topic.own.contains_key(*key))?;
+        let topics = list_topics(survey, |topic| topic.own.contains_key(*key))?;
         let hint = match *key {
             "mirror.source" => "end the mirror with `ringlog mirror cutover`".to_owned(),
             _ => format!("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic NAME --delete-config {key}"),
@@ -179,18 +184,20 @@ fn of_ours(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     OWN.iter().filter_map(with).chain(region).collect()
 }
 
-/// What stands still while this node is away.
-pub(super) fn pauses(survey: &Survey, id: i32) -> Vec<String> {
+/// Describes the partitions and the quorum that are unavailable while this node is down.
+pub(super) fn unavailability(survey: &Survey, id: i32) -> Vec<String> {
     let own = || partitions(survey).filter(|(_, partition)| partition.replicas.contains(&id));
     let name = |(topic, partition): (&Topic, &Partition)| format!("{}-{}", topic.name, partition.index);
-    let alone = named(own().filter(|(_, it)| it.replicas.len() == 1).map(name));
-    let few = named(own().filter(|(topic, it)| (2..=topic.min_isr).contains(&it.replicas.len())).map(name));
+    let offline = list_names(own().filter(|(_, it)| it.replicas.len() == 1).map(name));
+    let under_min_isr =
+        list_names(own().filter(|(topic, it)| (2..=topic.min_isr).contains(&it.replicas.len())).map(name));
     let voters = survey.nodes.values().filter(|node| node.votes).count();
-    let is_needed = voters < 3 && survey.nodes.get(&id).is_some_and(|node| node.votes);
+    let is_needed_for_majority = voters < 3 && survey.nodes.get(&id).is_some_and(|node| node.votes);
     [
-        alone.map(|names| format!("without node {id}, these partitions have no replica: {names}")),
-        few.map(|names| format!("without node {id}, these partitions have fewer than min.insync.replicas: {names}")),
-        is_needed
+        offline.map(|names| format!("without node {id}, these partitions have no replica: {names}")),
+        under_min_isr
+            .map(|names| format!("without node {id}, these partitions have fewer than min.insync.replicas: {names}")),
+        is_needed_for_majority
             .then(|| format!("without node {id}, the quorum of {} has no majority", counted(voters as u64, "voter"))),
     ]
     .into_iter()
@@ -198,11 +205,11 @@ pub(super) fn pauses(survey: &Survey, id: i32) -> Vec<String> {
     .collect()
 }
 
-/// Why the cluster is not whole, or with `only` that node is not.
-pub(super) fn unwell(survey: &Survey, only: Option<i32>) -> Option<String> {
-    let counts = |id: &i32| only.is_none_or(|only| only == *id);
-    for (id, node) in survey.nodes.iter().filter(|(id, _)| counts(id)) {
-        // One that was taken away for good stays registered.
+/// Why the cluster is unhealthy, or with `only`, why that node is. `None` means healthy.
+pub(super) fn health_problem(survey: &Survey, only: Option<i32>) -> Option<String> {
+    let is_selected = |id: &i32| only.is_none_or(|only| only == *id);
+    for (id, node) in survey.nodes.iter().filter(|(id, _)| is_selected(id)) {
+        // A decommissioned broker stays registered, so a broker without replicas is ignored.
         let has_replicas = || partitions(survey).any(|(_, partition)| partition.replicas.contains(id));
         let serves = !node.is_fenced && node.hello.as_ref().is_some_and(|hello| !hello.is_joining);
         if node.broker.is_some() && !serves && (only.is_some() || has_replicas()) {
@@ -213,31 +220,32 @@ pub(super) fn unwell(survey: &Survey, only: Option<i32>) -> Option<String> {
             return Some(format!("controller {id} is behind the metadata log"));
         }
     }
-    let lacks = |partition: &Partition| {
-        partition.leader.is_none() && partition.replicas.iter().any(counts)
-            || partition.replicas.iter().any(|id| counts(id) && !partition.isr.contains(id))
+    let is_under_replicated = |partition: &Partition| {
+        partition.leader.is_none() && partition.replicas.iter().any(is_selected)
+            || partition.replicas.iter().any(|id| is_selected(id) && !partition.isr.contains(id))
     };
-    let behind = partitions(survey).filter(|(_, partition)| lacks(partition));
-    named(behind.map(|(topic, partition)| format!("{}-{}", topic.name, partition.index)))
+    let behind = partitions(survey).filter(|(_, partition)| is_under_replicated(partition));
+    list_names(behind.map(|(topic, partition)| format!("{}-{}", topic.name, partition.index)))
         .map(|names| format!("replicas are not in sync: {names}"))
 }
 
-/// Whether the cluster can do without a node although it is not whole: only that node is unwell.
-pub(super) fn is_spare(survey: &Survey, id: i32) -> bool {
-    survey.nodes.keys().filter(|other| **other != id).all(|other| unwell(survey, Some(*other)).is_none())
+/// Whether all other nodes are healthy, so that the cluster can do without this one.
+pub(super) fn can_spare(survey: &Survey, id: i32) -> bool {
+    survey.nodes.keys().filter(|other| **other != id).all(|other| health_problem(survey, Some(*other)).is_none())
 }
 
-/// The nodes that do not run `to`, first the one whose turn it is. Brokers go before controllers, since a controller's fault hits all, and
-/// the way back is the same way. The order is fixed, so that steps on two machines do not meet.
-pub(super) fn order(survey: &Survey, to: Program) -> Vec<i32> {
-    let is_left = |id: &i32, node: &Node| match node.program() {
+/// The nodes that do not run `to`, in migration order. Brokers go before controllers, because a controller's failure
+/// affects the whole cluster. A rollback uses the reverse order. The order is deterministic, so that steps on two
+/// machines do not overlap.
+pub(super) fn migration_order(survey: &Survey, to: Program) -> Vec<i32> {
+    let is_remaining = |id: &i32, node: &Node| match node.program() {
         Some(program) => program != to && (node.votes || node.broker.is_some()),
         None => node.votes || partitions(survey).any(|(_, partition)| partition.replicas.contains(id)),
     };
     let mut left: Vec<_> = survey
         .nodes
         .iter()
-        .filter(|(id, node)| is_left(id, node))
+        .filter(|(id, node)| is_remaining(id, node))
         .map(|(id, node)| (node.votes, node.broker.is_none(), *id))
         .collect();
     client::sort::ascending(&mut left);
@@ -247,8 +255,8 @@ pub(super) fn order(survey: &Survey, to: Program) -> Vec<i32> {
     left.into_iter().map(|(.., id)| id).collect()
 }
 
-/// How many partitions have only Kafkas in sync, both kinds, and only Ringlogs.
-pub(super) fn mixtures(survey: &Survey) -> [usize; 3] {
+/// Counts the partitions whose ISR has only Kafka brokers, both kinds, and only Ringlog brokers.
+pub(super) fn isr_composition(survey: &Survey) -> [usize; 3] {
     let is_ringlog = |id: &&i32| survey.nodes.get(id).and_then(Node::program) == Some(Program::Ringlog);
     let mut counts = [0; 3];
     for (_, partition) in partitions(survey) {
@@ -293,16 +301,22 @@ mod tests {
     }
 
     fn hello(survey: &mut Survey, id: i32) -> &mut Hello {
-        survey.nodes.get_mut(&id).and_then(|node| node.hello.as_mut()).expect("it answers")
+        survey.nodes.get_mut(&id).and_then(|node| node.hello.as_mut()).expect("the node responds")
     }
 
     #[test]
     fn brokers_go_first_and_come_back_last() {
         let mut survey = kafka();
-        assert_eq!((order(&survey, Program::Ringlog), mixtures(&survey)), (vec![4, 2, 3, 1], [1, 0, 0]));
+        assert_eq!(
+            (migration_order(&survey, Program::Ringlog), isr_composition(&survey)),
+            (vec![4, 2, 3, 1], [1, 0, 0])
+        );
         [4, 2].into_iter().for_each(|id| hello(&mut survey, id).program = Program::Ringlog);
-        assert_eq!((order(&survey, Program::Ringlog), order(&survey, Program::Kafka)), (vec![3, 1], vec![2, 4]));
-        assert_eq!(mixtures(&survey), [0, 1, 0]);
+        assert_eq!(
+            (migration_order(&survey, Program::Ringlog), migration_order(&survey, Program::Kafka)),
+            (vec![3, 1], vec![2, 4])
+        );
+        assert_eq!(isr_composition(&survey), [0, 1, 0]);
     }
 
     #[test]
@@ -335,21 +349,21 @@ mod tests {
     }
 
     #[test]
-    fn no_node_goes_that_is_needed() {
+    fn unavailability_and_unhealthy_nodes_are_reported() {
         let mut survey = kafka();
-        assert_eq!((pauses(&survey, 2), unwell(&survey, None)), (Vec::new(), None));
+        assert_eq!((unavailability(&survey, 2), health_problem(&survey, None)), (Vec::new(), None));
         survey.topics.extend([topic("one", &[2], 1), topic("two", &[2, 3], 2), topic("spare", &[2, 3], 1)]);
         assert!(
-            matches!(&pauses(&survey, 2)[..], [alone, few] if alone.ends_with(": one-0") && few.ends_with(": two-0"))
+            matches!(&unavailability(&survey, 2)[..], [offline, under_min_isr] if offline.ends_with(": one-0") && under_min_isr.ends_with(": two-0"))
         );
         survey.topics[0].partitions[0].isr.pop();
         assert_eq!(
-            (unwell(&survey, None).as_deref(), unwell(&survey, Some(2))),
+            (health_problem(&survey, None).as_deref(), health_problem(&survey, Some(2))),
             (Some("replicas are not in sync: t-0"), None)
         );
         hello(&mut survey, 2).is_joining = true;
-        assert_eq!(unwell(&survey, Some(2)).as_deref(), Some("broker 2 does not serve"));
+        assert_eq!(health_problem(&survey, Some(2)).as_deref(), Some("broker 2 does not serve"));
         survey.nodes.remove(&1);
-        assert!(pauses(&survey, 3).last().is_some_and(|why| why.contains("no majority")));
+        assert!(unavailability(&survey, 3).last().is_some_and(|why| why.contains("no majority")));
     }
 }

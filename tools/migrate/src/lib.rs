@@ -1,8 +1,8 @@
-//! `ringlog migrate`: replaces the nodes of a running Kafka one by one, or goes back.
+//! `ringlog migrate`: replaces the nodes of a running Kafka cluster one by one, or rolls that back.
 //!
-//! The cluster and the locks of the data folders say how far it is, so every command can be ended and given again.
-//! `judge` says what a look at the cluster means and [`show`] prints it; [`step`] replaces the local node, [`voters`] hands the
-//! quorum to other nodes. What only the broker's own code knows comes through [`server`].
+//! Progress is derived from the cluster and the locks of the log directories, so every command can be interrupted and
+//! run again. `judge` evaluates a survey of the cluster and [`show`] prints it. [`step`] replaces the local node, and
+//! [`voters`] transfers the quorum to other nodes. [`server`] is the interface to the broker's own code.
 
 mod connect;
 pub mod hand_back;
@@ -28,8 +28,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Between two looks, at least.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The minimum interval between two surveys of the cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Which cluster, and which of its nodes.
 #[derive(Debug, Args)]
@@ -74,12 +74,12 @@ impl Whose {
         self.file.as_ref().map(|file| Local::of(file, &self.options, load)).transpose()
     }
 
-    /// Connects as the options say, or else as the node does.
+    /// Connects with the command's options, or else with the node's own addresses and security settings.
     fn surveyor(&self, local: Option<&Local>, io: &mut Io<'_>) -> Result<Surveyor, Failure> {
         self.surveyor_by(connect::with_retries, local, io)
     }
 
-    /// The same with another way to connect, for callers that retry by themselves.
+    /// Like [`Self::surveyor`] with another `connect` function, for callers that retry by themselves.
     fn surveyor_by(
         &self,
         connect: fn(Settings) -> Result<Client, Error>,
@@ -111,32 +111,33 @@ impl Whose {
 }
 
 impl StepArgs {
-    /// Asks `why_not` until it has no reason. A failure of it counts as one, unless a right is missing: nodes come and go meanwhile.
+    /// Polls `reason_to_wait` until it returns no reason to wait. Nodes restart meanwhile, so its failures are retried
+    /// too, except for authorization and usage errors.
     fn wait(
         &self,
         io: &mut Io<'_>,
-        mut why_not: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
+        mut reason_to_wait: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
     ) -> Outcome {
-        let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        let (started_at, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
         loop {
-            let asked = Instant::now();
-            let why = match why_not(io) {
+            let polled_at = Instant::now();
+            let why = match reason_to_wait(io) {
                 Ok(None) => return Ok(()),
                 Ok(Some(why)) => why,
                 Err(failure) if matches!(failure.exit, Exit::Denied | Exit::Usage) => return Err(failure),
                 Err(failure) => failure.message.replace("\n ", ""),
             };
-            if begun.elapsed() >= self.timeout {
+            if started_at.elapsed() >= self.timeout {
                 return Err(Failure::new(Exit::TimedOut, format!("after {} s: {why}", self.timeout.as_secs_f64()))
                     .hint("run the same command again to resume"));
             }
             progress.say(format!("waiting: {why}"));
-            // The larger the cluster, the dearer a look.
-            std::thread::sleep(asked.elapsed().clamp(PAUSE, 10 * PAUSE));
+            // A survey of a large cluster is expensive, so the interval grows with its duration.
+            std::thread::sleep(polled_at.elapsed().clamp(POLL_INTERVAL, 10 * POLL_INTERVAL));
         }
     }
 
-    /// Runs a command of the operator's. What it starts outlives this process and its terminal.
+    /// Runs the operator's shell command. A process that it starts outlives this process and its terminal.
     fn shell(&self, server: &dyn Server, option: &str, line: &str, io: &mut Io<'_>) -> Outcome {
         let failed = |error| Failure::failed(format!("{option}: {error}"));
         let mut child =
@@ -150,19 +151,19 @@ impl StepArgs {
         if status.success() { Ok(()) } else { Err(Failure::failed(format!("{option} has failed ({status})"))) }
     }
 
-    /// Waits until the cluster is whole; that look.
-    fn await_whole(&self, surveyor: &mut Surveyor, io: &mut Io<'_>) -> Result<Survey, Failure> {
+    /// Waits until the cluster is healthy, and returns that survey.
+    fn await_healthy(&self, surveyor: &mut Surveyor, io: &mut Io<'_>) -> Result<Survey, Failure> {
         let mut survey = Survey::default();
         self.wait(io, |_| {
             survey = surveyor.survey()?;
-            Ok(judge::unwell(&survey, None))
+            Ok(judge::health_problem(&survey, None))
         })?;
         Ok(survey)
     }
 }
 
-/// A line on standard output, at once: what follows may take long.
-fn say(io: &mut Io<'_>, line: impl std::fmt::Display) {
-    // Nobody who stops reading leaves a node stopped.
+/// Prints a line and flushes it, because the next operation may take long.
+fn print_line(io: &mut Io<'_>, line: impl std::fmt::Display) {
+    // A closed pipe must not abort the step and leave the node stopped.
     let _ = writeln!(io.out, "{line}").and_then(|()| io.out.flush());
 }

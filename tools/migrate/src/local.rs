@@ -1,4 +1,4 @@
-//! The node on this machine: its file, its data folders, and the process that has them.
+//! The node on this machine: its `server.properties`, its log directories, and the process that has locked them.
 
 use crate::server::{Facts, Load, Server};
 use cli::cluster::survey::Survey;
@@ -13,27 +13,27 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// In the command line of Kafka's process.
-const KAFKAS_MAIN: &str = "kafka.Kafka";
+/// Kafka's main class, by which its command line is recognized.
+const KAFKA_MAIN_CLASS: &str = "kafka.Kafka";
 
-/// In the first data folder: the keys that Kafka had on its command line.
-const OVERRIDES: &str = "ringlog.overrides";
-/// Parts of the keys that say where a node is, and what it keeps.
-const VITAL: [&str; 5] = ["listeners", "log.dir", "process.roles", "log.retention.", "log.cleanup.policy"];
+/// A file in the first log directory that lists the keys of Kafka's `--override` options.
+const OVERRIDES_FILE: &str = "ringlog.overrides";
+/// Substrings of the keys that set a node's addresses, roles, log directories and retention.
+const CRITICAL_KEYS: [&str; 5] = ["listeners", "log.dir", "process.roles", "log.retention.", "log.cleanup.policy"];
 
 pub(super) struct Local {
     pub(super) id: i32,
     file: PathBuf,
-    /// For `ringlog start`.
+    /// The options for `ringlog start`.
     options: Vec<OsString>,
     facts: Facts,
     pub(super) server: Box<dyn Server>,
 }
 
-/// The process that has locked the data folders.
+/// The process that has locked the log directories.
 pub(super) struct Holder {
     pub(super) program: Program,
-    /// None for one in another container.
+    /// `None` for a process in another container.
     pub(super) pid: Option<i32>,
 }
 
@@ -44,8 +44,8 @@ impl Local {
         Ok(Local { id: facts.node_id, file: file.to_owned(), options: options.to_vec(), facts, server })
     }
 
-    /// Refuses a cluster that is not this node's.
-    pub(super) fn misfit(&self, survey: &Survey) -> Outcome {
+    /// Fails if the survey is of another cluster than this node's.
+    pub(super) fn check_cluster_id(&self, survey: &Survey) -> Outcome {
         if survey.cluster_id == self.facts.cluster_id {
             return Ok(());
         }
@@ -55,8 +55,8 @@ impl Local {
         )))
     }
 
-    /// Whether Kafka would refuse the folders.
-    pub(super) fn is_ours(&self) -> bool {
+    /// Whether Ringlog owns the log directories, so that Kafka would refuse them.
+    pub(super) fn is_owned_by_ringlog(&self) -> bool {
         self.facts.log_dirs.iter().any(|dir| dir.join(".ringlog").exists())
     }
 
@@ -70,36 +70,37 @@ impl Local {
                 }
             };
             if let Some(pid) = held {
-                let words = pid.map(words_of).unwrap_or_default();
-                let is_ours = self.server.is_started_by(&words) || self.is_ours();
-                let is_kafka = words.iter().any(|word| word == KAFKAS_MAIN) || !is_ours;
+                let args = pid.map(command_line).unwrap_or_default();
+                let is_owned_by_ringlog = self.server.is_started_by(&args) || self.is_owned_by_ringlog();
+                let is_kafka = args.iter().any(|arg| arg == KAFKA_MAIN_CLASS) || !is_owned_by_ringlog;
                 return Ok(Some(Holder { program: if is_kafka { Program::Kafka } else { Program::Ringlog }, pid }));
             }
         }
         Ok(None)
     }
 
-    /// The keys that Kafka's process has overridden, each with whether this command has the same.
+    /// The keys that Kafka's command line overrides, each with whether this command has the same override.
     pub(super) fn overrides_of(&self, pid: i32) -> Vec<(String, bool)> {
-        let words = words_of(pid);
-        let after = words
+        let args = command_line(pid);
+        let after = args
             .iter()
-            .skip_while(|word| *word != KAFKAS_MAIN)
+            .skip_while(|arg| *arg != KAFKA_MAIN_CLASS)
             .skip(2)
-            .map(|word| word.trim_start_matches("--override="));
+            .map(|arg| arg.trim_start_matches("--override="));
         after
-            .filter_map(|word| {
-                Some((word.split_once('=')?.0.to_owned(), self.facts.overrides.iter().any(|own| own == word)))
+            .filter_map(|arg| {
+                Some((arg.split_once('=')?.0.to_owned(), self.facts.overrides.iter().any(|own| own == arg)))
             })
             .collect()
     }
 
-    /// Keeps these keys for as long as Ringlog has the folders: once Kafka has ended, nothing else says that the file is not all.
-    pub(super) fn note_overrides(&self, keys: &[String]) -> Outcome {
-        let path = self.facts.log_dirs[0].join(OVERRIDES);
-        let noted =
+    /// Stores the overridden keys for as long as Ringlog has the log directories. Once Kafka has exited, nothing else
+    /// shows that `server.properties` is incomplete.
+    pub(super) fn store_overrides(&self, keys: &[String]) -> Outcome {
+        let path = self.facts.log_dirs[0].join(OVERRIDES_FILE);
+        let stored =
             if keys.is_empty() { fs::remove_file(&path) } else { identity::replace(&path, keys.join("\n").as_bytes()) };
-        match noted {
+        match stored {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Failure::failed(format!("{}: {error}", path.display())))
             }
@@ -107,12 +108,12 @@ impl Local {
         }
     }
 
-    /// Refuses to start Ringlog without one of them.
+    /// Refuses to start Ringlog if a stored override is missing from this command.
     pub(super) fn check_overrides(&self) -> Outcome {
-        let path = self.facts.log_dirs[0].join(OVERRIDES);
-        let noted = fs::read_to_string(&path).unwrap_or_default();
+        let path = self.facts.log_dirs[0].join(OVERRIDES_FILE);
+        let stored = fs::read_to_string(&path).unwrap_or_default();
         let is_given = |key: &&str| self.facts.overrides.iter().any(|own| own.split('=').next() == Some(key));
-        let lost = Vec::from_iter(noted.lines().filter(|key| !is_given(key))).join(", ");
+        let lost = Vec::from_iter(stored.lines().filter(|key| !is_given(key))).join(", ");
         if lost.is_empty() {
             Ok(())
         } else {
@@ -120,19 +121,22 @@ impl Local {
         }
     }
 
-    /// Refuses a file that puts the node or its records elsewhere than the one of Kafka's process does, where that can be read.
+    /// Fails if this node's file and the running Kafka's differ in one of the [`CRITICAL_KEYS`]. It passes if either
+    /// file is unreadable.
     pub(super) fn compare_file(&self, pid: i32) -> Outcome {
-        let Some(named) = words_of(pid).into_iter().skip_while(|word| word != KAFKAS_MAIN).nth(1) else {
+        let Some(named) = command_line(pid).into_iter().skip_while(|arg| arg != KAFKA_MAIN_CLASS).nth(1) else {
             return Ok(());
         };
         let theirs = Path::new(&format!("/proc/{pid}/{}", if named.starts_with('/') { "root" } else { "cwd" }))
             .join(named.trim_start_matches('/'));
-        let vital = |path: &Path| {
-            let entries =
-                client::read_file(path).ok()?.into_iter().filter(|it| VITAL.iter().any(|part| it.key.contains(part)));
+        let critical_settings = |path: &Path| {
+            let entries = client::read_file(path)
+                .ok()?
+                .into_iter()
+                .filter(|it| CRITICAL_KEYS.iter().any(|part| it.key.contains(part)));
             Some(entries.map(|it| (it.key, it.value.trim().to_owned())).collect_map())
         };
-        let Some((theirs, ours)) = vital(&theirs).zip(vital(&self.file)) else { return Ok(()) };
+        let Some((theirs, ours)) = critical_settings(&theirs).zip(critical_settings(&self.file)) else { return Ok(()) };
         match theirs.keys().chain(ours.keys()).find(|key| theirs.get(*key) != ours.get(*key)) {
             Some(key) => Err(Failure::failed(format!(
                 "Kafka runs with {named}, whose {key} differs from that in {}",
@@ -143,46 +147,48 @@ impl Local {
         }
     }
 
-    /// The user whose folders they are, and the group.
+    /// The user and group that own the log directories.
     pub(super) fn owner(&self) -> Option<(u32, u32)> {
-        fs::metadata(&self.facts.log_dirs[0]).ok().map(|folder| (folder.uid(), folder.gid()))
+        fs::metadata(&self.facts.log_dirs[0]).ok().map(|metadata| (metadata.uid(), metadata.gid()))
     }
 
-    /// This program, for the user whose folders they are.
-    fn ringlog(&self) -> Result<Command, Failure> {
+    /// A command that runs this executable as the owner of the log directories.
+    fn ringlog_command(&self) -> Result<Command, Failure> {
         let failed = |error| Failure::failed(format!("this program cannot be started: {error}"));
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         let dir = &self.facts.log_dirs[0];
-        let (folder, me) = (fs::metadata(dir).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
-        if me == 0 && folder.uid() != 0 {
-            command.uid(folder.uid()).gid(folder.gid());
-        } else if me != folder.uid() {
-            return Err(Failure::failed(format!("{} belongs to user {}", dir.display(), folder.uid()))
+        let (metadata, own_uid) =
+            (fs::metadata(dir).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
+        if own_uid == 0 && metadata.uid() != 0 {
+            command.uid(metadata.uid()).gid(metadata.gid());
+        } else if own_uid != metadata.uid() {
+            return Err(Failure::failed(format!("{} belongs to user {}", dir.display(), metadata.uid()))
                 .hint("run this as that user, or as root"));
         }
         command.stdin(Stdio::null());
         Ok(command)
     }
 
-    /// Whether that user can run it.
-    pub(super) fn try_owner(&self) -> Outcome {
-        let ran = self.ringlog()?.arg("version").stdout(Stdio::null()).status();
+    /// Checks that the owner of the log directories can run this executable.
+    pub(super) fn check_owner_can_run(&self) -> Outcome {
+        let ran = self.ringlog_command()?.arg("version").stdout(Stdio::null()).status();
         ran.map(drop).map_err(|error| {
             Failure::failed(format!("the owner of the log directories cannot run this program: {error}"))
         })
     }
 
-    /// Where a Ringlog that is started here writes.
+    /// Opens the file for the output of a Ringlog that this command starts.
     pub(super) fn open_log(&self) -> Result<(PathBuf, File), Failure> {
-        let folder = std::env::var_os("LOG_DIR")
+        let output_dir = std::env::var_os("LOG_DIR")
             .filter(|dir| !dir.is_empty())
             .map_or_else(|| PathBuf::from("logs"), PathBuf::from);
-        let path = folder.join(format!("ringlog-{}.log", self.id));
-        let made: Vec<&Path> = [folder.as_path(), &path].into_iter().filter(|it| !it.exists()).collect();
-        let log = fs::create_dir_all(&folder).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
-        for (made, (uid, gid)) in made.into_iter().flat_map(|made| Some(made).zip(self.owner())) {
-            // Only root can, and only root has to.
-            let _ = std::os::unix::fs::lchown(made, Some(uid), Some(gid));
+        let path = output_dir.join(format!("ringlog-{}.log", self.id));
+        let created: Vec<&Path> = [output_dir.as_path(), &path].into_iter().filter(|it| !it.exists()).collect();
+        let log =
+            fs::create_dir_all(&output_dir).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
+        for (created, (uid, gid)) in created.into_iter().flat_map(|created| Some(created).zip(self.owner())) {
+            // This fails unless root runs the command, and only then is it needed.
+            let _ = std::os::unix::fs::lchown(created, Some(uid), Some(gid));
         }
         let no_log = |error| {
             Failure::failed(format!("{}: {error}", path.display())).hint("name a writable directory with LOG_DIR=DIR")
@@ -193,7 +199,7 @@ impl Local {
     /// Starts Ringlog, in a session of its own.
     pub(super) fn start(&self, log: &File) -> Result<Child, Failure> {
         let failed = |error| Failure::failed(format!("Ringlog cannot be started: {error}"));
-        let mut command = self.ringlog()?;
+        let mut command = self.ringlog_command()?;
         command.arg("start").arg(&self.file).args(&self.options).args(self.server.needs_join().then_some("--join"));
         command.stdout(log.try_clone().map_err(failed)?).stderr(log.try_clone().map_err(failed)?);
         self.server.spawn_in_session(&mut command).map_err(failed)
@@ -201,22 +207,26 @@ impl Local {
 
     /// Runs `ringlog hand-back`.
     pub(super) fn hand_back(&self) -> Outcome {
-        let mut command = self.ringlog()?;
-        // The file alone does not say what the overrides change.
+        let mut command = self.ringlog_command()?;
+        // The file may name the wrong directories if options override it.
         let paths = if self.facts.overrides.is_empty() && !self.facts.has_data_dir_option {
             std::slice::from_ref(&self.file)
         } else {
             &self.facts.log_dirs
         };
         command.arg("hand-back").args(paths).stdout(Stdio::null()).stderr(Stdio::piped());
-        // An orphan would hold the lock, and the next `undo` would take it for a broker.
+        // An orphaned process would hold the lock, and the next `undo` would mistake it for a broker.
         let ran = self
             .server
             .spawn_dependent(&mut command)
             .and_then(Child::wait_with_output)
             .map_err(|error| Failure::failed(format!("ringlog hand-back: {error}")))?;
-        let said = String::from_utf8_lossy(&ran.stderr);
-        if ran.status.success() { Ok(()) } else { Err(Failure::failed(said.trim().trim_start_matches("ringlog: "))) }
+        let stderr_text = String::from_utf8_lossy(&ran.stderr);
+        if ran.status.success() {
+            Ok(())
+        } else {
+            Err(Failure::failed(stderr_text.trim().trim_start_matches("ringlog: ")))
+        }
     }
 }
 
@@ -225,17 +235,18 @@ pub(super) fn lost_overrides(keys: &str) -> Failure {
         .hint("repeat them, with the same values, at the end of this line: -- --override KEY=VALUE")
 }
 
-/// Whose a process is.
+/// The user id of a process.
 pub(super) fn user_of(pid: i32) -> Option<u32> {
     fs::metadata(format!("/proc/{pid}")).ok().map(|process| process.uid())
 }
 
-fn words_of(pid: i32) -> Vec<String> {
+fn command_line(pid: i32) -> Vec<String> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()
 }
 
-/// The systemd unit that a process belongs to, unless this one does too. It may start it again, or end whatever else is started in its name.
+/// The systemd unit of a process, unless this process is in the same cgroup. systemd may restart that process, or kill
+/// others that are started in the unit.
 pub(super) fn unit_of(pid: i32) -> Option<String> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     let unit = groups.lines().filter_map(|line| line.rsplit('/').next()).find(|name| name.ends_with(".service"))?;

@@ -10,8 +10,8 @@ use cli::table::Table;
 use client::Program;
 use serde_json::{Value, json};
 
-/// For each kind of [`judge::mixtures`].
-const WORTH: [(&str, &str); 3] = [
+/// Where an acknowledged record is, for each ISR composition of [`judge::isr_composition`].
+const DURABILITY: [(&str, &str); 3] = [
     ("Kafka only", "in the page cache of each"),
     ("both", "on the disk of each Ringlog, in the page cache of each Kafka"),
     ("Ringlog only", "on the disk of each"),
@@ -30,20 +30,20 @@ pub fn plan(whose: &Whose, load: Load, io: &mut Io<'_>) -> Outcome {
     }
 
     let mut blockers = judge::blockers(&survey, &inventory, Program::Ringlog);
-    blockers.extend(local.and_then(|local| local.misfit(&survey).err()));
-    tables(&survey, io)?;
+    blockers.extend(local.and_then(|local| local.check_cluster_id(&survey).err()));
+    print_tables(&survey, io)?;
     writeln!(io.out, "While a Kafka is in sync, flush.messages=1 makes it flush a topic's records too.")?;
-    let order = judge::order(&survey, Program::Ringlog);
+    let order = judge::migration_order(&survey, Program::Ringlog);
     if !order.is_empty() {
         writeln!(io.out, "\nOn each node's machine, with its file, in this order:")?;
     }
     for id in &order {
-        let pauses = judge::pauses(&survey, *id);
-        let options = if pauses.is_empty() { "" } else { " --accept-pause" };
+        let unavailability = judge::unavailability(&survey, *id);
+        let options = if unavailability.is_empty() { "" } else { " --accept-pause" };
         writeln!(io.out, "  node {id}: ringlog migrate step server.properties{options}")?;
-        pauses.iter().try_for_each(|pause| writeln!(io.out, "    {pause}"))?;
+        unavailability.iter().try_for_each(|pause| writeln!(io.out, "    {pause}"))?;
     }
-    if let Some(why) = judge::unwell(&survey, None) {
+    if let Some(why) = judge::health_problem(&survey, None) {
         writeln!(io.out, "\nA step would wait: {why}")?;
     }
     writeln!(io.out, "\n{}", if blockers.is_empty() { "Nothing blocks." } else { "This blocks:" })?;
@@ -57,10 +57,11 @@ pub fn plan(whose: &Whose, load: Load, io: &mut Io<'_>) -> Outcome {
 /// `ringlog migrate status`.
 pub fn status(whose: &Whose, load: Load, output: Output, io: &mut Io<'_>) -> Outcome {
     let survey = whose.surveyor(whose.local(load)?.as_ref(), io)?.survey()?;
-    let (unwell, [kafka, both, ringlog]) = (judge::unwell(&survey, None), judge::mixtures(&survey));
+    let (health_problem, [kafka, both, ringlog]) =
+        (judge::health_problem(&survey, None), judge::isr_composition(&survey));
     if output == Output::Table {
-        tables(&survey, io)?;
-        unwell.iter().try_for_each(|why| writeln!(io.out, "The cluster is not whole: {why}"))?;
+        print_tables(&survey, io)?;
+        health_problem.iter().try_for_each(|why| writeln!(io.out, "The cluster is not whole: {why}"))?;
         return Ok(writeln!(io.out, "{}", next(&survey, Program::Ringlog))?);
     }
     let node = |(id, node): (&i32, &Node)| json!({"id": id, "runs": node.program().map(|it| it.to_string().to_lowercase()), "broker": node.broker.is_some(), "voter": node.votes});
@@ -69,27 +70,27 @@ pub fn status(whose: &Whose, load: Load, output: Output, io: &mut Io<'_>) -> Out
         &json!({
             "schema": "ringlog.migrate.status/v1",
             "nodes": Value::from_iter(survey.nodes.iter().map(node)),
-            "order": judge::order(&survey, Program::Ringlog),
-            "waits_for": unwell,
+            "order": judge::migration_order(&survey, Program::Ringlog),
+            "waits_for": health_problem,
             "partitions": {"kafka": kafka, "both": both, "ringlog": ringlog},
         }),
     )
 }
 
-/// What comes next on the way `to`.
+/// Names the next node to switch to `to`.
 pub(super) fn next(survey: &Survey, to: Program) -> String {
-    match judge::order(survey, to).first() {
+    match judge::migration_order(survey, to).first() {
         None => format!("All brokers and voters run {to}."),
         Some(id) if survey.nodes[id].hello.is_none() => format!("Node {id} does not say what it runs."),
         Some(id) => format!("Next: node {id}."),
     }
 }
 
-fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
+fn print_tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
     let mut nodes = Table::new(&["NODE", "RUNS", "ROLES", "ADDRESS", "REPLICAS", "IN-SYNC", "LEADS"]);
     for (id, node) in &survey.nodes {
         let all = || survey.topics.iter().flat_map(|topic| &topic.partitions);
-        let seat = if survey.leader == *id {
+        let controller_role = if survey.leader == *id {
             "active controller"
         } else if node.votes {
             "controller"
@@ -97,9 +98,12 @@ fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
             "controller without a vote"
         };
         let roles = Vec::from_iter(
-            [node.broker.as_ref().map(|_| "broker"), (node.votes || node.controller.is_some()).then_some(seat)]
-                .into_iter()
-                .flatten(),
+            [
+                node.broker.as_ref().map(|_| "broker"),
+                (node.votes || node.controller.is_some()).then_some(controller_role),
+            ]
+            .into_iter()
+            .flatten(),
         );
         let counts = [
             all().filter(|it| it.replicas.contains(id)).count(),
@@ -107,22 +111,22 @@ fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
             all().filter(|it| it.leader == Some(*id)).count(),
         ];
         let address = node.broker.as_ref().or(node.controller.as_ref().map(|(_, at)| at));
-        let words = [
+        let cells = [
             id.to_string(),
             node.program().map_or("?".to_owned(), |it| it.to_string()),
             roles.join(", "),
             address.map_or("-".to_owned(), ToString::to_string),
         ];
-        nodes.row(words.into_iter().chain(counts.map(|count| count.to_string())).collect());
+        nodes.row(cells.into_iter().chain(counts.map(|count| count.to_string())).collect());
     }
     nodes.print(io.out)?;
-    let mut worth = Table::new(&["PARTITIONS", "IN SYNC", "WITH acks=all A RECORD IS"]);
-    for (count, (kinds, place)) in judge::mixtures(survey).into_iter().zip(WORTH) {
-        worth.row(vec![count.to_string(), kinds.to_owned(), place.to_owned()]);
+    let mut durability = Table::new(&["PARTITIONS", "IN SYNC", "WITH acks=all A RECORD IS"]);
+    for (count, (kinds, place)) in judge::isr_composition(survey).into_iter().zip(DURABILITY) {
+        durability.row(vec![count.to_string(), kinds.to_owned(), place.to_owned()]);
     }
     writeln!(io.out)?;
-    worth.print(io.out)?;
-    if let Some(topics) = judge::lazy(survey) {
+    durability.print(io.out)?;
+    if let Some(topics) = judge::unflushed_topics(survey) {
         writeln!(io.out, "By their durability, a Ringlog too acknowledges these from its page cache: {topics}")?;
     }
     Ok(())

@@ -1,9 +1,9 @@
-//! One node is replaced: wait until the cluster can spare it, stop it, start the other program on its folders, wait until it is in sync.
-//! A command that is given again begins with the first of these that is not done.
+//! Replaces one node: waits until the cluster can spare it, stops it, starts the other program on its log directories,
+//! and waits until it is in sync. A repeated command resumes at the first of these stages that is not done.
 
 use super::local::{self, Holder, Local};
 use super::server::Load;
-use super::{StepArgs, judge, say, show};
+use super::{StepArgs, judge, print_line, show};
 use cli::cluster::survey::{Node, Survey, Surveyor};
 use cli::failure::{self, Failure, Outcome};
 use cli::io::Io;
@@ -14,14 +14,15 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-/// So long a node must have answered. Before that, what the quorum's leader says of it may be of its predecessor.
-const SETTLES: Duration = Duration::from_secs(2);
-/// So long what `--start` has started may take to lock the data folders.
-const LOCKS_WITHIN: Duration = Duration::from_secs(120);
-/// So long a Ringlog that does not serve is taken for one that is ending. A second signal would cut that short.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
-/// Lines of its log that are shown when Ringlog ends at its start.
-const LAST_LINES: usize = 10;
+/// How long a voter must have been responding. Before that, the quorum leader's view of it may describe the previous
+/// process.
+const VOTER_SETTLE_TIME: Duration = Duration::from_secs(2);
+/// How long the process of `--start` may take to lock the log directories.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a Ringlog that does not serve is assumed to be shutting down. A second signal would abort its shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+/// The number of log lines that are shown when Ringlog exits during startup.
+const LOG_TAIL_LINES: usize = 10;
 
 fn local_of(args: &StepArgs, load: Load) -> Result<Local, Failure> {
     args.whose.local(load)?.ok_or_else(|| {
@@ -41,20 +42,22 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
     let mut surveyor = args.whose.surveyor(Some(&local), io)?;
     let survey = surveyor.survey()?;
     if holder.program == Program::Kafka {
-        refuse(args, &local, &holder, &mut surveyor, &survey, Program::Ringlog)?;
+        check_preconditions(args, &local, &holder, &mut surveyor, &survey, Program::Ringlog)?;
     }
-    if let Some(why) = judge::unwell(&survey, None) {
+    if let Some(why) = judge::health_problem(&survey, None) {
         return Err(Failure::failed(format!("a step would wait: {why}")));
     }
     match holder.program {
-        Program::Kafka => say(io, format_args!("Node {id} can be replaced now.")),
-        Program::Ringlog => say(io, format_args!("Node {id} runs Ringlog. {}", show::next(&survey, Program::Ringlog))),
+        Program::Kafka => print_line(io, format_args!("Node {id} can be replaced now.")),
+        Program::Ringlog => {
+            print_line(io, format_args!("Node {id} runs Ringlog. {}", show::next(&survey, Program::Ringlog)))
+        }
     }
     Ok(())
 }
 
-/// Fails with all that keeps this node from becoming `to`, and that no wait mends.
-fn refuse(
+/// Fails with every problem that prevents this node from switching to `to` and that waiting does not fix.
+fn check_preconditions(
     args: &StepArgs,
     local: &Local,
     holder: &Holder,
@@ -62,16 +65,17 @@ fn refuse(
     survey: &Survey,
     to: Program,
 ) -> Outcome {
-    local.misfit(survey)?;
+    local.check_cluster_id(survey)?;
     let id = local.id;
     let mut found = judge::blockers(survey, &surveyor.inventory(survey)?, to);
     if !args.accept_pause {
-        let pauses = judge::pauses(survey, id).join("; ");
-        found.extend((!pauses.is_empty()).then(|| {
-            Failure::failed(pauses).hint("add replicas or voters first, or accept the downtime with --accept-pause")
+        let unavailability = judge::unavailability(survey, id).join("; ");
+        found.extend((!unavailability.is_empty()).then(|| {
+            Failure::failed(unavailability)
+                .hint("add replicas or voters first, or accept the downtime with --accept-pause")
         }));
     }
-    let first = judge::order(survey, to).into_iter().find(|other| survey.nodes[other].hello.is_some());
+    let first = judge::migration_order(survey, to).into_iter().find(|other| survey.nodes[other].hello.is_some());
     if let Some(other) = first.filter(|other| *other != id && !args.any_order) {
         found.push(
             Failure::failed(format!("it is node {other}'s turn, not {id}'s")).hint("--any-order overrides the order"),
@@ -99,7 +103,7 @@ fn refuse(
         }
     }
     if to == Program::Kafka || args.start.is_none() {
-        found.extend(local.try_owner().err());
+        found.extend(local.check_owner_can_run().err());
     }
     failure::all(found)
 }
@@ -107,22 +111,23 @@ fn refuse(
 /// `ringlog migrate step` and `undo`.
 pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
     let local = local_of(args, load)?;
-    let (id, begun) = (local.id, Instant::now());
-    let runs = local.holder()?.map(|holder| holder.program);
-    if to == Program::Kafka && args.start.is_none() && runs != Some(to) {
+    let (id, started_at) = (local.id, Instant::now());
+    let running_program = local.holder()?.map(|holder| holder.program);
+    if to == Program::Kafka && args.start.is_none() && running_program != Some(to) {
         return Err(Failure::usage("--start is missing")
             .hint("specify how to start Kafka, as in --start 'bin/kafka-server-start.sh -daemon server.properties'"));
     }
-    let log = (runs != Some(to) && args.start.is_none()).then(|| local.open_log()).transpose()?;
+    let log = (running_program != Some(to) && args.start.is_none()).then(|| local.open_log()).transpose()?;
     let mut surveyor = None;
-    if runs.is_some_and(|program| program != to) {
+    if running_program.is_some_and(|program| program != to) {
         stop(args, &local, to, &mut surveyor, io)?;
-    } else if runs.is_none() && local.is_ours() != (to == Program::Ringlog) {
-        // It is down, and its folders change hands. If no broker answers, the cluster may be waiting for this very node.
-        let blockers = connected(&mut surveyor, args, &local, io).and_then(|surveyor| {
+    } else if running_program.is_none() && local.is_owned_by_ringlog() != (to == Program::Ringlog) {
+        // The node is down, and its log directories change owner. If no broker responds, the cluster may be waiting for
+        // this very node, so the step continues.
+        let blockers = ensure_connected(&mut surveyor, args, &local, io).and_then(|surveyor| {
             let survey = surveyor.survey()?;
             let blockers = judge::blockers(&survey, &surveyor.inventory(&survey)?, to);
-            Ok(Vec::from_iter(local.misfit(&survey).err().into_iter().chain(blockers)))
+            Ok(Vec::from_iter(local.check_cluster_id(&survey).err().into_iter().chain(blockers)))
         });
         match blockers {
             Ok(blockers) => failure::all(blockers)?,
@@ -131,28 +136,28 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
     }
     let mut child = None;
     if local.holder()?.is_none() {
-        let way_out = |failure: Failure| {
+        let with_recovery_hint = |failure: Failure| {
             failure.hint(format!(
                 "node {id} is down: `ringlog migrate step` starts Ringlog on its directories, `undo` Kafka"
             ))
         };
         if to == Program::Ringlog {
-            local.check_overrides().map_err(way_out)?;
-        } else if local.is_ours() {
-            say(io, format_args!("node {id}: handing its folders back"));
+            local.check_overrides().map_err(with_recovery_hint)?;
+        } else if local.is_owned_by_ringlog() {
+            print_line(io, format_args!("node {id}: handing its folders back"));
             let _progress = cli::progress::Progress::begin(cli::options::signs(io), "writing Kafka's indexes");
-            local.hand_back().map_err(way_out)?;
+            local.hand_back().map_err(with_recovery_hint)?;
         }
         match (&args.start, log) {
             (Some(line), _) => {
-                say(io, format_args!("node {id}: starting {to}"));
-                args.shell(&*local.server, "--start", line, io).map_err(way_out)?;
+                print_line(io, format_args!("node {id}: starting {to}"));
+                args.shell(&*local.server, "--start", line, io).map_err(with_recovery_hint)?;
             }
             (None, log) => {
                 let (path, log) = log.map_or_else(|| local.open_log(), Ok)?;
-                let started = local.start(&log).map_err(way_out)?;
+                let started = local.start(&log).map_err(with_recovery_hint)?;
                 let (pid, file) = (started.id(), path.display());
-                say(io, format_args!("node {id}: starting Ringlog as process {pid}, with its log in {file}"));
+                print_line(io, format_args!("node {id}: starting Ringlog as process {pid}, with its log in {file}"));
                 child = Some((started, path));
             }
         }
@@ -164,40 +169,41 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
     }
     match surveyor.elect(&survey, id) {
         Ok(0) => {}
-        Ok(count) => say(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
+        Ok(count) => print_line(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
         Err(error) => io.notice(format!("node {id} regains its leaderships later: {error}")),
     }
-    let (seconds, next) = (begun.elapsed().as_secs_f64(), show::next(&survey, to));
-    say(io, format_args!("Node {id} runs {to} and is in sync, after {seconds:.0} s. {next}"));
+    let (seconds, next) = (started_at.elapsed().as_secs_f64(), show::next(&survey, to));
+    print_line(io, format_args!("Node {id} runs {to} and is in sync, after {seconds:.0} s. {next}"));
     Ok(())
 }
 
-/// Ends the process that has the folders, once the cluster can spare it. It may be ending already, at the wish of an earlier command.
+/// Stops the process that has locked the log directories, once the cluster can spare it. An earlier command may already
+/// have begun its shutdown.
 fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surveyor>, io: &mut Io<'_>) -> Outcome {
-    let (id, begun, mut refusal) = (local.id, Instant::now(), None);
+    let (id, started_at, mut refusal) = (local.id, Instant::now(), None);
     let Some(holder) = local.holder()? else { return Ok(()) };
     args.wait(io, |io| {
         if local.holder()?.is_none_or(|now| now.pid != holder.pid) {
             return Ok(None);
         }
-        let surveyor = connected(surveyor, args, local, io)?;
+        let surveyor = ensure_connected(surveyor, args, local, io)?;
         let survey = surveyor.survey()?;
-        let unwell = judge::unwell(&survey, None);
-        // One that stays unwell itself can go back: the cluster does without it already.
-        let is_spare =
-            unwell.is_none() || to == Program::Kafka && begun.elapsed() > ENDS_WITHIN && judge::is_spare(&survey, id);
-        // Whose turn it is shows only while all answer.
-        if is_spare {
-            refusal = refuse(args, local, &holder, surveyor, &survey, to).err();
+        let health_problem = judge::health_problem(&survey, None);
+        // A node that stays unhealthy itself can be rolled back: the cluster already runs without it.
+        let can_spare = health_problem.is_none()
+            || to == Program::Kafka && started_at.elapsed() > SHUTDOWN_GRACE && judge::can_spare(&survey, id);
+        // The migration order is known only while all nodes respond.
+        if can_spare {
+            refusal = check_preconditions(args, local, &holder, surveyor, &survey, to).err();
         }
-        Ok(unwell.filter(|_| !is_spare))
+        Ok(health_problem.filter(|_| !can_spare))
     })?;
     refusal.map_or(Ok(()), Err)?;
     if local.holder()?.is_some_and(|now| now.pid == holder.pid) {
         if let Some(pid) = holder.pid.filter(|_| to == Program::Ringlog) {
-            local.note_overrides(&Vec::from_iter(local.overrides_of(pid).into_iter().map(|(key, _)| key)))?;
+            local.store_overrides(&Vec::from_iter(local.overrides_of(pid).into_iter().map(|(key, _)| key)))?;
         }
-        say(io, format_args!("node {id}: stopping {}", holder.program));
+        print_line(io, format_args!("node {id}: stopping {}", holder.program));
         match (&args.stop, holder.pid) {
             (Some(line), _) => args.shell(&*local.server, "--stop", line, io)?,
             (None, pid) => pid
@@ -206,22 +212,23 @@ fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surve
         }
     }
     args.wait(io, |_| {
-        let is_there = holder.pid.is_some_and(is_running) || local.holder()?.is_some_and(|now| now.program != to);
-        Ok(is_there.then(|| format!("{} has not exited", holder.program)))
+        let is_alive = holder.pid.is_some_and(is_running) || local.holder()?.is_some_and(|now| now.program != to);
+        Ok(is_alive.then(|| format!("{} has not exited", holder.program)))
     })
 }
 
-fn connected<'s>(
+fn ensure_connected<'s>(
     surveyor: &'s mut Option<Surveyor>,
     args: &StepArgs,
     local: &Local,
     io: &mut Io<'_>,
 ) -> Result<&'s mut Surveyor, Failure> {
-    let made = surveyor.take().map_or_else(|| args.whose.surveyor_by(Client::connect, Some(local), io), Ok)?;
-    Ok(surveyor.insert(made))
+    let connected = surveyor.take().map_or_else(|| args.whose.surveyor_by(Client::connect, Some(local), io), Ok)?;
+    Ok(surveyor.insert(connected))
 }
 
-/// Waits until the node runs `to` and has caught up. `child` is the Ringlog that this process has started, with its log.
+/// Waits until the node runs `to` and has caught up. `child` is the Ringlog that this process has started, with its
+/// log.
 fn await_sync(
     args: &StepArgs,
     local: &Local,
@@ -230,52 +237,54 @@ fn await_sync(
     mut child: Option<(Child, PathBuf)>,
     io: &mut Io<'_>,
 ) -> Result<(Surveyor, Survey), Failure> {
-    let (id, begun) = (local.id, Instant::now());
-    let (mut survey, mut answers_since, mut has_locked, mut ended) = (Survey::default(), None, false, None);
+    let (id, started_at) = (local.id, Instant::now());
+    let (mut survey, mut responsive_since, mut has_locked, mut fatal) = (Survey::default(), None, false, None);
     args.wait(io, |io| {
         match local.holder()? {
-            // The first look at a node that is starting can take seconds, and this is shown meanwhile.
+            // The first survey of a starting node can take seconds, and this message is shown meanwhile.
             Some(holder) if holder.program == to && !std::mem::replace(&mut has_locked, true) => {
                 return Ok(Some(format!("{to} is starting")));
             }
             Some(holder) if holder.program == to => {}
             Some(holder) => {
-                ended = Some(Failure::failed(format!(
+                fatal = Some(Failure::failed(format!(
                     "{} runs on the directories of node {id} again; is there a service that starts it?",
                     holder.program
                 )))
             }
             None => match child.as_mut().map(|(child, log)| (child.try_wait(), log)) {
-                Some((Ok(Some(_)) | Err(_), log)) => ended = Some(last_words(log)),
-                None if has_locked || begun.elapsed() > LOCKS_WITHIN => {
-                    ended = Some(Failure::failed(format!(
+                Some((Ok(Some(_)) | Err(_), log)) => fatal = Some(exit_failure(log)),
+                None if has_locked || started_at.elapsed() > LOCK_TIMEOUT => {
+                    fatal = Some(Failure::failed(format!(
                         "{to} does not run on the directories of node {id}; its log says why"
                     )))
                 }
                 _ => return Ok(Some(format!("node {id} is down, and {to} has not started on its directories"))),
             },
         }
-        if ended.is_some() {
+        if fatal.is_some() {
             return Ok(None);
         }
-        survey = connected(&mut surveyor, args, local, io)?.survey()?;
-        local.misfit(&survey)?;
+        survey = ensure_connected(&mut surveyor, args, local, io)?.survey()?;
+        local.check_cluster_id(&survey)?;
         if survey.nodes.get(&id).and_then(Node::program) != Some(to) {
             return Ok(Some(format!("{to} does not respond yet")));
         }
-        let is_new = survey.nodes[&id].votes && answers_since.get_or_insert_with(Instant::now).elapsed() < SETTLES;
-        Ok(judge::unwell(&survey, Some(id)).or_else(|| is_new.then(|| format!("controller {id} is catching up"))))
+        let is_new =
+            survey.nodes[&id].votes && responsive_since.get_or_insert_with(Instant::now).elapsed() < VOTER_SETTLE_TIME;
+        Ok(judge::health_problem(&survey, Some(id))
+            .or_else(|| is_new.then(|| format!("controller {id} is catching up"))))
     })?;
-    match (ended, surveyor) {
+    match (fatal, surveyor) {
         (None, Some(surveyor)) => Ok((surveyor, survey)),
-        (ended, _) => Err(ended
+        (fatal, _) => Err(fatal
             .unwrap_or_else(|| Failure::failed(""))
             .hint("`ringlog migrate step` starts Ringlog on its directories, `undo` Kafka")),
     }
 }
 
-fn last_words(log: &Path) -> Failure {
+fn exit_failure(log: &Path) -> Failure {
     let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
-    let last: Vec<&str> = text.lines().skip(text.lines().count().saturating_sub(LAST_LINES)).collect();
+    let last: Vec<&str> = text.lines().skip(text.lines().count().saturating_sub(LOG_TAIL_LINES)).collect();
     Failure::failed(format!("Ringlog has exited; {} ends with\n{}", log.display(), last.join("\n")))
 }

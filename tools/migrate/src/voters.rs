@@ -1,8 +1,8 @@
-//! `--quorum`: the votes go to controllers on other machines, which run already and follow the metadata log. One voter is added, then
-//! one removed, and so on; the cluster is whole before each change.
+//! `--quorum`: transfers the KRaft quorum to controllers on other machines, which already run as observers. Voters are
+//! added and removed in turn, and the cluster must be healthy before each change.
 
 use super::server::Load;
-use super::{PAUSE, StepArgs, judge, say};
+use super::{POLL_INTERVAL, StepArgs, judge, print_line};
 use broker::metadata::features::KRAFT_VERSION;
 use cli::cluster::survey::{Node, Survey};
 use cli::failure::{self, Failure, Outcome};
@@ -11,40 +11,44 @@ use client::{Error, Program};
 use protocol::ErrorCode;
 use std::time::{Duration, Instant};
 
-/// So long one change is tried.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long one voter change is retried.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One change of the voters.
+/// One change of the voter set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Add(i32),
     Remove(i32),
 }
 
-/// The next change towards voters that all run `to`; none when they do.
-fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change>, Failure> {
-    let of = |is_wanted: &dyn Fn(&Node) -> bool| {
+/// The next change towards a voter set in which all run `to`, or `None` when they do.
+fn next_change(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change>, Failure> {
+    let node_ids = |is_wanted: &dyn Fn(&Node) -> bool| {
         Vec::from_iter(survey.nodes.iter().filter(|(_, node)| is_wanted(node)).map(|(id, _)| *id))
     };
-    if let Some(id) = of(&|node| node.votes && node.hello.is_none()).first() {
+    if let Some(id) = node_ids(&|node| node.votes && node.hello.is_none()).first() {
         return Err(Failure::failed(format!("controller {id} does not report what it runs"))
             .hint("name a node's server.properties, which has the credentials for controllers"));
     }
-    let waiting = of(&|node| !node.votes && node.controller.is_some() && node.program() == Some(to));
-    let (voting, mut leaving) =
-        (of(&|node| node.votes && node.program() == Some(to)), of(&|node| node.votes && node.program() != Some(to)));
-    let coming = voting.len() + waiting.len();
-    if !leaving.is_empty() && judge::level(survey, KRAFT_VERSION) == 0 {
+    let observers = node_ids(&|node| !node.votes && node.controller.is_some() && node.program() == Some(to));
+    let (voting, mut leaving) = (
+        node_ids(&|node| node.votes && node.program() == Some(to)),
+        node_ids(&|node| node.votes && node.program() != Some(to)),
+    );
+    let final_voter_count = voting.len() + observers.len();
+    if !leaving.is_empty() && judge::finalized_level(survey, KRAFT_VERSION) == 0 {
         return Err(Failure::failed("the voters are fixed by controller.quorum.voters (kraft.version=0)")
             .hint("replace each controller on its own directories, with a step without --quorum"));
-    } else if !leaving.is_empty() && coming < if accepts_few { 1 } else { 3 } {
-        return Err(Failure::failed(format!("{coming} controllers run {to}, and 3 are needed to tolerate a failure"))
-            .hint("start more of them; docs/migration.md says how. --accept-pause allows fewer"));
+    } else if !leaving.is_empty() && final_voter_count < if accepts_few { 1 } else { 3 } {
+        return Err(Failure::failed(format!(
+            "{final_voter_count} controllers run {to}, and 3 are needed to tolerate a failure"
+        ))
+        .hint("start more of them; docs/migration.md says how. --accept-pause allows fewer"));
     }
-    // The leader goes last, which makes one election of all this.
+    // The leader is removed last, so that the whole transfer causes only one election.
     client::sort::by_key(&mut leaving, |id| *id == survey.leader);
-    Ok(match (waiting.first(), leaving.first()) {
-        (Some(&id), _) if voting.len() + leaving.len() <= coming => Some(Change::Add(id)),
+    Ok(match (observers.first(), leaving.first()) {
+        (Some(&id), _) if voting.len() + leaving.len() <= final_voter_count => Some(Change::Add(id)),
         (_, Some(&id)) => Some(Change::Remove(id)),
         (id, None) => id.copied().map(Change::Add),
     })
@@ -55,45 +59,46 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
     let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
     let survey = surveyor.survey()?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, Program::Ringlog))?;
-    let change = next(&survey, Program::Ringlog, args.accept_pause)?;
-    judge::unwell(&survey, None).map_or(Ok(()), |why| Err(Failure::failed(format!("a step would wait: {why}"))))?;
-    say(io, if change.is_some() { "The quorum can be handed over now." } else { "All voters run Ringlog." });
+    let change = next_change(&survey, Program::Ringlog, args.accept_pause)?;
+    judge::health_problem(&survey, None)
+        .map_or(Ok(()), |why| Err(Failure::failed(format!("a step would wait: {why}"))))?;
+    print_line(io, if change.is_some() { "The quorum can be handed over now." } else { "All voters run Ringlog." });
     Ok(())
 }
 
 /// `ringlog migrate step --quorum` and `undo --quorum`.
 pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
     let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
-    let mut survey = args.await_whole(&mut surveyor, io)?;
+    let mut survey = args.await_healthy(&mut surveyor, io)?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
-    let (mut changed_at, mut has_said_why) = (Instant::now(), false);
-    while let Some(change) = next(&survey, to, args.accept_pause)? {
+    let (mut changed_at, mut has_reported) = (Instant::now(), false);
+    while let Some(change) = next_change(&survey, to, args.accept_pause)? {
         let (Change::Add(id) | Change::Remove(id), is_added) = (change, matches!(change, Change::Add(_)));
         let node = &survey.nodes[&id];
         let changed = if is_added { surveyor.add_voter(id, node) } else { surveyor.remove_voter(id, node) };
-        // A change whose answer was lost may have been made; the next look says it.
-        let may_pass = |error: &Error| {
+        // A change whose response was lost may have been applied. The next survey shows it.
+        let is_transient = |error: &Error| {
             error.is_retriable() || matches!(error.code(), Some(ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound))
         };
         match changed {
-            Err(error) if may_pass(&error) && changed_at.elapsed() < PATIENCE => {
-                if !std::mem::replace(&mut has_said_why, true) {
+            Err(error) if is_transient(&error) && changed_at.elapsed() < CHANGE_TIMEOUT => {
+                if !std::mem::replace(&mut has_reported, true) {
                     io.notice(format!("waiting for the quorum to accept the change of controller {id}: {error}"));
                 }
-                std::thread::sleep(5 * PAUSE);
+                std::thread::sleep(5 * POLL_INTERVAL);
             }
             Err(error) => {
                 return Err(Failure::from(error)
                     .hint("the active controller must reach each new one at its advertised address"));
             }
             Ok(()) => {
-                (changed_at, has_said_why) = (Instant::now(), false);
-                say(io, format_args!("controller {id}: {}", if is_added { "votes" } else { "votes no more" }));
+                (changed_at, has_reported) = (Instant::now(), false);
+                print_line(io, format_args!("controller {id}: {}", if is_added { "votes" } else { "votes no more" }));
             }
         }
-        survey = args.await_whole(&mut surveyor, io)?;
+        survey = args.await_healthy(&mut surveyor, io)?;
     }
-    say(io, format_args!("All voters run {to}. The other controllers can be stopped."));
+    print_line(io, format_args!("All voters run {to}. The other controllers can be stopped."));
     Ok(())
 }
 
@@ -112,11 +117,11 @@ mod tests {
             (id, Node { controller, votes: id < 4, hello, ..Node::default() })
         };
         let too_few = Survey { nodes: (1..=5).map(node).collect(), ..Survey::default() };
-        assert!(next(&too_few, Program::Ringlog, false).is_err());
+        assert!(next_change(&too_few, Program::Ringlog, false).is_err());
         let (mut survey, mut changes) =
             (Survey { nodes: (1..=6).map(node).collect(), leader: 1, ..Survey::default() }, Vec::new());
         while let Some(change @ (Change::Add(id) | Change::Remove(id))) =
-            next(&survey, Program::Ringlog, false).expect("there are three")
+            next_change(&survey, Program::Ringlog, false).expect("there are three")
         {
             survey.nodes.entry(id).or_default().votes ^= true;
             changes.push(change);

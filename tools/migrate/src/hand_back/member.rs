@@ -1,10 +1,11 @@
-//! The hand-back of a node of a cluster. Its metadata log is in Kafka's format and the controllers decide what counts, so no checkpoint
-//! is written. Its logs may end with records that were never committed: Kafka is told the high watermarks, and cuts as a follower does.
+//! The hand-back of a node of a multi-node cluster. Its metadata log is in Kafka's format and the controllers own the
+//! metadata, so no checkpoint is written. Its logs may end with uncommitted records: Kafka gets the high watermarks,
+//! and truncates as any follower does.
 //!
-//! The folders are ours until the last [step](super::steps), and each step can be done again.
+//! The log directories belong to Ringlog until the last [step](super::steps), and each step is idempotent.
 
-use super::steps::{self, Done, Handed, Job};
-use super::{Trouble, say};
+use super::steps::{self, Done, Job, PreparedLog};
+use super::{Trouble, print_line};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
 use broker::metadata::features::RINGLOG_VERSION;
@@ -18,11 +19,15 @@ use protocol::Uuid;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Files beside the metadata log that do not follow what we append and cut. Kafka makes them anew at every start.
-const OUTDATED: [&str; 5] = [".index", ".timeindex", ".snapshot", ".part", "leader-epoch-checkpoint"];
+/// Kafka's files in the metadata log directory that Ringlog's appends and truncations do not update. Kafka rebuilds
+/// them at every start.
+const STALE_SUFFIXES: [&str; 5] = [".index", ".timeindex", ".snapshot", ".part", "leader-epoch-checkpoint"];
 
-/// `None` after a dry run. Without a file nobody knows whether every acknowledged record was flushed.
-pub(super) async fn go_through(
+/// Hands back the node's log directories. Returns `None` after a dry run.
+///
+/// Without a `server.properties` it is unknown whether every acknowledged record was flushed, so Kafka gets broker
+/// epoch -1.
+pub(super) async fn hand_back(
     io: &Io,
     job: &Job,
     has_file: bool,
@@ -36,14 +41,14 @@ pub(super) async fn go_through(
     steps::check_folders(io, job).await?;
     check_features(io, home).await?;
     if dry_run {
-        say(&format!("{shown} would go back to Kafka, as node {} of its cluster.", job.settings.node_id));
+        print_line(&format!("{shown} would go back to Kafka, as node {} of its cluster.", job.settings.node_id));
         return Ok(None);
     }
     let dirs = steps::scan(io, job).await?;
     let is_partition = |log: &FoundLog| log.topic != metadata_log::TOPIC;
     let found: Vec<FoundLog> = dirs.iter().flat_map(|dir| dir.logs.clone()).filter(is_partition).collect();
-    let folders: Vec<_> = found.iter().map(|log| log.name.dir.clone()).collect();
-    say(&format!(
+    let partition_dirs: Vec<_> = found.iter().map(|log| log.name.dir.clone()).collect();
+    print_line(&format!(
         "{shown} goes back to Kafka, as node {} of its cluster: {} replicas.",
         job.settings.node_id,
         found.len()
@@ -62,9 +67,10 @@ pub(super) async fn go_through(
     if let Some(image) = image.as_ref().filter(|_| has_file) {
         metadata_log::share::complete_for_kafka(io, home, image).await.map_err(Trouble::unusable)?;
     }
-    let known = checkpoints::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
-    let committed = |log: &Handed| {
-        let offset = known.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
+    // Each checkpointed high watermark is clamped between the log start offset and the log end offset.
+    let high_watermarks = checkpoints::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
+    let committed = |log: &PreparedLog| {
+        let offset = high_watermarks.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
         Some(offset.unwrap_or(0).min(log.end?).max(log.start))
     };
     for folder in &job.folders {
@@ -73,11 +79,11 @@ pub(super) async fn go_through(
     let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let predecessors = member::predecessors(io, home).await.map_err(Trouble::unusable)?;
     let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
-    steps::let_go(io, job, &folders, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
+    steps::release_dirs(io, job, &partition_dirs, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
     Ok(Some(Done::default()))
 }
 
-/// Kafka cannot join a cluster that has finalized our feature. A log that cannot be read is judged when it is closed.
+/// Kafka cannot join a cluster that has finalized `ringlog.version`. An unreadable log is left to [`close_metadata`].
 async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
     let image = Inspected::read(io, home).await.ok().and_then(|log| log.image(MetadataImage::default()));
     if image.is_some_and(|image| image.features().contains_key(RINGLOG_VERSION)) {
@@ -89,17 +95,18 @@ async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// Ends the metadata log with its last whole batch; what it comes to, unless it has records that only a Kafka can read.
+/// Truncates the metadata log to its last complete batch. Returns its image, or `None` if it has records that only
+/// Kafka can read.
 async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box<dyn std::error::Error>> {
     let (log, _) = QuorumLog::open(io, &job.metadata.path).await?;
-    remove_outdated(io, &log.dir).await?;
+    remove_stale_files(io, &log.dir).await?;
     Ok(Inspected::read(io, &job.metadata.path).await?.image(MetadataImage::new(Arc::clone(&job.settings))))
 }
 
-/// Removes the [`OUTDATED`] files of the metadata log in `dir`.
-pub(super) async fn remove_outdated(io: &Io, dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
+/// Removes the [`STALE_SUFFIXES`] files of the metadata log in `dir`.
+pub(super) async fn remove_stale_files(io: &Io, dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
     for entry in metadata_log::list(io, dir).await? {
-        if OUTDATED.iter().any(|end| entry.name.ends_with(end)) {
+        if STALE_SUFFIXES.iter().any(|end| entry.name.ends_with(end)) {
             log::unlink(io, &dir.join(entry.name)).await?;
         }
     }

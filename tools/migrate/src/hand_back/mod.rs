@@ -1,6 +1,9 @@
-//! `ringlog hand-back`: makes data folders that Ringlog served ones on which Kafka 4 starts, with everything as it was here. Here
-//! are the folders, the words and the exit code; [`target`] reads the file that Kafka will be started with, [`steps`] does the work,
-//! with [`member`] for a node of a cluster.
+//! `ringlog hand-back`: converts log directories that Ringlog served so that Kafka 4 starts on them with the same
+//! state.
+//!
+//! This file opens the log directories, prints the messages and chooses the exit code. [`target`] reads the
+//! `server.properties` that Kafka will start with. [`steps`] does the conversion, with [`member`] for a node of a
+//! multi-node cluster.
 
 mod member;
 pub mod steps;
@@ -28,15 +31,15 @@ use std::sync::Arc;
 use steps::{Done, Folder, Job, Known};
 use target::{Target, Voters};
 
-/// Our private state inside a data folder.
-const PRIVATE: &str = ".ringlog";
+/// Ringlog's private directory inside a log directory.
+const PRIVATE_DIR: &str = ".ringlog";
 
-/// Why a folder does not go back.
+/// Why a log directory cannot be handed back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// Something has to be done first.
+    /// The operator must fix something first.
     InTheWay(String),
-    /// A folder is in use, or cannot be read or written.
+    /// A log directory is in use, or cannot be read or written.
     Unusable(String),
 }
 
@@ -46,7 +49,8 @@ impl Trouble {
     }
 }
 
-/// Hands back the folders of a file, or those that are named; with `dry_run` only says what that would come to.
+/// Hands back the log directories in `paths`, or those of the `server.properties` in `paths`. A dry run only reports
+/// what would happen.
 pub fn hand_back(paths: &[PathBuf], dry_run: bool) -> Outcome {
     let (outcome, reason) = match run(paths, dry_run) {
         Ok(()) => return Outcome::Sound,
@@ -59,9 +63,10 @@ pub fn hand_back(paths: &[PathBuf], dry_run: bool) -> Outcome {
 
 fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let mut target = Target::of(paths).map_err(Trouble::InTheWay)?;
-    // A member has its metadata in Kafka's place, and that folder is the first to it.
+    // A cluster member keeps its metadata log in Kafka's `metadata.log.dir`, and treats that as its first log
+    // directory.
     if let Some(dir) =
-        target.metadata_dir.clone().filter(|dir| dir.join(PRIVATE).is_dir() && !target.dirs.contains(dir))
+        target.metadata_dir.clone().filter(|dir| dir.join(PRIVATE_DIR).is_dir() && !target.dirs.contains(dir))
     {
         target.dirs.insert(0, dir);
     }
@@ -81,8 +86,8 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
             other.display()
         )));
     }
-    if !target.dirs.iter().any(|dir| dir.join(PRIVATE).is_dir()) {
-        say(&format!("{shown}: nothing here is Ringlog's. {start}."));
+    if !target.dirs.iter().any(|dir| dir.join(PRIVATE_DIR).is_dir()) {
+        print_line(&format!("{shown}: nothing here is Ringlog's. {start}."));
         return Ok(());
     }
     target.dirs.iter().try_for_each(|dir| check_owner(dir))?;
@@ -99,7 +104,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let is_member = dirs.iter().any(|dir| is_member(dir));
     let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)
-    } else if let Some(dir) = dirs.iter().find(|dir| dir.join(PRIVATE).join(INCARNATIONS).exists()) {
+    } else if let Some(dir) = dirs.iter().find(|dir| dir.join(PRIVATE_DIR).join(INCARNATIONS).exists()) {
         let path = dir.join(MEMBER);
         return Err(Trouble::InTheWay(format!(
             "{} is missing. Start the node in its cluster, stop it, and hand back again",
@@ -109,27 +114,27 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
         None
     };
     let has_file = target.voters.is_some();
-    let ended = stopped::run(async move |io| {
+    let outcome = stopped::run(async move |io| {
         Ok(match &job {
-            Some(job) if is_member => member::go_through(io, job, has_file, dry_run, &shown).await,
-            Some(job) => go_through(io, job, dry_run, &shown).await,
-            None => leave(io, &dirs, dry_run, &shown).await,
+            Some(job) if is_member => member::hand_back(io, job, has_file, dry_run, &shown).await,
+            Some(job) => hand_back_single_node(io, job, dry_run, &shown).await,
+            None => release_unserved(io, &dirs, dry_run, &shown).await,
         })
     });
     drop(places);
-    match ended.map_err(Trouble::unusable)?? {
-        None => say("Nothing was changed."),
+    match outcome.map_err(Trouble::unusable)?? {
+        None => print_line("Nothing was changed."),
         Some(done) => {
-            tell(&done);
-            say(&format!("Done. {start}. Ringlog can take the folder over again at any time."));
+            print_report(&done);
+            print_line(&format!("Done. {start}. Ringlog can take the folder over again at any time."));
         }
     }
     Ok(())
 }
 
-/// Gives up folders that a start of ours has looked at and never served: nothing in them was changed.
-async fn leave(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
-    say(&format!("{shown}: Ringlog never served this. Only its own folder, {PRIVATE}, goes."));
+/// Releases log directories that Ringlog opened at a start but never served. Their data is unchanged.
+async fn release_unserved(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
+    print_line(&format!("{shown}: Ringlog never served this. Only its own folder, {PRIVATE_DIR}, goes."));
     if dry_run {
         return Ok(None);
     }
@@ -139,19 +144,19 @@ async fn leave(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<
     Ok(Some(Done::default()))
 }
 
-/// `None` after a dry run.
-async fn go_through(io: &Io, job: &Job, dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
+/// Hands back the log directories of a single-node cluster. Returns `None` after a dry run.
+async fn hand_back_single_node(io: &Io, job: &Job, dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
     let dirs = if dry_run { Vec::new() } else { steps::open(io, job).await? };
     let known = steps::look(io, job).await?;
     steps::check(io, job, &known).await?;
     if let Some(notice) = known.image.as_ref().and_then(tiered::notice) {
-        say(&notice);
+        print_line(&notice);
     }
     if dry_run {
-        say(&format!("{shown} would go back to Kafka: {}.", summary(&known)));
+        print_line(&format!("{shown} would go back to Kafka: {}.", summary(&known)));
         return Ok(None);
     }
-    say(&format!("{shown} goes back to Kafka: {}.", summary(&known)));
+    print_line(&format!("{shown} goes back to Kafka: {}.", summary(&known)));
     steps::carry_out(io, job, &known, dirs).await.map(Some)
 }
 
@@ -166,37 +171,37 @@ fn summary(known: &Known) -> String {
     format!("{} topics with {} partitions; {metadata}", image.topic_count(), image.partition_count())
 }
 
-fn tell(done: &Done) {
+fn print_report(done: &Done) {
     if !done.left_out.is_empty() {
         let names = done.left_out.iter().cloned().collect::<Vec<_>>().join(", ");
-        say(&format!("Left out, because Kafka does not know them: settings of topics named {names}."));
+        print_line(&format!("Left out, because Kafka does not know them: settings of topics named {names}."));
     }
     if !done.strays.is_empty() {
         let names = done.strays.join(", ");
-        say(&format!("Of no topic that is served here, so Kafka will rename them to …-stray: {names}."));
+        print_line(&format!("Of no topic that is served here, so Kafka will rename them to …-stray: {names}."));
     }
 }
 
-/// A reader that has seen enough, such as head, is no failure.
-fn say(line: &str) {
+/// Prints a line. A closed pipe, as with `head`, is not a failure.
+fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout().lock(), "{line}");
 }
 
-/// What this process writes is its user's, and Kafka could not write to it.
+/// Requires the directory's owner to run the command. Otherwise Kafka could not write to the files that it creates.
 fn check_owner(dir: &Path) -> Result<(), Trouble> {
     let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid()).map_err(Trouble::unusable);
-    let (folder, me) = (owner(dir)?, owner(Path::new("/proc/self"))?);
-    if folder == me {
+    let (dir_uid, own_uid) = (owner(dir)?, owner(Path::new("/proc/self"))?);
+    if dir_uid == own_uid {
         return Ok(());
     }
     let dir = dir.display();
     Err(Trouble::InTheWay(format!(
-        "{dir} belongs to user {folder}, and Kafka could not write what user {me} creates in it. Run this as its \
-         owner: sudo -u '#{folder}' ringlog hand-back …"
+        "{dir} belongs to user {dir_uid}, and Kafka could not write what user {own_uid} creates in it. Run this as its \
+         owner: sudo -u '#{dir_uid}' ringlog hand-back …"
     )))
 }
 
-/// The folders with their ids, and who votes.
+/// Resolves the directory ids, Kafka's metadata log directory and the voters.
 fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble> {
     let identity = identity::establish(dirs, target.node_id).map_err(Trouble::unusable)?;
     let folder = |path: &Path| -> Result<Folder, Trouble> {
@@ -204,13 +209,14 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
             None if !dry_run => identity::complete(path, &identity).map_err(Trouble::unusable)?,
             id => id.unwrap_or_else(|| Uuid::default().to_string()),
         };
-        let wrong = |_| Trouble::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
-        Ok(Folder { path: path.to_owned(), id: id.parse().map_err(wrong)? })
+        let invalid_id =
+            |_| Trouble::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
+        Ok(Folder { path: path.to_owned(), id: id.parse().map_err(invalid_id)? })
     };
     let folders = dirs.iter().map(|dir| folder(dir)).collect::<Result<Vec<_>, _>>()?;
     let metadata = match &target.metadata_dir {
         Some(dir) => folder(&std::fs::canonicalize(dir).unwrap_or_else(|_| dir.clone()))?,
-        None => home_of_kafka(target, &folders)?,
+        None => kafka_metadata_dir(target, &folders)?,
     };
     let voters = target.voters.as_ref().map(|voters| match voters {
         Voters::InFile | Voters::Others(_) => QuorumState::default(),
@@ -221,20 +227,23 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
     Ok(Job { folders, metadata, voters, settings })
 }
 
-/// Where Kafka looks for its metadata log: in the first folder of the list. Without a file the one that has it counts.
-fn home_of_kafka(target: &Target, folders: &[Folder]) -> Result<Folder, Trouble> {
+/// The directory in which Kafka looks for its metadata log: the first of `log.dirs`. Without a `server.properties`, it
+/// is the one that already has the log.
+fn kafka_metadata_dir(target: &Target, folders: &[Folder]) -> Result<Folder, Trouble> {
     let has_log = |folder: &&Folder| has_kafkas(&folder.path);
-    let there = folders.iter().find(has_log);
+    let with_log = folders.iter().find(has_log);
     let first = target.dirs.first().and_then(|dir| std::fs::canonicalize(dir).ok());
     let first = folders.iter().find(|folder| Some(&folder.path) == first.as_ref());
-    match (there, first) {
-        (Some(there), Some(first)) if target.voters.is_some() && there != first => Err(Trouble::InTheWay(format!(
-            "Kafka's metadata log is in {}, and Kafka looks for it in the first directory of log.dirs, {}. Add this \
+    match (with_log, first) {
+        (Some(with_log), Some(first)) if target.voters.is_some() && with_log != first => {
+            Err(Trouble::InTheWay(format!(
+                "Kafka's metadata log is in {}, and Kafka looks for it in the first directory of log.dirs, {}. Add this \
              line to the file, and hand back again:\nmetadata.log.dir={}",
-            there.path.display(),
-            first.path.display(),
-            there.path.display()
-        ))),
+                with_log.path.display(),
+                first.path.display(),
+                with_log.path.display()
+            )))
+        }
         (Some(folder), _) | (None, Some(folder)) => Ok(folder.clone()),
         (None, None) => Err(Trouble::Unusable("no directory was named".to_owned())),
     }

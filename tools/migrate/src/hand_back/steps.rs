@@ -1,16 +1,16 @@
-//! The steps of a hand-back, all of them through a driver, so that the power can fail after each in a test.
+//! The steps of a hand-back. All I/O goes through a driver, so that a test can cut the power after each operation.
 //!
-//! | step | a crash behind it leaves |
+//! | step | state after a crash that follows it |
 //! |---|---|
-//! | logs are opened as at a start | a folder of ours |
-//! | Kafka's files are put beside segments and into data folders | a folder of ours: nothing of it means anything to us |
-//! | a checkpoint goes to `__cluster_metadata-0` | the same; we pass over it, and a second hand-back writes another |
-//! | our files go from the folders of logs | a folder of ours: its logs count as begun by Kafka |
-//! | `.kafka_cleanshutdown` is written | the same |
-//! | `.ringlog` goes, last from the folder that has the metadata | a folder of ours until the last one is gone, Kafka's from then on |
-//! | our metadata log goes, if Kafka's place is another folder | before it: a folder that Kafka refuses, naming this log |
+//! | The logs are opened, as at a start | Ringlog owns the log directories |
+//! | Kafka's indexes, snapshots and offset checkpoints are written | The same: Ringlog ignores these files |
+//! | A checkpoint is written to `__cluster_metadata-0` | The same: Ringlog skips it, and a retry writes another |
+//! | Ringlog's files are removed from partition directories | The same, but the logs count as created by Kafka |
+//! | `.kafka_cleanshutdown` is written | The same |
+//! | `.ringlog` is removed, last where the metadata log is | Kafka owns the directories once all are gone |
+//! | Ringlog's metadata log is removed, if Kafka's is elsewhere | Until then Kafka refuses to start, naming it |
 //!
-//! So at every moment the command can be given again, or Ringlog be started.
+//! So after a crash at any point the operator can run the command again, or start Ringlog.
 
 use super::Trouble;
 use broker::controller::plan::listed;
@@ -35,80 +35,81 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A start has found topics that the metadata does not have yet.
-const TAKE_OVER: &str = ".ringlog/take-over";
-/// Logs that are prepared side by side.
-const AT_ONCE: usize = 32;
-/// Folders that Kafka passes over although they are no partitions.
-const KAFKA_PASSES: [&str; 4] = ["-delete", "-future", "-stray", "remote-log-index-cache"];
+/// This file exists while a start has found topics that are not yet in the metadata.
+const TAKEOVER_MARKER: &str = ".ringlog/take-over";
+/// The number of logs that are processed concurrently.
+const CONCURRENCY: usize = 32;
+/// Suffixes of directories that Kafka tolerates in a log directory although they are not partitions.
+const KAFKA_TOLERATED_SUFFIXES: [&str; 4] = ["-delete", "-future", "-stray", "remote-log-index-cache"];
 
-/// One data folder.
+/// One log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folder {
-    /// Where it is.
+    /// Its path.
     pub path: PathBuf,
     /// Its `directory.id`.
     pub id: Uuid,
 }
 
-/// What is to go back.
+/// The inputs of a hand-back.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// All data folders, that with our metadata first.
+    /// All log directories. The first has Ringlog's metadata log.
     pub folders: Vec<Folder>,
     /// Where Kafka has, or will have, its metadata log.
     pub metadata: Folder,
-    /// Who votes where Kafka has no metadata log yet; `None` where nobody said it.
+    /// The voters to use if Kafka has no metadata log yet; `None` without a `server.properties`.
     pub voters: Option<QuorumState>,
     /// The broker's own settings.
     pub settings: Arc<BrokerSettings>,
 }
 
-/// What we and Kafka know.
+/// The contents of Ringlog's and Kafka's metadata logs.
 #[derive(Clone, Debug)]
 pub struct Known {
-    /// Our metadata; `None` where this broker never served the folder.
+    /// Ringlog's metadata; `None` if this broker never served the log directories.
     pub image: Option<MetadataImage>,
-    /// Kafka's, as they were when the folder was taken over.
+    /// Kafka's metadata as of the takeover.
     pub kafka: Option<Replay>,
-    /// Our log, if it lies in Kafka's place.
+    /// Ringlog's metadata log, if it is in Kafka's metadata log directory.
     pub in_place: Option<MetadataLog>,
-    /// Our log, if it lies in another data folder, where Kafka bears none.
+    /// Ringlog's metadata log, if it is in another log directory, where Kafka does not tolerate one.
     pub in_the_way: Option<MetadataLog>,
 }
 
-/// What became of it.
+/// The result of a hand-back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Done {
-    /// Settings that Kafka does not know.
+    /// Topic settings that were dropped because Kafka does not know them.
     pub left_out: BTreeSet<String>,
-    /// Folders of logs that belong to no topic.
+    /// Partition directories that belong to no topic.
     pub strays: Vec<String>,
 }
 
-/// A log on its way.
+/// A log whose files for Kafka have been written.
 #[derive(Clone, Debug)]
-pub(super) struct Handed {
+pub(super) struct PreparedLog {
     pub(super) found: FoundLog,
     pub(super) start: i64,
-    /// Exclusive; `None` for a log to which nothing was ever appended here.
+    /// The log end offset; `None` for a read-only log, to which Ringlog never appended.
     pub(super) end: Option<i64>,
     first_dirty: i64,
     leader_epoch: i32,
 }
 
-/// Opens the data folders as a start does: journals are emptied, moves settled. All logs but those of metadata.
+/// Opens the log directories as a start does: replays the journals and resolves interrupted moves. The result has all
+/// logs except the metadata log.
 pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     let data = &job.folders[0].path;
     let mut dirs = scan(io, job).await?;
-    // What a crash left behind the last batch of the metadata is cut.
+    // Opening the metadata log truncates what a crash left after its last batch.
     if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
         ours.prepare(io, &dirs[0]).await.map_err(Trouble::unusable)?;
         let damaged = |error| {
             Trouble::InTheWay(format!("{}: {error}. `ringlog verify` says what is damaged", ours.dir().display()))
         };
         QuorumLog::open(io, data).await.map_err(damaged)?;
-        super::member::remove_outdated(io, &ours.dir()).await.map_err(Trouble::unusable)?;
+        super::member::remove_stale_files(io, &ours.dir()).await.map_err(Trouble::unusable)?;
     } else {
         released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
     }
@@ -118,7 +119,7 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     Ok(dirs)
 }
 
-/// Empties journals and settles moves.
+/// Lists the logs, after replaying the journals and resolving interrupted moves between log directories.
 pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     let mut dirs = Vec::new();
     let owner = journal::Owner { home: &job.folders[0].path, node_id: None };
@@ -141,7 +142,7 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
         return Err(misplaced_metadata(job));
     }
     let kafka = match kafka_folder::read_log(io, &folder, in_place.as_ref()).await {
-        // Ours has all of it but the settings that never counted here.
+        // Ringlog's log continues Kafka's, so it has everything except the settings that never applied here.
         Ok(None) | Err(_) if in_place.as_ref().is_some_and(|ours| ours.from > 0) => Some(Replay::new(image.clone())),
         Ok(kafka) => kafka,
         Err(error) => {
@@ -152,7 +153,7 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
             )));
         }
     };
-    // One that was only formatted has nothing to say.
+    // A log that was only formatted has no metadata.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
     Ok(Known { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
 }
@@ -165,9 +166,9 @@ pub(super) fn misplaced_metadata(job: &Job) -> Trouble {
     ))
 }
 
-/// Says why Kafka would not start, or would lose something, before anything is done.
+/// Fails if Kafka would not start or would lose data. It changes nothing.
 pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
-    let pending = job.folders[0].path.join(TAKE_OVER);
+    let pending = job.folders[0].path.join(TAKEOVER_MARKER);
     if log::read_whole(io, &pending, u64::MAX).await.is_ok() {
         return Err(Trouble::InTheWay(format!(
             "a start of Ringlog has not taken over all topics yet ({}). Start it once more and stop it, then hand back",
@@ -178,20 +179,23 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
     check_metadata(job, known)
 }
 
-/// Refuses directories that Kafka does not accept beside partitions, and partitions whose oldest records it cannot read.
+/// Refuses directories that Kafka does not accept beside partitions, and partitions whose oldest records it cannot
+/// read.
 pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
     for folder in &job.folders {
         let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
         for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != ".ringlog") {
-            if !log::is_partition_dir(&entry.name) && !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
+            if !log::is_partition_dir(&entry.name)
+                && !KAFKA_TOLERATED_SUFFIXES.iter().any(|end| entry.name.ends_with(end))
+            {
                 let path = folder.path.join(&entry.name);
                 return Err(Trouble::InTheWay(format!(
                     "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
                     path.display()
                 )));
             }
-            if !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
+            if !KAFKA_TOLERATED_SUFFIXES.iter().any(|end| entry.name.ends_with(end)) {
                 super::tiered::check_files(io, &folder.path.join(&entry.name)).await?;
             }
         }
@@ -200,7 +204,7 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
 }
 
 fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
-    // Nothing was ever served here: only files of ours go, and Kafka finds its metadata as they were.
+    // Ringlog never served these directories, so only its files are removed and Kafka finds its metadata unchanged.
     let Some(image) = &known.image else { return Ok(()) };
     let Some(kafka) = &known.kafka else {
         return match job.voters {
@@ -212,18 +216,18 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
             )),
         };
     };
-    // Our log went on in it because this node was alone there.
+    // Ringlog continued Kafka's log in place, which it does only if this node was the only one in it.
     if known.in_place.is_some() {
         return Ok(());
     }
     let voters = kafka.image().quorum().voters();
     let node = job.settings.node_id;
     let is_other = |id: &i32| *id != node;
-    // A file has said who votes from now on; without one it is as it was.
-    let decides_alone = job.voters.is_some()
+    // A `server.properties` defines the voters from now on. Without one, those in Kafka's log remain.
+    let is_sole_voter = job.voters.is_some()
         || !(kafka.image().members().controllers.keys().any(is_other)
             || kafka.image().quorum().electorate().iter().any(is_other));
-    if !decides_alone || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
+    if !is_sole_voter || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(Trouble::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
              there are: topics created here since would be treated as stray. Move that directory away, and hand back with a \
@@ -231,14 +235,14 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
             job.metadata.path.display()
         )));
     }
-    let elsewhere = elsewhere(image, kafka, node);
-    if !elsewhere.is_empty() {
+    let foreign_partitions = foreign_partitions(image, kafka, node);
+    if !foreign_partitions.is_empty() {
         return Err(Trouble::InTheWay(format!(
             "Kafka's metadata in {} has partitions that exist on other brokers only, and Kafka would lose them: {}. \
              To go back without them, move that directory away, and hand back with a file that names this node \
              alone; or copy what was created here into the cluster, with MirrorMaker for example",
             job.metadata.path.join(FOLDER).display(),
-            listed(&elsewhere)
+            listed(&foreign_partitions)
         )));
     }
     if !kafka.is_understood() {
@@ -251,8 +255,9 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// Partitions of which Kafka's metadata have no replica here. Those of topics that were deleted here are gone by right.
-fn elsewhere(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<String> {
+/// The partitions that have no replica on this node in Kafka's metadata. It omits topics that were deleted under
+/// Ringlog, since their loss is intended.
+fn foreign_partitions(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<String> {
     let mut names = Vec::new();
     for topic in kafka.image().topics() {
         let others: Vec<_> = topic.partitions.iter().filter(|p| !p.replicas.contains(&node)).collect();
@@ -264,13 +269,13 @@ fn elsewhere(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<String> {
     names
 }
 
-/// Makes the folders Kafka's. `dirs` are what [`open`] found.
+/// Converts the log directories for Kafka. `dirs` is the result of [`open`].
 pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) -> Result<Done, Trouble> {
     let mut done = Done::default();
     let mut broker_epoch = -1;
     refuse_missing(known.image.as_ref(), &dirs, |_| true)?;
     let found: Vec<FoundLog> = dirs.into_iter().flat_map(|dir| dir.logs).collect();
-    let mut folders: Vec<PathBuf> = found.iter().map(|log| log.name.dir.clone()).collect();
+    let mut partition_dirs: Vec<PathBuf> = found.iter().map(|log| log.name.dir.clone()).collect();
     if let Some(image) = &known.image {
         let is_served = |log: &FoundLog| {
             let topic = log.uid.and_then(|uid| image.topic_by_id(Uuid(uid)));
@@ -284,20 +289,27 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
         }
         let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(Trouble::unusable)?;
         (done.left_out, broker_epoch) = checkpoint;
-        folders.push(job.metadata.path.join(FOLDER));
+        partition_dirs.push(job.metadata.path.join(FOLDER));
     }
-    let_go(io, job, &folders, known.image.as_ref().map(|_| broker_epoch)).await?;
+    release_dirs(io, job, &partition_dirs, known.image.as_ref().map(|_| broker_epoch)).await?;
     if let Some(ours) = &known.in_the_way {
         log::remove_at_once(io, &ours.home, FOLDER).await.map_err(Trouble::unusable)?;
     }
     Ok(done)
 }
 
-/// Takes our files from the `folders` of logs and from the data folders. With an epoch, Kafka believes that it stopped cleanly in it.
-pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch: Option<i64>) -> Result<(), Trouble> {
-    let removed = join_bounded(AT_ONCE, folders.iter().map(|folder| log::remove_our_files(io, folder))).await;
+/// Removes Ringlog's files from `partition_dirs` and from the log directories. With a `broker_epoch`, Kafka sees a
+/// clean shutdown in that epoch.
+pub(super) async fn release_dirs(
+    io: &Io,
+    job: &Job,
+    partition_dirs: &[PathBuf],
+    broker_epoch: Option<i64>,
+) -> Result<(), Trouble> {
+    let removed =
+        join_bounded(CONCURRENCY, partition_dirs.iter().map(|folder| log::remove_our_files(io, folder))).await;
     removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(Trouble::unusable)?;
-    // That with the metadata last: until it is gone the others are found again.
+    // The directory with the metadata log goes last, so that a retry after a crash still finds the others.
     for folder in job.folders.iter().rev() {
         if let Some(broker_epoch) = broker_epoch {
             let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
@@ -308,8 +320,8 @@ pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch
     Ok(())
 }
 
-/// A partition whose folder is gone would begin anew at Kafka, and nobody would hear that records are missing.
-/// `is_only_copy` gets a partition's replicas.
+/// Refuses a partition that had records and whose directory is missing: Kafka would silently recreate it empty.
+/// `is_only_copy` is called with the partition's replicas.
 pub(super) fn refuse_missing(
     image: Option<&MetadataImage>,
     dirs: &[DataDir],
@@ -335,22 +347,23 @@ pub(super) fn refuse_missing(
     Ok(())
 }
 
-/// Opens every log and puts Kafka's files beside it. One that is damaged stops it all while the folder is still ours.
-pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<Handed>, Trouble> {
-    // Logs move between the folders.
-    let mut is_fit = true;
+/// Recovers every log and writes Kafka's files for it. A corrupt log aborts the hand-back while Ringlog still owns the
+/// directories.
+pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<PreparedLog>, Trouble> {
+    // Logs move between log directories, so a single unvalidated directory makes all logs suspect.
+    let mut is_validated = true;
     for folder in &job.folders {
-        is_fit &= was_born_fit(io, &folder.path).await;
+        is_validated &= has_only_validated_batches(io, &folder.path).await;
     }
-    let prepared = join_bounded(AT_ONCE, found.into_iter().map(|log| prepare(io, log, is_fit))).await;
+    let prepared = join_bounded(CONCURRENCY, found.into_iter().map(|log| prepare(io, log, is_validated))).await;
     let mut logs = prepared.into_iter().collect::<Result<Vec<_>, _>>()?;
     client::sort::by(&mut logs, |a, b| (&a.found.topic, a.found.partition).cmp(&(&b.found.topic, b.found.partition)));
     Ok(logs)
 }
 
-async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Trouble> {
+async fn prepare(io: &Io, found: FoundLog, is_validated: bool) -> Result<PreparedLog, Trouble> {
     let mut log = log::recover(io, found.name.clone(), found.hints).await.map_err(Trouble::unusable)?;
-    if !is_fit && !log.read_only && log.repack_for_kafka(io).await.map_err(Trouble::unusable)? {
+    if !is_validated && !log.read_only && log.repack_for_kafka(io).await.map_err(Trouble::unusable)? {
         let hints = RecoverHints { clean: false, header_proof: None, ..found.hints };
         log = log::recover(io, found.name.clone(), hints).await.map_err(Trouble::unusable)?;
     }
@@ -370,15 +383,16 @@ async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Troub
     write_for_kafka(io, &mut log).await?;
     let leader_epoch = log.epochs.entries().last().map_or(-1, |(epoch, _)| *epoch);
     let end = Some(log.end).filter(|_| !log.read_only);
-    Ok(Handed { start: log.start, end, first_dirty: log.first_dirty(), leader_epoch, found })
+    Ok(PreparedLog { start: log.start, end, first_dirty: log.first_dirty(), leader_epoch, found })
 }
 
-/// Whether a release that takes only what Kafka's consumers can read has made the data folder ours.
-async fn was_born_fit(io: &Io, data: &Path) -> bool {
+/// Whether the log directory was created or taken over by a release that accepts only batches that Kafka's consumers
+/// can read.
+async fn has_only_validated_batches(io: &Io, data: &Path) -> bool {
     log::read_whole(io, &data.join(NOT_BY_FIRST), u64::MAX).await.is_ok()
 }
 
-/// Puts Kafka's files beside a log. Its open transactions stay open: Kafka's coordinator goes on where ours has stopped.
+/// Writes Kafka's files for a log. Open transactions stay open: Kafka's coordinator resumes where Ringlog's stopped.
 async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble> {
     let (topic_id, snapshot, batches) =
         (Uuid(log.uid), log.snapshot.take(), std::mem::take(&mut log.batches_after_snapshot));
@@ -397,15 +411,15 @@ async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble>
         .map_err(Trouble::unusable)
 }
 
-/// Where logs begin and end and how far they are `committed`, in the files that Kafka has for it in each data folder.
+/// Writes Kafka's four offset checkpoint files in the log directory `data`. `committed` gives a log's high watermark.
 pub(super) async fn write_offsets(
     io: &Io,
     data: &Path,
-    logs: &[Handed],
-    committed: &dyn Fn(&Handed) -> Option<i64>,
+    logs: &[PreparedLog],
+    committed: &dyn Fn(&PreparedLog) -> Option<i64>,
 ) -> std::io::Result<()> {
-    let here: Vec<&Handed> = logs.iter().filter(|log| log.found.name.data_dir() == data).collect();
-    let write = |name: &str, offset: &dyn Fn(&Handed) -> Option<i64>| {
+    let here: Vec<&PreparedLog> = logs.iter().filter(|log| log.found.name.data_dir() == data).collect();
+    let write = |name: &str, offset: &dyn Fn(&PreparedLog) -> Option<i64>| {
         let lines = here.iter().filter_map(|log| Some((log.found.topic.as_str(), log.found.partition, offset(log)?)));
         let lines: Vec<_> = lines.collect();
         (data.join(name), log::offsets_text(lines.into_iter()).into_bytes())
@@ -421,20 +435,21 @@ pub(super) async fn write_offsets(
     Ok(())
 }
 
-/// Writes what makes the topics known to Kafka; what was left out, and the epoch that the broker has in it.
+/// Writes the metadata checkpoint from which Kafka learns the topics. Returns the dropped settings and the broker epoch
+/// in the checkpoint.
 async fn write_metadata(
     io: &Io,
     job: &Job,
     known: &Known,
     image: &MetadataImage,
-    logs: &[Handed],
+    logs: &[PreparedLog],
 ) -> std::io::Result<(BTreeSet<String>, i64)> {
     let id_of = |dir: &Path| job.folders.iter().find(|folder| folder.path == dir).map(|folder| folder.id);
-    let lies = logs.iter().filter_map(|log| {
+    let placements = logs.iter().filter_map(|log| {
         let directory = id_of(log.found.name.data_dir())?;
         Some(((Uuid(log.found.uid?), log.found.partition), Lies { directory, leader_epoch: log.leader_epoch }))
     });
-    let lies: BTreeMap<(Uuid, i32), Lies> = lies.collect_map();
+    let placements: BTreeMap<(Uuid, i32), Lies> = placements.collect_map();
     let kafka = known.kafka.clone().unwrap_or_default();
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let (mut quorum, mut end) = match &known.kafka {
@@ -459,7 +474,7 @@ async fn write_metadata(
         before: &before,
         quorum: &quorum,
         directories: &directories,
-        logs: &lies,
+        logs: &placements,
         end,
         now_ms: io.wall().0,
     };

@@ -1,5 +1,8 @@
-//! Which Kafka a data folder goes back to: the folders, and what the file that Kafka will be started with says of its controllers.
-//! The file is read as Kafka 4.3.1 reads it, not as we do: what is refused here (TLS, say) may be just what somebody goes back for.
+//! The target of a hand-back: the log directories, and the controller quorum in the `server.properties` that Kafka will
+//! start with.
+//!
+//! The file is read by the rules of Kafka 4.3.1, not Ringlog's: a setting that Ringlog refuses may be the very reason
+//! for going back.
 
 use cli::properties;
 use node_storage::kafka_folder::read_by_kafka;
@@ -7,11 +10,11 @@ use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Where Kafka's controllers are when there is one node.
+/// The default controller port of a single-node Kafka.
 const CONTROLLER_PORT: u16 = 9093;
 
-/// The keys that decide what is written for Kafka.
-const STATICS: [&str; 5] = [
+/// The static settings that affect what is written for Kafka.
+const STATIC_KEYS: [&str; 5] = [
     "min.insync.replicas",
     "durability",
     "log.flush.interval.messages",
@@ -19,39 +22,41 @@ const STATICS: [&str; 5] = [
     "log.flush.scheduler.interval.ms",
 ];
 
-/// What to hand back to whom.
+/// The log directories to hand back, and the settings of the Kafka that gets them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
-    /// The folders of `log.dirs`.
+    /// The directories of `log.dirs`.
     pub dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, where it is set.
     pub metadata_dir: Option<PathBuf>,
     /// `node.id`, where it is set.
     pub node_id: Option<i32>,
-    /// Those of [`STATICS`] that are set.
+    /// The values of those [`STATIC_KEYS`] that are set.
     pub statics: BTreeMap<String, String>,
-    /// Who votes; `None` where no file says it.
+    /// The voters; `None` without a `server.properties`.
     pub voters: Option<Voters>,
 }
 
-/// Where a Kafka of one node has its voter written down.
+/// Where a single-node Kafka records its voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Voters {
     /// In the file (`controller.quorum.voters`).
     InFile,
-    /// In the metadata log (`controller.quorum.bootstrap.servers`): name of the listener, host and port.
+    /// In the metadata log (`controller.quorum.bootstrap.servers`), with the listener name, host and port.
     InLog(String, String, u16),
-    /// It is not one node. Why a folder that a node has served alone cannot go to it.
+    /// The file is not that of a single-node cluster. The text says why directories that Ringlog served as one cannot
+    /// go to it.
     Others(String),
 }
 
 impl Target {
-    /// What one file, or a list of data folders, comes to. An error is for people.
+    /// Reads the target from one `server.properties` or a list of log directories. An error is a message for the
+    /// operator.
     pub fn of(paths: &[PathBuf]) -> Result<Target, String> {
         match paths {
             [file] if file.is_file() => {
                 let bytes = std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-                Target::of_file(file, &bytes)
+                Target::from_file(file, &bytes)
             }
             dirs => match dirs.iter().find(|dir| !dir.is_dir()) {
                 Some(file) if file.exists() => {
@@ -63,11 +68,11 @@ impl Target {
         }
     }
 
-    fn of_file(path: &Path, bytes: &[u8]) -> Result<Target, String> {
+    fn from_file(path: &Path, bytes: &[u8]) -> Result<Target, String> {
         let entries =
             properties::parse(bytes).map_err(|error| format!("{}:{}: {error}", path.display(), error.line))?;
         let values: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect_map();
-        let file = File(&values);
+        let file = Properties(&values);
         let of_controller =
             || file.list("metadata.log.dir").filter(|_| file.get("process.roles") == Some("controller"));
         let dirs: Vec<PathBuf> = file
@@ -93,15 +98,15 @@ impl Target {
         let voters = file.voters(node_id.unwrap_or(1)).map_err(|why| format!("{}: {why}", path.display()))?;
         let metadata_dir = file.get("metadata.log.dir").map(PathBuf::from);
         let statics =
-            STATICS.iter().filter_map(|key| Some(((*key).to_owned(), file.get(key)?.to_owned()))).collect_map();
+            STATIC_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), file.get(key)?.to_owned()))).collect_map();
         Ok(Target { dirs, metadata_dir, node_id, statics, voters: Some(voters) })
     }
 }
 
-/// The settings of a file.
-struct File<'a>(&'a BTreeMap<String, String>);
+/// The settings of a `server.properties`.
+struct Properties<'a>(&'a BTreeMap<String, String>);
 
-impl<'a> File<'a> {
+impl<'a> Properties<'a> {
     fn get(&self, key: &str) -> Option<&'a str> {
         self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
@@ -115,7 +120,7 @@ impl<'a> File<'a> {
         named("node.id").or_else(|| named("broker.id"))
     }
 
-    /// Who votes, if the file is one that a Kafka of one node starts with.
+    /// The voters. It fails for a single-node file with which Kafka would not start.
     fn voters(&self, node: i32) -> Result<Voters, String> {
         let roles = self.list("process.roles").unwrap_or_default();
         if roles == ["controller"] {
@@ -144,7 +149,7 @@ impl<'a> File<'a> {
                  with MirrorMaker for example"
             )));
         }
-        let missing = self.missing(node, &roles);
+        let missing = self.missing_lines(node, &roles);
         if !missing.is_empty() {
             let why = if self.get("zookeeper.connect").is_some() && roles.is_empty() {
                 "Kafka 4 has no ZooKeeper, and does not start with this file"
@@ -156,15 +161,15 @@ impl<'a> File<'a> {
         if !voters.is_empty() {
             return Ok(Voters::InFile);
         }
-        let (name, host, port) = self.controller().unwrap_or_default();
-        // A listener on all addresses has no name that brokers could use; the servers' list has one.
+        let (name, host, port) = self.controller_listener().unwrap_or_default();
+        // A wildcard listener has no host that brokers could connect to, but the bootstrap servers name one.
         let named = servers.first().and_then(|server| server.rsplit_once(':')).map(|(host, _)| host);
-        let host = if is_any(host) { named.unwrap_or("localhost") } else { host };
+        let host = if is_wildcard(host) { named.unwrap_or("localhost") } else { host };
         Ok(Voters::InLog(name.to_owned(), host.to_owned(), port))
     }
 
-    /// Lines without which Kafka refuses to start.
-    fn missing(&self, node: i32, roles: &[&str]) -> Vec<String> {
+    /// The lines that the file lacks and without which Kafka refuses to start.
+    fn missing_lines(&self, node: i32, roles: &[&str]) -> Vec<String> {
         let mut lines = Vec::new();
         if self.node_id().is_none() {
             lines.push(format!("node.id={node}"));
@@ -176,7 +181,7 @@ impl<'a> File<'a> {
         if name.is_none() {
             lines.push("controller.listener.names=CONTROLLER".to_owned());
         }
-        let port = match self.controller() {
+        let port = match self.controller_listener() {
             Some((_, _, port)) => port,
             None => {
                 let (name, others) =
@@ -196,7 +201,7 @@ impl<'a> File<'a> {
     }
 
     /// Name, host and port of the controller's listener.
-    fn controller(&self) -> Option<(&'a str, &'a str, u16)> {
+    fn controller_listener(&self) -> Option<(&'a str, &'a str, u16)> {
         let name = self.list("controller.listener.names")?.first().copied()?;
         let mut listeners = self.list("advertised.listeners").into_iter().chain(self.list("listeners")).flatten();
         let of_name = |listener: &'a str| {
@@ -208,7 +213,7 @@ impl<'a> File<'a> {
     }
 }
 
-fn is_any(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "[::]" | "::")
 }
 
@@ -217,9 +222,10 @@ mod tests {
     use super::*;
 
     fn voters(text: &str) -> Result<Voters, String> {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let text = format!("log.dirs={}\n{text}", dir.path().display());
-        Target::of_file(Path::new("f"), text.as_bytes()).map(|target| target.voters.expect("a file says it"))
+        Target::from_file(Path::new("f"), text.as_bytes())
+            .map(|target| target.voters.expect("a file always gives voters"))
     }
 
     const STOCK: &str = "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
@@ -233,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_kafka_does_not_start_with_is_told_its_missing_lines() {
+    fn an_incomplete_file_is_refused_with_its_missing_lines() {
         for (text, expect) in [
             (
                 "process.roles=broker,controller",
@@ -253,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn other_controllers_are_not_ours_to_give_topics_to() {
+    fn a_file_with_other_controllers_is_not_a_single_node_target() {
         for text in [
             &format!("{STOCK}controller.quorum.voters=1@a:9093,2@b:9093"),
             &format!("{STOCK}controller.quorum.voters=2@b:9093"),

@@ -20,7 +20,7 @@ pub(super) async fn check_log(io: &Io, dir: &Path, local_start: i64) -> Result<(
     log_start(io, dir).await?.map_or(Ok(()), |log_start| check(dir, log_start, local_start))
 }
 
-/// The start of the whole log, if the partition has a remote tier.
+/// The log start offset including the remote tier, if the partition has one.
 async fn log_start(io: &Io, dir: &Path) -> Result<Option<i64>, Trouble> {
     let state = read_remote_state(io, dir).await.map_err(Trouble::unusable)?;
     Ok(state.map(|state| broker::internal::remote_log_start(&state)))

@@ -1,111 +1,112 @@
-//! Finds the leaders' addresses in a Fetch answer that is too large to be held. They stand in a tagged field behind all records, and
-//! the frame's length has long gone on when they come: the field cannot become longer or shorter. So its number is changed to one
-//! that no client knows, each steps over it, and asks for metadata instead.
+//! Finds the leader addresses in a Fetch response that is too large to buffer. They are in a tagged field after all
+//! records. The frame's length has been forwarded by then, so the field cannot change its size. Instead its tag is
+//! replaced with one that no client knows: the client skips the field, and refreshes its metadata.
 //!
-//! What precedes the field is stepped over by the shape below, which is that of versions 16 to 18.
+//! The preceding fields are skipped according to the layout below, which is that of versions 16 to 18.
 
 use protocol::messages::FetchResponse;
 
-/// A number that no tagged field has. One byte, as the 0 that it replaces.
-pub(crate) const NOBODYS_TAG: u8 = 127;
+/// A tag that no field uses. It takes one byte, like the tag 0 that it replaces.
+pub(crate) const UNKNOWN_TAG: u8 = 127;
 
-/// One field, as far as its length goes.
+/// A field, described only as far as is needed to skip it.
 #[derive(Clone, Copy, Debug)]
 enum Field {
     /// This many bytes.
     Fixed(usize),
-    /// Bytes behind their length plus one.
+    /// COMPACT_BYTES: the length plus one, then the bytes.
     Bytes,
-    /// Items behind their number plus one.
+    /// COMPACT_ARRAY: the count plus one, then the items.
     List(&'static [Field]),
-    /// Fields behind their number, each a [`TAG`] or such.
+    /// Tagged fields: their count, then for each a [`TAGGED_FIELD`] or [`TOP_LEVEL_TAGGED_FIELD`].
     Tags(&'static [Field]),
-    /// The number of a tagged field.
-    Number,
-    /// The same, where 0 is that of the addresses.
-    Marked,
-    /// The value of a tagged field behind its length.
+    /// The tag of a tagged field.
+    Tag,
+    /// The tag of a top-level tagged field, where 0 is `NodeEndpoints`.
+    TopLevelTag,
+    /// The value of a tagged field: its length, then the bytes.
     Value,
 }
-use Field::{Bytes, Fixed, List, Marked, Number, Tags, Value};
+use Field::{Bytes, Fixed, List, Tag, Tags, TopLevelTag, Value};
 
-const TAG: &[Field] = &[Number, Value];
-const LAST_TAG: &[Field] = &[Marked, Value];
+const TAGGED_FIELD: &[Field] = &[Tag, Value];
+const TOP_LEVEL_TAGGED_FIELD: &[Field] = &[TopLevelTag, Value];
 
 /// Length, correlation id; the header's tags; throttle time, error, session; topics.
-const ANSWER: &[Field] = &[Fixed(4 + 4), Tags(TAG), Fixed(4 + 2 + 4), List(TOPIC), Tags(LAST_TAG)];
+const RESPONSE: &[Field] =
+    &[Fixed(4 + 4), Tags(TAGGED_FIELD), Fixed(4 + 2 + 4), List(TOPIC), Tags(TOP_LEVEL_TAGGED_FIELD)];
 /// Id; partitions.
-const TOPIC: &[Field] = &[Fixed(16), List(PARTITION), Tags(TAG)];
-/// Index, error, high watermark, last stable offset, log start offset; aborted transactions; preferred replica; records.
-const PARTITION: &[Field] = &[Fixed(4 + 2 + 8 + 8 + 8), List(ABORTED), Fixed(4), Bytes, Tags(TAG)];
+const TOPIC: &[Field] = &[Fixed(16), List(PARTITION), Tags(TAGGED_FIELD)];
+/// Index, error, high watermark, last stable offset, log start offset; aborted transactions; preferred replica;
+/// records.
+const PARTITION: &[Field] = &[Fixed(4 + 2 + 8 + 8 + 8), List(ABORTED), Fixed(4), Bytes, Tags(TAGGED_FIELD)];
 /// Producer id, first offset.
-const ABORTED: &[Field] = &[Fixed(8 + 8), Tags(TAG)];
+const ABORTED: &[Field] = &[Fixed(8 + 8), Tags(TAGGED_FIELD)];
 
-const _: () =
-    assert!(FetchResponse::VERSIONS.max == 18, "look whether the shape above is that of the new version, too");
+const _: () = assert!(FetchResponse::VERSIONS.max == 18, "check that the layout above also holds for the new version");
 
-/// The bytes have another shape.
+/// The bytes do not match the layout of a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a Fetch response that cannot be read")]
-pub(crate) struct OtherShape;
+pub(crate) struct MalformedFetch;
 
-/// How far the walk through one answer is.
+/// An incremental scanner of one response.
 #[derive(Debug)]
 pub(crate) struct FetchWalk {
-    /// Structs that were begun, the innermost last; at most one of each kind above.
+    /// The structs that are open, the innermost last. There is at most one of each kind above.
     open: Vec<Open>,
-    /// Bytes to step over.
+    /// Bytes that remain to be skipped.
     skip: usize,
-    /// A number of which some bytes were read, and what it is for.
-    number: Option<(Field, Varint)>,
+    /// A partly read varint, and the field that it belongs to.
+    varint: Option<(Field, Varint)>,
 }
 
 #[derive(Debug)]
 struct Open {
     fields: &'static [Field],
     next: usize,
-    /// Further structs of the kind behind this one.
+    /// The number of array items after this one.
     more: u32,
 }
 
 impl FetchWalk {
-    /// At the first byte of the frame's length.
+    /// Starts at the first byte of the frame's length prefix.
     pub(crate) fn new() -> FetchWalk {
-        FetchWalk { open: vec![Open { fields: ANSWER, next: 0, more: 0 }], skip: 0, number: None }
+        FetchWalk { open: vec![Open { fields: RESPONSE, next: 0, more: 0 }], skip: 0, varint: None }
     }
 
-    /// Steps over `bytes` up to the number of the field with the addresses, whose position this is; `None` if it is not in them.
-    /// What follows it is for the next call.
-    pub(crate) fn find(&mut self, bytes: &[u8]) -> Result<Option<usize>, OtherShape> {
+    /// Scans `bytes`, and returns the position of the `NodeEndpoints` tag if it is in them. The next call must continue
+    /// with the byte after that tag.
+    pub(crate) fn find(&mut self, bytes: &[u8]) -> Result<Option<usize>, MalformedFetch> {
         let mut at = 0;
         while at < bytes.len() {
             if self.skip > 0 {
-                let now = self.skip.min(bytes.len() - at);
-                self.skip -= now;
-                at += now;
+                let skipped = self.skip.min(bytes.len() - at);
+                self.skip -= skipped;
+                at += skipped;
                 continue;
             }
-            let (field, mut number) = match self.number.take() {
-                Some(begun) => begun,
-                None => (self.next().ok_or(OtherShape)?, Varint::default()),
+            let (field, mut varint) = match self.varint.take() {
+                Some(partial) => partial,
+                None => (self.next().ok_or(MalformedFetch)?, Varint::default()),
             };
             if let Fixed(len) = field {
                 self.skip = len;
                 continue;
             }
             at += 1;
-            match number.push(bytes[at - 1])? {
-                None => self.number = Some((field, number)),
-                Some(0) if matches!(field, Marked) => return Ok(Some(at - 1)),
+            match varint.push(bytes[at - 1])? {
+                None => self.varint = Some((field, varint)),
+                Some(0) if matches!(field, TopLevelTag) => return Ok(Some(at - 1)),
                 Some(value) => self.follow(field, value),
             }
         }
         Ok(None)
     }
 
-    /// True when the answer may end here.
+    /// Whether the response may end here.
     pub(crate) fn is_at_end(&mut self) -> bool {
-        self.skip == 0 && self.number.is_none() && self.next().is_none()
+        self.skip == 0 && self.varint.is_none() && self.next().is_none()
     }
 
     fn follow(&mut self, field: Field, value: u32) {
@@ -115,7 +116,7 @@ impl FetchWalk {
             Value => self.skip = value as usize,
             List(fields) => self.enter(fields, value.saturating_sub(1)),
             Tags(fields) => self.enter(fields, value),
-            Fixed(_) | Number | Marked => {}
+            Fixed(_) | Tag | TopLevelTag => {}
         }
     }
 
@@ -142,7 +143,7 @@ impl FetchWalk {
     }
 }
 
-/// An unsigned number that arrives seven bits a byte.
+/// An unsigned varint that is decoded byte by byte.
 #[derive(Clone, Copy, Debug, Default)]
 struct Varint {
     value: u64,
@@ -150,12 +151,12 @@ struct Varint {
 }
 
 impl Varint {
-    fn push(&mut self, byte: u8) -> Result<Option<u32>, OtherShape> {
+    fn push(&mut self, byte: u8) -> Result<Option<u32>, MalformedFetch> {
         self.value |= u64::from(byte & 0x7f) << self.bits;
         self.bits += 7;
         match byte {
-            0..0x80 => u32::try_from(self.value).map(Some).map_err(|_| OtherShape),
-            _ if self.bits >= 35 => Err(OtherShape),
+            0..0x80 => u32::try_from(self.value).map(Some).map_err(|_| MalformedFetch),
+            _ if self.bits >= 35 => Err(MalformedFetch),
             _ => Ok(None),
         }
     }
@@ -169,8 +170,8 @@ mod tests {
     };
     use protocol::{Records, Writer};
 
-    /// An answer with all that the shape has to step over, in front of `endpoints`.
-    fn answer(version: i16, endpoints: usize) -> Vec<u8> {
+    /// A response with every kind of field that must be skipped, followed by `endpoints` addresses.
+    fn encoded_response(version: i16, endpoints: usize) -> Vec<u8> {
         let records = vec![0; 300];
         let aborted = |count| Some(vec![AbortedTransaction { producer_id: 1, first_offset: 2 }; count]);
         let partition = |aborted_transactions| PartitionData {
@@ -194,41 +195,41 @@ mod tests {
         [&[7; 8][..], &[0], &writer.into_bytes().unwrap()[..]].concat()
     }
 
-    fn found(bytes: &[u8], size: usize) -> Result<Vec<usize>, OtherShape> {
+    fn found(bytes: &[u8], size: usize) -> Result<Vec<usize>, MalformedFetch> {
         let (mut walk, mut found) = (FetchWalk::new(), Vec::new());
-        for (index, piece) in bytes.chunks(size).enumerate() {
+        for (index, chunk) in bytes.chunks(size).enumerate() {
             let mut from = 0;
-            while let Some(at) = walk.find(&piece[from..])? {
+            while let Some(at) = walk.find(&chunk[from..])? {
                 found.push(index * size + from + at);
                 from += at + 1;
             }
         }
-        if walk.is_at_end() { Ok(found) } else { Err(OtherShape) }
+        if walk.is_at_end() { Ok(found) } else { Err(MalformedFetch) }
     }
 
     #[test]
-    fn the_field_is_found_wherever_the_pieces_are_cut() {
+    fn the_field_is_found_for_any_chunk_size() {
         for version in 16..=18 {
-            let (without, with) = (answer(version, 0), answer(version, 2));
+            let (without, with) = (encoded_response(version, 0), encoded_response(version, 2));
             for size in [1, 2, 3, 100, 1400, with.len()] {
                 assert_eq!(found(&without, size), Ok(vec![]));
-                // It follows the number of tags, which is the last byte of an answer without any.
+                // The tag follows the count of tagged fields, which is the last byte of a response without any.
                 assert_eq!(found(&with, size), Ok(vec![without.len()]), "version {version}, pieces of {size}");
             }
             let mut hidden = with.clone();
-            hidden[without.len()] = NOBODYS_TAG;
+            hidden[without.len()] = UNKNOWN_TAG;
             let response = FetchResponse::decode(&mut protocol::Reader::new(&hidden[9..]), version).unwrap();
             assert!(response.node_endpoints.is_empty() && response.responses.len() == 3);
         }
     }
 
     #[test]
-    fn bytes_that_are_no_answer() {
-        let whole = answer(18, 1);
+    fn malformed_responses_are_errors() {
+        let whole = encoded_response(18, 1);
         for len in 0..whole.len() {
-            assert_eq!(found(&whole[..len], 100), Err(OtherShape), "{len} bytes");
+            assert_eq!(found(&whole[..len], 100), Err(MalformedFetch), "{len} bytes");
         }
-        assert_eq!(found(&[&whole[..], &[0]].concat(), 100), Err(OtherShape));
-        assert_eq!(found(&[0xff; 100], 100), Err(OtherShape));
+        assert_eq!(found(&[&whole[..], &[0]].concat(), 100), Err(MalformedFetch));
+        assert_eq!(found(&[0xff; 100], 100), Err(MalformedFetch));
     }
 }

@@ -1,8 +1,8 @@
-//! Which cluster the gateway serves. Every connection reports its cluster id before it carries a client, and all that carry clients
-//! have the same. [`cluster`](crate::cluster) decides when to switch to another.
+//! Which cluster the gateway serves. Every connection reports its cluster id before it carries a client, and all that
+//! carry clients have the same. [`cluster`](crate::cluster) decides when to switch to another.
 
 use crate::limits::{CLUSTER_ID_CHARS_MAX, PROBE_BYTES_MAX};
-use crate::link::Line;
+use crate::link::BrokerConnection;
 use protocol::client::{Answer, InFlight};
 use protocol::messages::ApiVersionsRequest;
 use protocol::{ApiKey, cluster_probe};
@@ -14,7 +14,7 @@ pub(crate) struct Identity {
     /// From `--cluster-id`. Empty allows any.
     allowed: Vec<String>,
     current: Option<String>,
-    admitted: Vec<Weak<Line>>,
+    admitted: Vec<Weak<BrokerConnection>>,
 }
 
 impl Identity {
@@ -34,9 +34,9 @@ impl Identity {
         self.allowed.is_empty() || self.allowed.iter().any(|allowed| allowed == id)
     }
 
-    /// Lets `line` carry clients until the next switch, or returns why it must not.
-    pub(crate) fn admit(&mut self, line: &Arc<Line>) -> Result<(), String> {
-        match (line.cluster_id.as_deref(), self.current()) {
+    /// Lets `conn` carry clients until the next switch, or returns why it must not.
+    pub(crate) fn admit(&mut self, conn: &Arc<BrokerConnection>) -> Result<(), String> {
+        match (conn.cluster_id.as_deref(), self.current()) {
             (None, _) if self.allowed.is_empty() => {}
             (None, _) => return Err("it reports no cluster id; upgrade it, or omit --cluster-id".to_owned()),
             (Some(id), _) if !self.allows(id) => {
@@ -51,9 +51,9 @@ impl Identity {
             (Some(id), None) => return Err(format!("no --upstream address has confirmed its cluster {id} yet")),
         }
 
-        let line = Arc::downgrade(line);
-        self.admitted.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&line));
-        self.admitted.push(line);
+        let conn = Arc::downgrade(conn);
+        self.admitted.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&conn));
+        self.admitted.push(conn);
         Ok(())
     }
 
@@ -61,12 +61,12 @@ impl Identity {
     pub(crate) fn switch(&mut self, id: &str) -> Option<String> {
         assert!(self.allows(id) && self.current() != Some(id), "a switch is to another allowed cluster");
         let previous = self.current.replace(id.to_owned())?;
-        self.admitted.drain(..).filter_map(|line| line.upgrade()).for_each(|line| line.close());
+        self.admitted.drain(..).filter_map(|conn| conn.upgrade()).for_each(|conn| conn.close());
         Some(previous)
     }
 }
 
-/// Asks a broker for its cluster id, on a stream of its own.
+/// Requests a broker's cluster id, on a separate stream.
 pub(crate) async fn probe(
     connection: &quinn::Connection,
 ) -> Result<Option<String>, Box<dyn std::error::Error + Send + Sync>> {
@@ -74,18 +74,18 @@ pub(crate) async fn probe(
         client_software_name: cluster_probe::CLIENT_SOFTWARE_NAME.into(),
         client_software_version: protocol::build::VERSION.into(),
     };
-    let asked = InFlight { key: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
-    let frame = asked.frame("ringlog-gateway", |w| request.encode(w, asked.version))?;
+    let in_flight = InFlight { key: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
+    let frame = in_flight.frame("ringlog-gateway", |w| request.encode(w, in_flight.version))?;
     let (mut send, mut recv) = connection.open_bi().await?;
     send.write_all(&frame).await?;
     send.finish()?;
 
     let mut frame = recv.read_to_end(PROBE_BYTES_MAX).await?;
-    let response = Answer::<ApiVersionsRequest<'_>>::new(&asked, frame.split_off(4.min(frame.len())))?;
+    let response = Answer::<ApiVersionsRequest<'_>>::new(&in_flight, frame.split_off(4.min(frame.len())))?;
     Ok(cluster_probe::decode(&response.read()).map(printable))
 }
 
-/// A broker chooses its id, which goes into the log and the state file.
+/// Escapes and truncates a cluster id, because the broker chooses it and it goes into the log and the state file.
 fn printable(id: &str) -> String {
     id.escape_default().take(CLUSTER_ID_CHARS_MAX).collect()
 }

@@ -1,7 +1,8 @@
-//! Which port leads to which broker, kept on disk. Clients outlive a gateway and never say which cluster they expect, so a port must
-//! keep its meaning while its gateway is down. Ports are chosen in [`nodes`](crate::nodes).
+//! Which port leads to which broker, kept on disk. Clients outlive a gateway and never say which cluster they expect,
+//! so a port must keep its meaning while its gateway is down. Ports are chosen in [`nodes`](crate::nodes).
 //!
-//! Gateways share a state directory. Each writes one file, named after the listen address that it has bound, and reads all:
+//! Gateways share a state directory. Each writes one file, named after the listen address that it has bound, and reads
+//! all:
 //!
 //! ```text
 //! 127.0.0.1:9092.ports    upstream quic://a:9092 quic://b:9092
@@ -64,7 +65,7 @@ pub(crate) fn now_s() -> u64 {
 impl LeaseStore {
     /// Returns the unexpired leases of the previous run. Fails if they cannot be read or written.
     pub(crate) fn open(dir: &Path, listen: SocketAddr, upstream: &[Upstream]) -> io::Result<(LeaseStore, Leases)> {
-        fs::create_dir_all(dir).map_err(at(dir))?;
+        fs::create_dir_all(dir).map_err(with_path(dir))?;
         let upstream = upstream.iter().map(|upstream| upstream.address.to_string()).collect();
         let mut store = LeaseStore { dir: dir.to_owned(), listen, upstream, cluster_id: None };
         let (leases, cluster_id) = store.read(listen)?;
@@ -87,7 +88,7 @@ impl LeaseStore {
         let mut text = format!("upstream {}\n", self.upstream.join(" "));
         text.extend(self.cluster_id.iter().map(|id| format!("cluster {id}\n")));
         for (id, Lease { port, renewed_s, address }) in leases {
-            // A broker chooses its host name, which may hold anything.
+            // A broker chooses its host name, which may contain anything.
             let address = address.as_ref().map(Address::to_string).filter(|text| text.parse::<Upstream>().is_ok());
             text += &format!("broker {id} {port} {renewed_s} {}\n", address.as_deref().unwrap_or("-"));
         }
@@ -101,7 +102,7 @@ impl LeaseStore {
             fs::rename(&temporary, &path)?;
             File::open(&self.dir)?.sync_all()
         };
-        replace().map_err(at(&path))
+        replace().map_err(with_path(&path))
     }
 
     /// The ports that clients of other gateways may connect to, each with that gateway's listen address.
@@ -110,10 +111,11 @@ impl LeaseStore {
             other.ip() == self.listen.ip() || other.ip().is_unspecified() || self.listen.ip().is_unspecified()
         };
         let mut reserved = BTreeMap::new();
-        for entry in fs::read_dir(&self.dir).map_err(at(&self.dir))? {
-            let name = entry.map_err(at(&self.dir))?.file_name();
+        for entry in fs::read_dir(&self.dir).map_err(with_path(&self.dir))? {
+            let name = entry.map_err(with_path(&self.dir))?.file_name();
             let other = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)?.parse().ok()).filter(overlaps);
-            // Two cannot run on one port, so that is this gateway, perhaps before its host changed.
+            // Two gateways cannot listen on one port, so that file is this gateway's, perhaps from before its host
+            // changed.
             let Some(other) = other.filter(|other| other.port() != self.listen.port()) else { continue };
             for lease in self.read(other)?.0.values() {
                 reserved.extend([(lease.port, other), (other.port(), other)]);
@@ -130,11 +132,13 @@ impl LeaseStore {
         let path = self.path(listen);
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Leases::new(), None)),
-            result => result.map_err(at(&path))?,
+            result => result.map_err(with_path(&path))?,
         };
         let advice = "the file is corrupt; remove it, and restart that gateway's clients";
-        let (mut leases, cluster_id) =
-            self.parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, advice)).map_err(at(&path))?;
+        let (mut leases, cluster_id) = self
+            .parse(&text)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, advice))
+            .map_err(with_path(&path))?;
         leases.retain(|_, lease| now_s().saturating_sub(lease.renewed_s) < LEASE_S);
         Ok((leases, cluster_id))
     }
@@ -162,7 +166,7 @@ impl LeaseStore {
 }
 
 /// Adds the path to an error.
-fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 

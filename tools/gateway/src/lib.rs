@@ -1,15 +1,14 @@
-//! Kafka clients connect to this process over TCP, and it speaks Kafka over QUIC to the brokers.
+//! A proxy that accepts Kafka clients over TCP and forwards their requests to the brokers over QUIC.
 //!
 //! ```text
-//! client ── TCP ──► wire ── requests ──► link ── a stream of QUIC ──► broker
-//!        ◄─────────      ◄── answers ───      ◄──────────────────────
-//!                              └ rewrite: brokers' addresses become the gateway's own, which nodes keeps
+//! client ── TCP ──► wire ── requests ──► link ──── QUIC stream ─────► broker
+//!        ◄─────────      ◄─ responses ──      ◄──────────────────────
+//!                              └ rewrite: replaces brokers' addresses with the local ports from `nodes`
 //! ```
 //!
-//! Frames pass as they are, in pieces; what is changed in answers, and why, is told in [`answers`]. Everything runs in one thread.
-//! The mapping of Kafka to QUIC is `transport-quic/WIRE.md`.
+//! Frames are streamed unchanged, except for the responses that [`responses`] describes. Everything runs on one thread.
+//! `transport-quic/WIRE.md` specifies the mapping of Kafka to QUIC.
 
-mod answers;
 mod cluster;
 mod fetch_walk;
 mod identity;
@@ -19,6 +18,7 @@ mod link;
 mod nodes;
 mod replay;
 mod requests;
+mod responses;
 mod rewrite;
 mod socket;
 mod start;

@@ -1,6 +1,7 @@
-//! The way to one broker: QUIC connections, made when a client wants one, and made anew after a loss. Each client has a stream on them.
+//! The QUIC connections to one broker. They are opened on demand and reopened after a loss. Each client gets its own
+//! stream on one of them.
 //!
-//! A loss is said once, and so is that a broker cannot be reached, however many clients try.
+//! A lost connection or an unreachable broker is logged once, however many clients are affected.
 
 use crate::identity;
 use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, KEEP_ALIVE, REFUSAL_GRACE};
@@ -21,38 +22,38 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 use transport_quic::congestion::Congestion;
 use transport_quic::{ALPN_CLIENT, CloseCode, tuning};
 
-/// TLS's alert of a server that does not speak what was asked for (RFC 7301).
+/// The TLS alert of a server that does not support the requested ALPN protocol (RFC 7301).
 const NO_APPLICATION_PROTOCOL: u8 = 120;
 
-/// QUIC's error codes that stand for alerts of TLS (RFC 9001 4.8).
+/// The QUIC error codes that carry TLS alerts (RFC 9001 4.8).
 const TLS_ALERTS: std::ops::Range<u64> = 0x100..0x200;
 
 const PORT_CLOSED: &str = "its host reports that the UDP port is closed";
 
-/// Why there is no way to a broker.
+/// Why a broker cannot be reached.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LinkError {
-    /// The name leads nowhere.
+    /// The host name cannot be resolved.
     #[error("{address}: the name cannot be resolved ({why})")]
     Name {
         /// The broker.
         address: Address,
-        /// What the resolver says.
+        /// The resolver's error.
         why: String,
     },
-    /// Nothing came back.
+    /// The handshake timed out.
     #[error(
         "{address} has not responded within {} s (--connect-timeout). Either UDP is blocked, or no broker with `--transport \
          quic` listens at that address",
         .within.as_secs_f64()
     )]
     NoAnswer {
-        /// How long it was waited for.
+        /// How long the gateway waited.
         within: Duration,
         /// The broker.
         address: Address,
     },
-    /// Somebody is there, and there is no connection.
+    /// The host responded, but the connection failed or was rejected.
     #[error("cannot connect to {address}: {why}")]
     Refused {
         /// The broker.
@@ -60,16 +61,16 @@ pub enum LinkError {
         /// What went wrong.
         why: String,
     },
-    /// It is not known how the broker proves what it is, or the system has no socket.
+    /// A local failure, such as an unusable TLS configuration or a socket that cannot be opened.
     #[error("{0}")]
     Here(String),
-    /// The broker takes no more clients.
+    /// The broker accepts no more clients.
     #[error("{address} allows no more clients on {CONNECTIONS_MAX} connections")]
     Full {
         /// The broker.
         address: Address,
     },
-    /// No answer has named the broker yet.
+    /// No response has named the broker yet.
     #[error("broker {id} is not known yet")]
     Unknown {
         /// Its id.
@@ -77,7 +78,7 @@ pub enum LinkError {
     },
 }
 
-/// How connections to any broker are made.
+/// The settings for connections to any broker.
 #[derive(Debug)]
 pub(crate) struct Dialer {
     pub(crate) trust: Trust,
@@ -85,13 +86,13 @@ pub(crate) struct Dialer {
     pub(crate) connect_timeout: Duration,
 }
 
-/// See the module.
+/// The connection pool for one broker.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) address: Address,
     config: Result<Config, LinkError>,
-    lines: Mutex<Lines>,
-    /// Where its name led last.
+    pool: Mutex<Pool>,
+    /// The resolved address of the last successful connection.
     reached: std::sync::Mutex<Option<SocketAddr>>,
     /// Why its last connection was not admitted.
     rejected: std::sync::Mutex<Option<String>>,
@@ -101,28 +102,28 @@ pub(crate) struct Link {
 struct Config {
     quic: ClientConfig,
     congestion: Congestion,
-    is_only_local: bool,
+    is_loopback_only: bool,
     within: Duration,
 }
 
 #[derive(Debug, Default)]
-struct Lines {
-    open: Vec<Arc<Line>>,
-    /// The last try to connect, if it failed, and when that was known.
+struct Pool {
+    open: Vec<Arc<BrokerConnection>>,
+    /// The time and error of the last connection attempt, if it failed.
     failed: Option<(Instant, LinkError)>,
 }
 
-/// One QUIC connection with a socket of its own.
+/// One QUIC connection, with its own UDP socket.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct BrokerConnection {
     pub(crate) cluster_id: Option<String>,
     /// The broker rejected the gateway's own Metadata request, as it does with SASL, and would log every further one.
     pub(crate) refuses_metadata: AtomicBool,
     connection: quinn::Connection,
     endpoint: Endpoint,
-    /// Its loss was said.
-    is_told: AtomicBool,
-    /// Runs [`close_when_refused`] until the line is dropped.
+    /// The loss of this connection has been logged.
+    is_loss_logged: AtomicBool,
+    /// Runs [`close_when_refused`] until the connection is dropped.
     _watcher: JoinSet<()>,
 }
 
@@ -131,34 +132,34 @@ pub(crate) struct Line {
 pub(crate) struct Stream {
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
-    pub(crate) line: Arc<Line>,
+    pub(crate) conn: Arc<BrokerConnection>,
     address: Address,
 }
 
 impl Stream {
-    /// As [`Line::refusal`].
+    /// As [`BrokerConnection::refusal`].
     pub(crate) fn refusal(&self) -> Option<LinkError> {
-        self.line.refusal(&self.address)
+        self.conn.refusal(&self.address)
     }
 
-    /// Says that the connection was lost, if no other client's stream has.
-    pub(crate) fn tell_loss(&self, why: &ConnectionError) {
-        let is_ours = matches!(why, ConnectionError::LocallyClosed);
-        if !is_ours && !self.line.is_told.swap(true, Ordering::Relaxed) {
-            log_loss(&self.address, &why_refused(why));
+    /// Logs the loss of the connection, unless another client's stream already has.
+    pub(crate) fn log_loss_once(&self, why: &ConnectionError) {
+        let is_closed_locally = matches!(why, ConnectionError::LocallyClosed);
+        if !is_closed_locally && !self.conn.is_loss_logged.swap(true, Ordering::Relaxed) {
+            log_loss(&self.address, &describe_close(why));
         }
     }
 }
 
 impl Link {
-    /// Connects when the first client comes.
+    /// Creates the link. It connects when the first stream is opened.
     pub(crate) fn new(address: Address, dialer: &Dialer) -> Link {
         let config = Config::new(&address, dialer);
-        Link { address, config, lines: Mutex::default(), reached: None.into(), rejected: None.into() }
+        Link { address, config, pool: Mutex::default(), reached: None.into(), rejected: None.into() }
     }
 
-    /// Whether `named` is this broker. One without advertised.listeners names itself by the IP address that was reached, which its
-    /// certificate need not have.
+    /// Whether `named` is this broker. A broker without `advertised.listeners` advertises the IP address on which it
+    /// was reached, which its certificate need not list.
     pub(crate) fn leads_to(&self, named: &Address) -> bool {
         let reached = *lock(&self.reached);
         *named == self.address || named.host.parse().is_ok_and(|ip| reached == Some(SocketAddr::new(ip, named.port)))
@@ -166,89 +167,91 @@ impl Link {
 
     /// Why the last attempt to connect failed, unless another is in progress.
     pub(crate) fn failure(&self) -> Option<LinkError> {
-        let failed = self.lines.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone());
+        let failed = self.pool.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone());
         let rejected = lock(&self.rejected).clone();
         failed.or(rejected.map(|why| LinkError::Refused { address: self.address.clone(), why }))
     }
 
-    /// Returns `stream` if it is admitted. Otherwise closes its connection, so that the next one resolves the name again.
+    /// Returns `stream` if it is admitted. Otherwise closes its connection, so that the next one resolves the name
+    /// again.
     pub(crate) fn enforce(&self, stream: Stream, admission: Result<(), String>) -> Result<Stream, LinkError> {
         let mut rejected = lock(&self.rejected);
         let previous = std::mem::replace(&mut *rejected, admission.err());
         let Some(why) = rejected.clone() else { return Ok(stream) };
 
-        stream.line.close();
+        stream.conn.close();
         if previous != *rejected {
             tracing::warn!("{} gets no clients: {why}", self.address);
         }
         Err(LinkError::Refused { address: self.address.clone(), why })
     }
 
-    /// A stream for one more client.
+    /// Opens a stream for one more client, on a new connection if necessary.
     pub(crate) async fn open(&self) -> Result<Stream, LinkError> {
-        let came = Instant::now();
-        let mut lines = self.lines.lock().await;
-        lines.open.retain(|line| line.connection.close_reason().is_none());
-        for line in &lines.open {
-            if let Some((send, recv)) = line.free_stream().await {
-                return Ok(Stream { send, recv, line: Arc::clone(line), address: self.address.clone() });
+        let requested_at = Instant::now();
+        let mut pool = self.pool.lock().await;
+        pool.open.retain(|conn| conn.connection.close_reason().is_none());
+        for conn in &pool.open {
+            if let Some((send, recv)) = conn.try_open_stream().await {
+                return Ok(Stream { send, recv, conn: Arc::clone(conn), address: self.address.clone() });
             }
         }
-        // Who waited while another client tried in vain need not try again.
-        if let Some((_, error)) = lines.failed.as_ref().filter(|(when, _)| *when >= came) {
+        // A client that waited for the lock while another's attempt failed shares that failure.
+        if let Some((_, error)) = pool.failed.as_ref().filter(|(when, _)| *when >= requested_at) {
             return Err(error.clone());
         }
-        if lines.open.len() >= CONNECTIONS_MAX {
+        if pool.open.len() >= CONNECTIONS_MAX {
             return Err(LinkError::Full { address: self.address.clone() });
         }
-        let made = self.connect().await.and_then(|line| line.refusal(&self.address).map_or(Ok(line), Err));
-        self.tell(&mut lines, &made);
-        let line = Arc::new(made?);
-        *lock(&self.reached) = Some(line.connection.remote_address());
-        let free = line.free_stream().await;
-        let (send, recv) = free.ok_or_else(|| LinkError::Full { address: self.address.clone() })?;
-        lines.open.push(Arc::clone(&line));
-        Ok(Stream { send, recv, line, address: self.address.clone() })
+        let result = self.connect().await.and_then(|conn| conn.refusal(&self.address).map_or(Ok(conn), Err));
+        self.record_attempt(&mut pool, &result);
+        let conn = Arc::new(result?);
+        *lock(&self.reached) = Some(conn.connection.remote_address());
+        let opened_stream = conn.try_open_stream().await;
+        let (send, recv) = opened_stream.ok_or_else(|| LinkError::Full { address: self.address.clone() })?;
+        pool.open.push(Arc::clone(&conn));
+        Ok(Stream { send, recv, conn, address: self.address.clone() })
     }
 
-    /// Says how a try ended where that is news.
-    fn tell(&self, lines: &mut Lines, made: &Result<Line, LinkError>) {
-        match made {
-            Ok(line) => {
-                // One that refused our certificate may be about to do so again.
-                if lines.failed.take().is_some_and(|(_, error)| !matches!(error, LinkError::Refused { .. })) {
+    /// Records the result of a connection attempt, and logs it if it differs from the previous one.
+    fn record_attempt(&self, pool: &mut Pool, result: &Result<BrokerConnection, LinkError>) {
+        match result {
+            Ok(conn) => {
+                // A broker that refused our certificate may still refuse it after the handshake, so it is not reported
+                // as back.
+                if pool.failed.take().is_some_and(|(_, error)| !matches!(error, LinkError::Refused { .. })) {
                     tracing::info!("{} can be reached again", self.address);
                 }
-                tracing::debug!(rtt = ?line.connection.rtt(), "connected to {}", self.address);
+                tracing::debug!(rtt = ?conn.connection.rtt(), "connected to {}", self.address);
             }
             Err(error) => {
-                if lines.failed.as_ref().is_none_or(|(_, last)| discriminant(last) != discriminant(error)) {
+                if pool.failed.as_ref().is_none_or(|(_, last)| discriminant(last) != discriminant(error)) {
                     tracing::warn!("{error}");
                 }
-                lines.failed = Some((Instant::now(), error.clone()));
+                pool.failed = Some((Instant::now(), error.clone()));
             }
         }
     }
 
-    /// The first address of the name that answers.
-    async fn connect(&self) -> Result<Line, LinkError> {
-        let Config { mut quic, congestion, is_only_local, within } = self.config.clone()?;
+    /// Connects to the host's addresses in parallel, and returns the first connection that succeeds.
+    async fn connect(&self) -> Result<BrokerConnection, LinkError> {
+        let Config { mut quic, congestion, is_loopback_only, within } = self.config.clone()?;
         let Address { host, port } = &self.address;
         let mut error = LinkError::NoAnswer { within, address: self.address.clone() };
         let reached = *lock(&self.reached);
-        let mut tries = JoinSet::new();
+        let mut attempts = JoinSet::new();
         let first = async {
             let found = tokio::net::lookup_host((host.as_str(), *port)).await;
             let found = found.map_err(|why| LinkError::Name { address: self.address.clone(), why: why.to_string() })?;
-            for peer in found.filter(|peer| !is_only_local || peer.ip().is_loopback()).take(ADDRESSES_MAX) {
+            for peer in found.filter(|peer| !is_loopback_only || peer.ip().is_loopback()).take(ADDRESSES_MAX) {
                 let mut transport = tuning::client_to(peer.ip(), congestion);
                 transport.keep_alive_interval(Some(KEEP_ALIVE));
                 quic.transport_config(Arc::new(transport));
-                tries.spawn(handshake(quic.clone(), peer, self.address.clone(), reached));
+                attempts.spawn(handshake(quic.clone(), peer, self.address.clone(), reached));
             }
-            while let Some(ended) = tries.join_next().await {
+            while let Some(ended) = attempts.join_next().await {
                 match ended {
-                    Ok(Ok(line)) => return Ok(line),
+                    Ok(Ok(conn)) => return Ok(conn),
                     Ok(Err(why)) => error = why,
                     Err(_) => {}
                 }
@@ -256,35 +259,36 @@ impl Link {
             Err(error.clone())
         };
         match timeout(within, first).await {
-            Ok(made) => made,
+            Ok(result) => result,
             Err(_) => Err(error),
         }
     }
 
-    /// Ends all connections. Each endpoint is idle when the broker has been told.
+    /// Closes all connections. Each returned endpoint becomes idle once its close has been sent and drained.
     pub(crate) async fn close(&self) -> Vec<Endpoint> {
-        let lines = std::mem::take(&mut self.lines.lock().await.open);
-        let close = |line: Arc<Line>| {
-            line.close();
-            line.endpoint.clone()
+        let pool = std::mem::take(&mut self.pool.lock().await.open);
+        let close = |conn: Arc<BrokerConnection>| {
+            conn.close();
+            conn.endpoint.clone()
         };
-        lines.into_iter().map(close).collect()
+        pool.into_iter().map(close).collect()
     }
 }
 
-impl Line {
+impl BrokerConnection {
     /// Disconnects its clients.
     pub(crate) fn close(&self) {
         self.connection.close(CloseCode::NoError.into(), b"");
     }
 
-    /// Why the connection has ended, if it has. A broker judges our certificate when the handshake is over for us.
+    /// Why the connection has closed, if it has. A broker verifies the client certificate only after the handshake is
+    /// complete on the client's side.
     fn refusal(&self, address: &Address) -> Option<LinkError> {
-        Some(LinkError::Refused { address: address.clone(), why: why_refused(&self.connection.close_reason()?) })
+        Some(LinkError::Refused { address: address.clone(), why: describe_close(&self.connection.close_reason()?) })
     }
 
-    /// A stream, if the broker allows one more right now.
-    async fn free_stream(&self) -> Option<(SendStream, RecvStream)> {
+    /// Opens a stream if the broker's stream limit allows it without waiting.
+    async fn try_open_stream(&self) -> Option<(SendStream, RecvStream)> {
         tokio::select! {
             biased;
             opened = self.connection.open_bi() => opened.ok(),
@@ -299,10 +303,10 @@ async fn handshake(
     peer: SocketAddr,
     address: Address,
     reached: Option<SocketAddr>,
-) -> Result<Line, LinkError> {
-    let here = |error: io::Error| LinkError::Here(format!("cannot open a UDP socket: {error}"));
-    let udp = socket_to(peer).map_err(here)?;
-    let endpoint = endpoint_on(Arc::clone(&udp)).map_err(here)?;
+) -> Result<BrokerConnection, LinkError> {
+    let local_error = |error: io::Error| LinkError::Here(format!("cannot open a UDP socket: {error}"));
+    let udp = socket_to(peer).map_err(local_error)?;
+    let endpoint = endpoint_on(Arc::clone(&udp)).map_err(local_error)?;
     let refused = |why: String| LinkError::Refused { address: address.clone(), why };
     let connecting = endpoint.connect_with(config, peer, &address.host).map_err(|error| refused(error.to_string()))?;
     let begin = Instant::now();
@@ -314,24 +318,24 @@ async fn handshake(
     match connected {
         Ok(connection) => {
             let cluster_id = identity::probe(&connection).await.map_err(|error| match connection.close_reason() {
-                Some(reason) => refused(why_refused(&reason)),
+                Some(reason) => refused(describe_close(&reason)),
                 None => refused(format!("its cluster id cannot be read: {error}")),
             })?;
             let mut watcher = JoinSet::new();
             watcher.spawn(close_when_refused(connection.clone(), udp, address));
-            Ok(Line {
+            Ok(BrokerConnection {
                 cluster_id,
                 refuses_metadata: AtomicBool::new(false),
                 connection,
                 endpoint,
-                is_told: AtomicBool::new(false),
+                is_loss_logged: AtomicBool::new(false),
                 _watcher: watcher,
             })
         }
         Err(ConnectionError::TimedOut) => {
             Err(LinkError::NoAnswer { address, within: Duration::from_secs(begin.elapsed().as_secs()) })
         }
-        Err(error) => Err(refused(why_refused(&error))),
+        Err(error) => Err(refused(describe_close(&error))),
     }
 }
 
@@ -353,7 +357,7 @@ fn log_loss(address: &Address, why: &str) {
     );
 }
 
-fn why_refused(error: &ConnectionError) -> String {
+fn describe_close(error: &ConnectionError) -> String {
     let protocol = TransportErrorCode::crypto(NO_APPLICATION_PROTOCOL);
     match error {
         ConnectionError::ConnectionClosed(close) if close.error_code == protocol => {
@@ -371,7 +375,7 @@ fn why_refused(error: &ConnectionError) -> String {
             "it has reached max.connections or max.connections.per.ip".to_owned()
         }
         ConnectionError::Reset => "it does not know the connection, as after a restart".to_owned(),
-        // What TLS says of a certificate is in the reason; the library's prefix says nothing.
+        // The reason holds the certificate error. The prefix that rustls adds says nothing.
         ConnectionError::TransportError(error) if !error.reason.is_empty() => {
             error.reason.trim_start_matches("unexpected error: ").to_owned()
         }
@@ -381,11 +385,12 @@ fn why_refused(error: &ConnectionError) -> String {
 
 impl Config {
     fn new(address: &Address, dialer: &Dialer) -> Result<Config, LinkError> {
-        let proof = dialer.trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
+        let client_tls =
+            dialer.trust.client_tls(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
         Ok(Config {
-            quic: ClientConfig::new(proof.tls),
+            quic: ClientConfig::new(client_tls.tls),
             congestion: dialer.congestion,
-            is_only_local: proof.is_only_local,
+            is_loopback_only: client_tls.is_loopback_only,
             within: dialer.connect_timeout,
         })
     }
@@ -398,7 +403,8 @@ mod tests {
     use quinn::{ServerConfig, TransportConfig};
     use transport_quic::tls::{Identity, NodeTls, Trusted, self_signed};
 
-    /// Provokes ICMP errors on an idle connection, until it is closed or has sent eight pings. Returns why it was closed.
+    /// Provokes ICMP errors on an idle connection, until it is closed or has sent eight pings. Returns why it was
+    /// closed.
     async fn after_icmp_errors(keep_alive: Option<Duration>) -> Option<ConnectionError> {
         let pem = self_signed(&["localhost".to_owned()]).unwrap().into_bytes();
         let (identity, trusted) = (Identity::from_pem(&pem, &pem).unwrap(), Trusted::from_pem(&pem).unwrap());
@@ -431,7 +437,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_icmp_error_closes_only_a_connection_that_stays_silent() {
-        let (answering, silent) = tokio::join!(after_icmp_errors(Some(KEEP_ALIVE / 4)), after_icmp_errors(None));
-        assert_eq!((answering, silent), (None, Some(ConnectionError::LocallyClosed)));
+        let (responsive, silent) = tokio::join!(after_icmp_errors(Some(KEEP_ALIVE / 4)), after_icmp_errors(None));
+        assert_eq!((responsive, silent), (None, Some(ConnectionError::LocallyClosed)));
     }
 }

@@ -1,5 +1,6 @@
-//! Each broker has an address of its own at the gateway, because clients tell brokers apart by theirs. It follows from the broker's id,
-//! unless that port is taken. Clients keep the addresses across a restart of the gateway, so [`leases`](crate::leases) records them.
+//! Assigns each broker its own local port, because clients tell brokers apart by address. The port follows from the
+//! broker id, unless it is taken. Clients keep the addresses across a restart of the gateway, so
+//! [`leases`](crate::leases) records them.
 
 use crate::leases::{Lease, LeaseStore, Leases, now_s};
 use crate::limits::{LEASE_RENEWAL_S, NODE_PORTS, NODES_MAX};
@@ -10,7 +11,7 @@ use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
 
-/// Why a broker has no address here.
+/// Why a broker cannot get a local port.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
     #[error("the cluster names more than {NODES_MAX} brokers")]
@@ -24,14 +25,14 @@ pub(crate) enum NodeError {
     Taken { id: i32, port: u16, error: io::Error },
 }
 
-/// The brokers that answers have named.
+/// The brokers that responses have named.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     ip: IpAddr,
     /// The gateway's own port; 0 if the system chooses all of them.
     port: u16,
     known: BTreeMap<i32, Node>,
-    /// Of all known brokers, and of those from earlier runs.
+    /// The leases of all known brokers, and of those from earlier runs.
     leases: Leases,
     store: Option<LeaseStore>,
 }
@@ -45,7 +46,7 @@ struct Node {
 }
 
 impl Nodes {
-    /// None is known. Listeners will be opened at `ip`, on ports behind `port`.
+    /// Starts without known brokers. Listeners will be opened at `ip`, on ports above `port`.
     pub(crate) fn new(ip: IpAddr, port: u16, state: Option<(LeaseStore, Leases)>) -> Nodes {
         let (store, leases) = state.unzip();
         Nodes { ip, port, known: BTreeMap::new(), leases: leases.unwrap_or_default(), store }
@@ -68,29 +69,30 @@ impl Nodes {
         }
     }
 
-    /// After a switch to another cluster, every port leads to one of its brokers, so that clients can refresh their metadata.
+    /// After a switch to another cluster, every port leads to one of its brokers, so that clients can refresh their
+    /// metadata.
     pub(crate) fn redirect_all(&mut self, link: impl Fn() -> Link) {
         self.known.values_mut().for_each(|node| (node.link, node.is_redirected) = (Arc::new(link()), true));
     }
 
-    /// The way to a broker.
+    /// The link to a broker.
     pub(crate) fn link(&self, id: i32) -> Option<Arc<Link>> {
         self.known.get(&id).map(|node| Arc::clone(&node.link))
     }
 
-    /// The way behind a port.
+    /// The link to the broker whose local port is `port`.
     pub(crate) fn at(&self, port: u16) -> Option<&Link> {
         self.known.values().find(|node| node.port == port).map(|node| &*node.link)
     }
 
-    /// All ways.
+    /// The links to all known brokers.
     pub(crate) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.known.values().map(|node| &node.link)
     }
 
-    /// Takes what an answer says about a broker: its port here, and a listener if the broker is new. `link` makes the way to where
-    /// the broker is now, should it have moved.
-    pub(crate) fn meet(
+    /// Registers a broker that a response has named. Returns its local port, and a listener if the broker is new.
+    /// `link` is called to create the link to a broker that is new or has moved.
+    pub(crate) fn register(
         &mut self,
         id: i32,
         address: Address,
@@ -101,7 +103,8 @@ impl Nodes {
             if !node.link.leads_to(&address) {
                 let old = std::mem::replace(&mut node.link, link(address));
                 if was_redirected {
-                    // Its clients would keep their connections, and take the stand-in for this broker.
+                    // Otherwise its clients would keep their connections, and mistake the redirect's target for this
+                    // broker.
                     tokio::spawn(async move { old.close().await });
                 }
             }
@@ -121,7 +124,7 @@ impl Nodes {
         let (Node { port, link, .. }, old) = (&self.known[&id], &self.leases[&id]);
         if old.address.as_ref() != Some(&link.address) || now_s().abs_diff(old.renewed_s) >= LEASE_RENEWAL_S {
             self.leases.insert(id, Lease { port: *port, renewed_s: now_s(), address: Some(link.address.clone()) });
-            // The port itself has not changed.
+            // A failure is logged and tolerated, because the port itself has not changed.
             let _ = self.save();
         }
     }
@@ -177,12 +180,13 @@ fn bind_first(ip: IpAddr, ports: impl Iterator<Item = u16>) -> io::Result<(u16, 
     Err(io::ErrorKind::AddrInUse.into())
 }
 
-/// Ports for a broker, the best one first: `port + 1 + id`, and those behind it for when it is taken.
+/// The candidate ports for a broker in order of preference: `port + 1 + id`, then the following ones, wrapping around
+/// within [`NODE_PORTS`].
 fn ports(port: u16, id: i32) -> impl Iterator<Item = u16> {
     let first = id.rem_euclid(NODE_PORTS.into()).unsigned_abs();
     let spread = (0..u32::from(NODE_PORTS)).map(move |step| (first + step) % u32::from(NODE_PORTS));
-    let behind = spread.filter_map(move |offset| u16::try_from(u32::from(port) + 1 + offset).ok());
-    behind.filter(move |_| port != 0).chain((port == 0).then_some(0))
+    let above = spread.filter_map(move |offset| u16::try_from(u32::from(port) + 1 + offset).ok());
+    above.filter(move |_| port != 0).chain((port == 0).then_some(0))
 }
 
 #[cfg(test)]

@@ -1,20 +1,20 @@
-//! What a client asks, read off as its bytes pass: which answers are due, in which order, and in which version.
+//! Parses a client's requests as they are forwarded, to learn which responses to expect, in which order and version.
 //!
-//! The caller shows what it has received and lets on as much as [`Requests::pass`] says. Only the front of a frame is ever waited
-//! for, so that it is known which answer is due before the broker can give one.
+//! The caller passes in what it has received, and forwards as many bytes as [`Requests::pass`] returns. Only the start
+//! of a frame is ever held back, so that the expected response is known before the broker can send it.
 
-use crate::limits::PRODUCE_FRONT_MAX;
+use crate::limits::PRODUCE_PREFIX_BYTES_MAX;
 use crate::rewrite;
 use protocol::{ApiKey, DecodeError, Reader, RequestHeader};
 use std::collections::VecDeque;
 
-/// A frame's length, and the first fields of every request: key, version, correlation id.
-const FRONT: usize = 4 + 2 + 2 + 4;
+/// The size of a frame's length prefix and the first fields of every request: API key, version and correlation id.
+const HEADER_BYTES: usize = 4 + 2 + 2 + 4;
 
-/// Behind this version of Produce stands the transaction's name before `acks`.
+/// From this version on, Produce has the transactional id before `acks`.
 const TRANSACTIONAL_FROM: i16 = 3;
 
-/// A request whose answer is due.
+/// A request that awaits its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingRequest {
     pub(crate) key: i16,
@@ -22,7 +22,7 @@ pub(crate) struct PendingRequest {
     pub(crate) correlation_id: i32,
 }
 
-/// Why a client is not served any longer.
+/// Why a client is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("a request of {0} bytes")]
@@ -37,82 +37,83 @@ pub(crate) enum Refused {
     Unreadable(#[from] DecodeError),
 }
 
-/// The requests of one connection.
+/// The request parser of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// Bytes that are still to come of the request whose front was read.
+    /// The bytes that remain of the request whose header has been read.
     left: usize,
-    /// Bytes that are needed to read the next front, if it is known to need more than [`FRONT`].
+    /// The bytes needed to read the next header, if that is known to be more than [`HEADER_BYTES`].
     wanted: usize,
 }
 
 impl Requests {
-    /// True between two requests.
-    pub(crate) fn is_between(&self) -> bool {
+    /// Whether the stream is at a boundary between two requests.
+    pub(crate) fn is_at_boundary(&self) -> bool {
         self.left == 0
     }
 
-    /// Reads `bytes`, which begin behind those that were let on before; how many of them may go on now. Appends to `asked` what is
-    /// due for them.
-    pub(crate) fn pass(&mut self, bytes: &mut [u8], asked: &mut VecDeque<PendingRequest>) -> Result<usize, Refused> {
+    /// Parses `bytes`, which follow those already forwarded, and returns how many of them may be forwarded now.
+    /// Requests that expect a response are appended to `pending`.
+    pub(crate) fn pass(&mut self, bytes: &mut [u8], pending: &mut VecDeque<PendingRequest>) -> Result<usize, Refused> {
         let mut at = 0;
         loop {
-            let now = self.left.min(bytes.len() - at);
-            self.left -= now;
-            at += now;
+            let forwardable = self.left.min(bytes.len() - at);
+            self.left -= forwardable;
+            at += forwardable;
             if let Some(len) = bytes[at..].first_chunk().map(|prefix| u32::from_be_bytes(*prefix))
-                && !((FRONT - 4) as u32..=i32::MAX.cast_unsigned()).contains(&len)
+                && !((HEADER_BYTES - 4) as u32..=i32::MAX.cast_unsigned()).contains(&len)
             {
                 return Err(Refused::Length(len));
             }
-            if bytes.len() - at < self.wanted.max(FRONT) {
+            if bytes.len() - at < self.wanted.max(HEADER_BYTES) {
                 return Ok(at);
             }
-            match Front::read(&mut bytes[at..])? {
-                Front::Short { wanted } => {
+            match Header::read(&mut bytes[at..])? {
+                Header::Incomplete { wanted } => {
                     self.wanted = wanted;
                     return Ok(at);
                 }
-                Front::Whole { frame_bytes, due } => {
+                Header::Complete { frame_bytes, awaiting } => {
                     (self.left, self.wanted) = (frame_bytes, 0);
-                    asked.extend(due);
+                    pending.extend(awaiting);
                 }
             }
         }
     }
 }
 
-enum Front {
-    /// This many bytes are needed.
-    Short { wanted: usize },
-    /// Length of the frame with its prefix, and the answer that it will have.
-    Whole { frame_bytes: usize, due: Option<PendingRequest> },
+enum Header {
+    /// The header is incomplete, and needs this many bytes.
+    Incomplete { wanted: usize },
+    /// The frame's length including its prefix, and the request if it expects a response.
+    Complete { frame_bytes: usize, awaiting: Option<PendingRequest> },
 }
 
-impl Front {
-    /// Reads at least [`FRONT`] bytes.
-    fn read(bytes: &mut [u8]) -> Result<Front, Refused> {
+impl Header {
+    /// `bytes` must have at least [`HEADER_BYTES`] bytes.
+    fn read(bytes: &mut [u8]) -> Result<Header, Refused> {
         let mut reader = Reader::new(bytes);
         let len = reader.i32()?.cast_unsigned();
-        let mut asked = PendingRequest { key: reader.i16()?, version: reader.i16()?, correlation_id: reader.i32()? };
+        let mut pending = PendingRequest { key: reader.i16()?, version: reader.i16()?, correlation_id: reader.i32()? };
         let frame_bytes = 4 + len as usize;
-        let whole = |due| Ok(Front::Whole { frame_bytes, due });
-        let Ok(key) = ApiKey::try_from(asked.key) else { return whole(Some(asked)) };
-        let is_readable = rewrite::readable(key).is_none_or(|versions| versions.contains(asked.version));
+        let whole = |awaiting| Ok(Header::Complete { frame_bytes, awaiting });
+        let Ok(key) = ApiKey::try_from(pending.key) else { return whole(Some(pending)) };
+        let is_readable = rewrite::readable(key).is_none_or(|versions| versions.contains(pending.version));
         match key {
             ApiKey::ApiVersions if !is_readable => {
-                // The broker may know the version. It does not know this one, and says so in a way that every client and the
-                // gateway can read (KIP-511).
-                asked.version = i16::MAX;
-                bytes[6..8].copy_from_slice(&asked.version.to_be_bytes());
+                // The broker may support this version, which the gateway cannot read. No broker supports `i16::MAX`, so
+                // it responds with UNSUPPORTED_VERSION in version 0, which every client and the gateway can read
+                // (KIP-511).
+                pending.version = i16::MAX;
+                bytes[6..8].copy_from_slice(&pending.version.to_be_bytes());
             }
-            // Without frames around them the tokens that follow cannot be told from requests.
-            ApiKey::SaslHandshake if asked.version == 0 => return Err(Refused::OldSasl),
-            _ if !is_readable => return Err(Refused::Version(key, asked.version)),
+            // After version 0 the SASL tokens have no request header, so they cannot be told from requests.
+            ApiKey::SaslHandshake if pending.version == 0 => return Err(Refused::OldSasl),
+            _ if !is_readable => return Err(Refused::Version(key, pending.version)),
             ApiKey::Produce => {
                 let front = &bytes[4..bytes.len().min(frame_bytes)];
                 let error = match acks(front) {
-                    Ok(acks) => return whole((acks != 0).then_some(asked)),
+                    Ok(acks) => return whole((acks != 0).then_some(pending)),
                     Err(error) => error,
                 };
 
@@ -125,19 +126,19 @@ impl Front {
                 if wanted > frame_bytes {
                     return Err(error.into());
                 }
-                return if wanted > PRODUCE_FRONT_MAX {
+                return if wanted > PRODUCE_PREFIX_BYTES_MAX {
                     Err(Refused::Length(len))
                 } else {
-                    Ok(Front::Short { wanted })
+                    Ok(Header::Incomplete { wanted })
                 };
             }
             _ => {}
         }
-        whole(Some(asked))
+        whole(Some(pending))
     }
 }
 
-/// How many acknowledgements a Produce request wants; it has no answer where it wants none.
+/// The `acks` of a Produce request. With `acks=0` there is no response.
 fn acks(front: &[u8]) -> Result<i16, DecodeError> {
     let mut reader = Reader::new(front);
     let version = RequestHeader::decode(&mut reader)?.api_version;
@@ -154,32 +155,32 @@ mod tests {
     use protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest, SaslHandshakeRequest};
 
     fn frame<Q: Api>(request: &Q, version: i16, correlation_id: i32) -> Vec<u8> {
-        let asked = InFlight { key: Q::KEY, version, correlation_id };
-        asked.frame("client", |w| request.encode(w, version)).unwrap()
+        let pending = InFlight { key: Q::KEY, version, correlation_id };
+        pending.frame("client", |w| request.encode(w, version)).unwrap()
     }
 
     fn produce(acks: i16, transactional_id: Option<&str>) -> ProduceRequest<'_> {
         ProduceRequest { acks, transactional_id: transactional_id.map(Into::into), ..Default::default() }
     }
 
-    /// What arrives on the other side, and what is due: correlation ids and keys.
+    /// The forwarded bytes, and the correlation id and version of each expected response.
     type Passed = (Vec<u8>, Vec<(i32, i16)>);
 
-    /// Passes `stream` in pieces of `size`.
+    /// Passes `stream` in chunks of `size`.
     fn passed(stream: &[u8], size: usize) -> Result<Passed, Refused> {
-        let (mut requests, mut asked) = (Requests::default(), VecDeque::new());
+        let (mut requests, mut pending) = (Requests::default(), VecDeque::new());
         let (mut waiting, mut out) = (Vec::new(), Vec::new());
-        for piece in stream.chunks(size) {
-            waiting.extend_from_slice(piece);
-            let now = requests.pass(&mut waiting, &mut asked)?;
-            out.extend(waiting.drain(..now));
+        for chunk in stream.chunks(size) {
+            waiting.extend_from_slice(chunk);
+            let forwardable = requests.pass(&mut waiting, &mut pending)?;
+            out.extend(waiting.drain(..forwardable));
         }
-        assert!(requests.is_between() && waiting.is_empty());
-        Ok((out, asked.iter().map(|asked| (asked.correlation_id, asked.version)).collect()))
+        assert!(requests.is_at_boundary() && waiting.is_empty());
+        Ok((out, pending.iter().map(|pending| (pending.correlation_id, pending.version)).collect()))
     }
 
     #[test]
-    fn what_is_due_does_not_depend_on_how_bytes_arrive() {
+    fn expected_responses_do_not_depend_on_chunk_size() {
         let long = "t".repeat(3000);
         let stream = [
             frame(&MetadataRequest::default(), 9, 1),
@@ -194,24 +195,24 @@ mod tests {
         ]
         .concat();
         for size in [1, 2, 7, 11, 12, 13, 1000, stream.len()] {
-            let (out, asked) = passed(&stream, size).unwrap();
+            let (out, pending) = passed(&stream, size).unwrap();
             assert!(out == stream, "pieces of {size}");
-            assert_eq!(asked, [(1, 9), (3, 2), (5, 12), (7, 12), (8, 1)], "pieces of {size}");
+            assert_eq!(pending, [(1, 9), (3, 2), (5, 12), (7, 12), (8, 1)], "pieces of {size}");
         }
     }
 
     #[test]
-    fn a_version_of_api_versions_that_is_too_new_becomes_one_that_nobody_knows() {
+    fn a_too_new_api_versions_request_gets_an_unsupported_version() {
         let mut stream = frame(&ApiVersionsRequest::default(), 4, 1);
         assert_eq!(passed(&stream, 5).unwrap(), (stream.clone(), vec![(1, 4)]));
         stream[7] = 5;
-        let (out, asked) = passed(&stream, 5).unwrap();
-        assert_eq!((&out[6..8], asked), (&[0x7f, 0xff][..], vec![(1, i16::MAX)]));
+        let (out, pending) = passed(&stream, 5).unwrap();
+        assert_eq!((&out[6..8], pending), (&[0x7f, 0xff][..], vec![(1, i16::MAX)]));
         assert_eq!((&out[..6], &out[8..]), (&stream[..6], &stream[8..]));
     }
 
     #[test]
-    fn what_is_refused() {
+    fn malformed_and_unsupported_requests_are_refused() {
         let mut metadata = frame(&MetadataRequest::default(), 9, 1);
         metadata[7] = 99;
         let mut long_name = frame(&produce(1, None), 12, 1);

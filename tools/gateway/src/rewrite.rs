@@ -1,12 +1,12 @@
-//! Brokers' addresses in answers become the gateway's own. Which answers have some, and where, is this file; how their frames are cut
-//! out of a stream is in [`answers`](crate::answers).
+//! Replaces brokers' addresses in responses with the gateway's own. This file knows which responses have addresses, and
+//! where. [`responses`](crate::responses) splits the stream into frames.
 //!
-//! | answer | addresses |
+//! | response | addresses |
 //! |---|---|
 //! | Metadata, DescribeCluster | of every broker |
 //! | FindCoordinator | of each coordinator that was found |
 //! | Produce, Fetch (tagged), ShareFetch, ShareAcknowledge | of the leaders that clients are sent to (KIP-951) |
-//! | DescribeQuorum, DescribeCluster about controllers | stay: clients show them and do not connect there |
+//! | DescribeQuorum, DescribeCluster for controllers | unchanged: clients only display them |
 
 use crate::nodes::NodeError;
 use protocol::client::{AnswerError, InFlight};
@@ -16,20 +16,20 @@ use protocol::messages::{
 };
 use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, ResponseHeader, Str, VersionRange, Writer};
 
-/// DescribeCluster about brokers; 2 is about controllers (KIP-919).
-const BROKERS: i8 = 1;
+/// DescribeCluster's endpoint type for brokers; 2 is for controllers (KIP-919).
+const BROKER_ENDPOINTS: i8 = 1;
 
-/// Where clients reach a broker: through the gateway.
+/// The address at which clients reach a broker through the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Local {
+pub(crate) struct LocalAddress {
     pub(crate) host: String,
     pub(crate) port: u16,
 }
 
-/// Gives a broker, by its id and its own address, an address here.
-pub(crate) type ToLocal<'f> = dyn FnMut(i32, &str, i32) -> Result<Local, NodeError> + 'f;
+/// Maps a broker's id, host and port to its local address.
+pub(crate) type ToLocal<'f> = dyn FnMut(i32, &str, i32) -> Result<LocalAddress, NodeError> + 'f;
 
-/// Why an answer cannot be passed on: it may have addresses that lead past the gateway.
+/// Why a response cannot be forwarded: it may contain addresses that bypass the gateway.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RewriteError {
     #[error(transparent)]
@@ -37,12 +37,12 @@ pub(crate) enum RewriteError {
     #[error("a response that cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
     #[error("a response that cannot be written: {0}")]
-    Unsayable(#[from] EncodeError),
+    Unwritable(#[from] EncodeError),
     #[error(transparent)]
     Node(#[from] NodeError),
 }
 
-/// The versions in which answers can be read, for those APIs whose answers are looked into.
+/// The response versions that the gateway can decode, or `None` for an API whose responses it never inspects.
 pub(crate) fn readable(key: ApiKey) -> Option<VersionRange> {
     Some(match key {
         ApiKey::ApiVersions => ApiVersionsResponse::VERSIONS,
@@ -57,8 +57,8 @@ pub(crate) fn readable(key: ApiKey) -> Option<VersionRange> {
     })
 }
 
-/// Whether answers to this version may have something to change.
-pub(crate) fn is_looked_into(key: ApiKey, version: i16) -> bool {
+/// Whether responses of this version may need rewriting.
+pub(crate) fn may_need_rewrite(key: ApiKey, version: i16) -> bool {
     match key {
         ApiKey::Produce => version >= 10,
         ApiKey::Fetch => version >= 16,
@@ -66,17 +66,17 @@ pub(crate) fn is_looked_into(key: ApiKey, version: i16) -> bool {
     }
 }
 
-/// Gives each broker of a list its address here.
-macro_rules! turn {
+/// Replaces the address of each broker in a list.
+macro_rules! localize {
     ($to_local:ident, $list:expr, $id:ident) => {
         for broker in &mut $list {
-            turn($to_local, broker.$id, &mut broker.host, &mut broker.port)?;
+            localize($to_local, broker.$id, &mut broker.host, &mut broker.port)?;
         }
     };
 }
 
-/// The frame, length included, that a client gets in place of `frame` (the bytes behind the length); `None` if nothing is to be
-/// changed.
+/// The frame that the client gets instead of `frame`, or `None` if nothing needs to change. The result includes the
+/// length prefix, and `frame` does not.
 pub(crate) fn rewritten(
     request: &InFlight,
     frame: &[u8],
@@ -86,39 +86,39 @@ pub(crate) fn rewritten(
     let (r, version) = (&mut r, request.version);
     macro_rules! with_leaders {
         ($response:ty) => {{
-            let mut answer = <$response>::decode(r, version)?;
-            if answer.node_endpoints.is_empty() {
+            let mut decoded = <$response>::decode(r, version)?;
+            if decoded.node_endpoints.is_empty() {
                 return Ok(None);
             }
-            turn!(to_local, answer.node_endpoints, node_id);
-            framed(request, |w| answer.encode(w, version))
+            localize!(to_local, decoded.node_endpoints, node_id);
+            framed(request, |w| decoded.encode(w, version))
         }};
     }
 
     match request.key {
-        ApiKey::ApiVersions => return lowered(request, r),
+        ApiKey::ApiVersions => return cap_versions(request, r),
         ApiKey::Metadata => {
-            let mut answer = MetadataResponse::decode(r, version)?;
-            turn!(to_local, answer.brokers, node_id);
-            framed(request, |w| answer.encode(w, version))
+            let mut decoded = MetadataResponse::decode(r, version)?;
+            localize!(to_local, decoded.brokers, node_id);
+            framed(request, |w| decoded.encode(w, version))
         }
         ApiKey::DescribeCluster => {
-            let mut answer = DescribeClusterResponse::decode(r, version)?;
-            if answer.endpoint_type != BROKERS {
+            let mut decoded = DescribeClusterResponse::decode(r, version)?;
+            if decoded.endpoint_type != BROKER_ENDPOINTS {
                 return Ok(None);
             }
-            turn!(to_local, answer.brokers, broker_id);
-            framed(request, |w| answer.encode(w, version))
+            localize!(to_local, decoded.brokers, broker_id);
+            framed(request, |w| decoded.encode(w, version))
         }
         ApiKey::FindCoordinator => {
-            let mut answer = FindCoordinatorResponse::decode(r, version)?;
-            if version < 4 && answer.error_code == 0 {
-                turn(to_local, answer.node_id, &mut answer.host, &mut answer.port)?;
+            let mut decoded = FindCoordinatorResponse::decode(r, version)?;
+            if version < 4 && decoded.error_code == 0 {
+                localize(to_local, decoded.node_id, &mut decoded.host, &mut decoded.port)?;
             }
-            for found in answer.coordinators.iter_mut().filter(|found| found.error_code == 0) {
-                turn(to_local, found.node_id, &mut found.host, &mut found.port)?;
+            for found in decoded.coordinators.iter_mut().filter(|found| found.error_code == 0) {
+                localize(to_local, found.node_id, &mut found.host, &mut found.port)?;
             }
-            framed(request, |w| answer.encode(w, version))
+            framed(request, |w| decoded.encode(w, version))
         }
         ApiKey::Produce => with_leaders!(ProduceResponse),
         ApiKey::Fetch => with_leaders!(FetchResponse),
@@ -129,32 +129,33 @@ pub(crate) fn rewritten(
     .map(Some)
 }
 
-fn turn(to_local: &mut ToLocal<'_>, id: i32, host: &mut Str<'_>, port: &mut i32) -> Result<(), NodeError> {
+fn localize(to_local: &mut ToLocal<'_>, id: i32, host: &mut Str<'_>, port: &mut i32) -> Result<(), NodeError> {
     let local = to_local(id, host, *port)?;
     (*host, *port) = (local.host.into(), local.port.into());
     Ok(())
 }
 
-/// The versions that a broker serves, without those whose answers the gateway could not read: an address in them would lead clients
-/// past it.
-fn lowered(request: &InFlight, r: &mut Reader<'_>) -> Result<Option<Vec<u8>>, RewriteError> {
-    // A broker that does not know the version answers in the first one (KIP-511).
+/// Removes from an ApiVersions response the versions whose responses the gateway cannot decode: an address in them
+/// would let clients bypass it.
+fn cap_versions(request: &InFlight, r: &mut Reader<'_>) -> Result<Option<Vec<u8>>, RewriteError> {
+    // A broker that does not support the request's version responds in version 0 (KIP-511).
     let is_unknown = r.peek_i16(0)? == ErrorCode::UnsupportedVersion.code();
     let version = if is_unknown { 0 } else { request.version };
-    let mut answer = ApiVersionsResponse::decode(r, version)?;
-    let before = answer.api_keys.clone();
-    for row in &mut answer.api_keys {
+    let mut decoded = ApiVersionsResponse::decode(r, version)?;
+    let before = decoded.api_keys.clone();
+    for row in &mut decoded.api_keys {
         let Ok(key) = ApiKey::try_from(row.api_key) else { continue };
-        if let Some(ours) = readable(key) {
-            row.max_version = row.max_version.min(ours.max);
+        if let Some(supported) = readable(key) {
+            row.max_version = row.max_version.min(supported.max);
         }
-        // SaslHandshake keeps version 0, which the gateway refuses: librdkafka 2.0 requires it in the list, and then sends version 1.
+        // SaslHandshake keeps version 0, which the gateway refuses: librdkafka 2.0 requires it in the list, and then
+        // sends version 1.
     }
-    answer.api_keys.retain(|row| row.min_version <= row.max_version);
-    if answer.api_keys == before {
+    decoded.api_keys.retain(|row| row.min_version <= row.max_version);
+    if decoded.api_keys == before {
         return Ok(None);
     }
-    framed(request, |w| answer.encode(w, version)).map(Some)
+    framed(request, |w| decoded.encode(w, version)).map(Some)
 }
 
 pub(crate) fn framed(
@@ -167,7 +168,7 @@ pub(crate) fn framed(
     body(&mut writer)?;
     writer.end_frame(start)?;
     #[expect(clippy::expect_used, reason = "records that were decoded are bytes of the frame, never external")]
-    Ok(writer.into_bytes().expect("an answer holds its records"))
+    Ok(writer.into_bytes().expect("a response holds its records"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The UDP socket of a connection. quinn gives it ten datagrams at a time, and a call into the kernel costs about as much as sealing
-//! these, here and again at the broker. So sends that follow each other are joined.
+//! The UDP socket of a connection. quinn sends at most ten datagrams at a time, and a system call costs about as much
+//! as encrypting them, both here and at the broker. So consecutive sends are coalesced.
 
-use crate::limits::{JOINED_BYTES_MAX, QUINN_DATAGRAMS, SOCKET_BUFFER};
+use crate::limits::{COALESCED_BYTES_MAX, QUINN_DATAGRAMS, SOCKET_BUFFER};
 use crate::lock;
 use crate::udp::Udp;
 use quinn::udp::{RecvMeta, Transmit};
@@ -13,7 +13,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, Once};
 use std::task::{Context, Poll};
 
-/// An endpoint for one connection to `peer`, on the present runtime. Only this machine hears one for a broker on this machine.
+/// Creates an endpoint for one connection to `peer`, on the current runtime. For a loopback peer it binds to loopback
+/// only.
 pub fn endpoint_to(peer: SocketAddr) -> io::Result<Endpoint> {
     endpoint_on(socket_to(peer)?)
 }
@@ -22,89 +23,89 @@ pub(crate) fn socket_to(peer: SocketAddr) -> io::Result<Arc<Udp>> {
     let any = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let from = if peer.ip().is_loopback() { peer.ip() } else { any };
     let socket = Socket::new(Domain::for_address(peer), Type::DGRAM, Some(Protocol::UDP))?;
-    // The system may give less, which costs speed only.
+    // The kernel may grant less, which only costs throughput.
     let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
     let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
     socket.bind(&SocketAddr::new(from, 0).into())?;
     let socket = socket.into();
     if let Some(advice) = transport_quic::buffers::shortage(&socket) {
-        static TOLD: Once = Once::new();
-        TOLD.call_once(|| tracing::info!("{advice}"));
+        static LOGGED: Once = Once::new();
+        LOGGED.call_once(|| tracing::info!("{advice}"));
     }
     Udp::new(socket).map(Arc::new)
 }
 
 pub(crate) fn endpoint_on(udp: Arc<Udp>) -> io::Result<Endpoint> {
-    let socket = Joining { inner: udp, held: Arc::default() };
+    let socket = CoalescingSocket { inner: udp, buffer: Arc::default() };
     Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, Arc::new(socket), Arc::new(TokioRuntime))
 }
 
-/// Holds a full send back for as long as the next follows in each turn of the runtime. Shorter ones never wait.
+/// Buffers full sends for as long as another follows in each turn of the runtime. Shorter sends are never delayed.
 #[derive(Clone, Debug)]
-struct Joining {
+struct CoalescingSocket {
     inner: Arc<Udp>,
-    held: Arc<Mutex<Held>>,
+    buffer: Arc<Mutex<SendBuffer>>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
-    /// What is said of `bytes`, while there are any.
+struct SendBuffer {
+    /// The destination and metadata of `bytes`, while there are any.
     envelope: Option<Transmit<'static>>,
     bytes: Vec<u8>,
-    /// Something was added since the task last looked.
+    /// Bytes were added since the flush task last checked.
     has_grown: bool,
-    /// A task will send what is left.
+    /// A flush task is running, and will send the rest.
     has_task: bool,
 }
 
-impl Joining {
-    /// Fails while the kernel has no room. After other errors the datagrams are lost, as on any way.
-    fn flush(&self, held: &mut Held) -> io::Result<()> {
-        let Some(envelope) = &held.envelope else { return Ok(()) };
-        match self.inner.try_send(&Transmit { contents: &held.bytes, ..*envelope }) {
+impl CoalescingSocket {
+    /// Fails while the kernel's buffer is full. Any other error counts as packet loss.
+    fn flush(&self, buffer: &mut SendBuffer) -> io::Result<()> {
+        let Some(envelope) = &buffer.envelope else { return Ok(()) };
+        match self.inner.try_send(&Transmit { contents: &buffer.bytes, ..*envelope }) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
-            _ => held.envelope = None,
+            _ => buffer.envelope = None,
         }
-        held.bytes.clear();
+        buffer.bytes.clear();
         Ok(())
     }
 
-    async fn flush_when_quiet(self) {
+    async fn flush_when_idle(self) {
         let mut poller = Arc::clone(&self.inner).create_io_poller();
         loop {
             tokio::task::yield_now().await;
             let is_broken = std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.is_err();
-            let mut held = lock(&self.held);
-            if is_broken || (!std::mem::take(&mut held.has_grown) && self.flush(&mut held).is_ok()) {
-                held.has_task = false;
+            let mut buffer = lock(&self.buffer);
+            if is_broken || (!std::mem::take(&mut buffer.has_grown) && self.flush(&mut buffer).is_ok()) {
+                buffer.has_task = false;
                 return;
             }
         }
     }
 }
 
-impl AsyncUdpSocket for Joining {
+impl AsyncUdpSocket for CoalescingSocket {
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let &Transmit { destination, ecn, contents, segment_size, src_ip } = transmit;
         let is_full = segment_size.is_some_and(|each| contents.len() == each * QUINN_DATAGRAMS);
-        let is_alike = |to: &Transmit<'_>| {
+        let has_same_envelope = |to: &Transmit<'_>| {
             (to.destination, to.ecn, to.segment_size, to.src_ip) == (destination, ecn, segment_size, src_ip)
         };
-        let mut held = lock(&self.held);
+        let mut buffer = lock(&self.buffer);
         if !is_full
-            || !held.envelope.as_ref().is_some_and(is_alike)
-            || held.bytes.len() + contents.len() > JOINED_BYTES_MAX
+            || !buffer.envelope.as_ref().is_some_and(has_same_envelope)
+            || buffer.bytes.len() + contents.len() > COALESCED_BYTES_MAX
         {
-            self.flush(&mut held)?;
+            self.flush(&mut buffer)?;
         }
         if !is_full {
             return self.inner.try_send(transmit);
         }
-        held.envelope = Some(Transmit { destination, ecn, contents: &[], segment_size, src_ip });
-        held.bytes.extend_from_slice(contents);
-        held.has_grown = true;
-        if !std::mem::replace(&mut held.has_task, true) {
-            tokio::spawn(self.clone().flush_when_quiet());
+        buffer.envelope = Some(Transmit { destination, ecn, contents: &[], segment_size, src_ip });
+        buffer.bytes.extend_from_slice(contents);
+        buffer.has_grown = true;
+        if !std::mem::replace(&mut buffer.has_task, true) {
+            tokio::spawn(self.clone().flush_when_idle());
         }
         Ok(())
     }
@@ -144,9 +145,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn full_sends_are_joined_in_order_and_none_stays_behind() {
+    async fn full_sends_are_coalesced_in_order_and_all_are_flushed() {
         let bind = || Arc::new(Udp::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap());
-        let (socket, peer) = (Joining { inner: bind(), held: Arc::default() }, bind());
+        let (socket, peer) = (CoalescingSocket { inner: bind(), buffer: Arc::default() }, bind());
         let mut poller = Arc::clone(&socket.inner).create_io_poller();
         std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
         let (destination, bytes) = (peer.socket.local_addr().unwrap(), [7; 14_000]);

@@ -1,8 +1,9 @@
-//! A gateway from its settings to its end. It runs in a thread of its own, so that a program can be one, or have one.
+//! A gateway's settings, startup and shutdown. It runs on its own thread, so that it can be a standalone process or be
+//! embedded in a command.
 
 use crate::cluster::{Cluster, Target};
 use crate::leases::{self, LeaseStore, Leases};
-use crate::limits::{ACCEPT_AGAIN, ANSWER_WITHIN, DRAIN, GOODBYE, GOODBYE_OWN};
+use crate::limits::{ACCEPT_BACKOFF, CLOSE_TIMEOUT, DEFAULT_CONNECT_TIMEOUT, DRAIN_TIMEOUT, IN_PROCESS_CLOSE_TIMEOUT};
 use crate::link::{Dialer, LinkError};
 use crate::nodes::Nodes;
 use crate::trust::{Trust, TrustError};
@@ -26,13 +27,13 @@ use transport_quic::tls::{Policy, Stores};
 /// Where clients connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// As it was given, and as clients are told: an IP address or `localhost`.
+    /// The host as it was given, which is advertised to clients: an IP address or `localhost`.
     host: String,
     ip: IpAddr,
     port: u16,
 }
 
-/// An address that cannot be listened on by clients' rules.
+/// An invalid listen address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{got}` is not a valid listen address; expected HOST:PORT, where the host is localhost or an IP address of this \
@@ -46,11 +47,11 @@ impl FromStr for Listen {
     type Err = ListenError;
 
     fn from_str(text: &str) -> Result<Self, ListenError> {
-        let wrong = || ListenError { got: text.to_owned() };
-        let (host, port) = split(text).ok_or_else(wrong)?;
+        let invalid = || ListenError { got: text.to_owned() };
+        let (host, port) = split(text).ok_or_else(invalid)?;
         let is_name = host.eq_ignore_ascii_case("localhost");
-        let ip = if is_name { Ipv4Addr::LOCALHOST.into() } else { host.parse().map_err(|_| wrong())? };
-        let port = port.map_or(Ok(DEFAULT_PORT), |port| port.parse().map_err(|_| wrong()))?;
+        let ip = if is_name { Ipv4Addr::LOCALHOST.into() } else { host.parse().map_err(|_| invalid())? };
+        let port = port.map_or(Ok(DEFAULT_PORT), |port| port.parse().map_err(|_| invalid()))?;
         Ok(Listen { host: host.to_owned(), ip, port })
     }
 }
@@ -62,23 +63,23 @@ impl fmt::Display for Listen {
     }
 }
 
-/// What a gateway is to do.
+/// The configuration of a gateway.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Where clients connect; with port 0, the system chooses all ports.
     pub listen: Listen,
-    /// Brokers, any of which leads to the others.
+    /// The bootstrap brokers. The others are discovered through any of them.
     pub upstream: Vec<Upstream>,
-    /// The authorities that sign their certificates, and what brokers are shown that ask for one.
+    /// The CAs that sign the brokers' certificates, and the client certificate for mTLS.
     pub stores: Stores,
-    /// How fast requests are sent.
+    /// The congestion control for requests.
     pub congestion: Congestion,
-    /// How long a broker has for the handshake.
+    /// The timeout for a broker's handshake.
     pub connect_timeout: Duration,
 }
 
 impl Settings {
-    /// On a loopback port that the system chooses.
+    /// Default settings, which listen on a loopback port that the system chooses.
     pub fn new(upstream: Vec<Upstream>) -> Settings {
         let listen = Listen { host: "127.0.0.1".to_owned(), ip: Ipv4Addr::LOCALHOST.into(), port: 0 };
         Settings {
@@ -86,51 +87,52 @@ impl Settings {
             upstream,
             stores: Stores::default(),
             congestion: Congestion::default(),
-            connect_timeout: ANSWER_WITHIN,
+            connect_timeout: DEFAULT_CONNECT_TIMEOUT,
         }
     }
 }
 
-/// Why there is no gateway.
+/// Why a gateway cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A broker's address.
+    /// An upstream address is invalid.
     #[error(transparent)]
     Upstream(#[from] UpstreamError),
-    /// How brokers are known.
+    /// A broker's certificate could not be verified with these settings.
     #[error(transparent)]
     Trust(#[from] TrustError),
-    /// The clients' address.
+    /// The listen address cannot be bound.
     #[error("cannot listen on {listen}: {error}. Choose another address with --listen")]
     Listen {
         /// The address.
         listen: Listen,
-        /// The system's answer.
+        /// The operating system's error.
         error: io::Error,
     },
     /// No broker can be reached. Only [`Gateway::start_own`] waits to see that.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// Something else that the system refuses.
+    /// Another system call failed.
     #[error("cannot {what}: {error}")]
     System {
         /// What was tried.
         what: &'static str,
-        /// The system's answer.
+        /// The operating system's error.
         error: io::Error,
     },
 }
 
-/// Whose clients a gateway has.
+/// Whether the gateway is standalone or in-process.
 #[derive(Clone, Copy, Debug)]
-enum Clients {
-    /// Of other processes: what happens is logged, and a stop waits for their answers.
-    Others,
-    /// Of this program, which tells its user how the start went, and wants nothing more when it ends the gateway.
-    Own(fn(SocketAddr) -> bool),
+enum Mode {
+    /// The clients are other processes. Events are logged, and a shutdown waits for in-flight requests.
+    Standalone,
+    /// The clients belong to this process, which reports a failed start itself and has no requests in flight at
+    /// shutdown.
+    InProcess(fn(SocketAddr) -> bool),
 }
 
-/// A gateway that runs. It ends when this is dropped.
+/// A running gateway. Dropping it shuts it down.
 #[derive(Debug)]
 pub struct Gateway {
     address: SocketAddr,
@@ -140,15 +142,15 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Listens; clients are served from now on. Brokers are connected to meanwhile, and what goes wrong there is logged.
+    /// Starts serving clients. Connections to brokers are opened in the background, and their failures are logged.
     pub fn start(settings: Settings) -> Result<Gateway, StartError> {
         Gateway::start_for_clusters(settings, Policy::default(), None, &[])
     }
 
     /// As [`Gateway::start`], with a choice of cipher suites and hostname verification.
     ///
-    /// `state_dir` records the brokers' ports across restarts. The default is the user's state directory. Nothing is recorded if the
-    /// system chooses the ports.
+    /// `state_dir` records the brokers' ports across restarts. The default is the user's state directory. Nothing is
+    /// recorded if the system chooses the ports.
     ///
     /// The gateway serves only one of `cluster_ids`. With none, it serves whichever cluster the upstream leads to.
     pub fn start_for_clusters(
@@ -157,11 +159,11 @@ impl Gateway {
         state_dir: Option<&Path>,
         cluster_ids: &[String],
     ) -> Result<Gateway, StartError> {
-        Ok(Gateway::begin(settings, policy, state_dir, cluster_ids, Clients::Others)?.0)
+        Ok(Gateway::begin(settings, policy, state_dir, cluster_ids, Mode::Standalone)?.0)
     }
 
-    /// A gateway for this program alone: `is_own` is asked about each connection that has sent something. Waits for a broker, and
-    /// fails if none can be reached.
+    /// Starts a gateway for this process alone: `is_own` must accept a connection's peer address once it has sent data.
+    /// Waits for a broker, and fails if none can be reached.
     pub fn start_own(settings: Settings, is_own: fn(SocketAddr) -> bool) -> Result<Gateway, StartError> {
         Gateway::start_own_with(settings, Policy::default(), is_own)
     }
@@ -172,25 +174,26 @@ impl Gateway {
         policy: Policy,
         is_own: fn(SocketAddr) -> bool,
     ) -> Result<Gateway, StartError> {
-        let (gateway, connected) = Gateway::begin(settings, policy, None, &[], Clients::Own(is_own))?;
-        // Without an answer the thread has ended, which a client sees as well.
+        let (gateway, connected) = Gateway::begin(settings, policy, None, &[], Mode::InProcess(is_own))?;
+        // Without a result the thread has exited, which a client will notice too.
         connected.blocking_recv().unwrap_or(Ok(()))?;
         Ok(gateway)
     }
 
-    /// The second part tells how the first try to connect to a broker ended.
+    /// Starts the gateway's thread. For an in-process gateway, the receiver gets the result of the first connection
+    /// attempt.
     fn begin(
         settings: Settings,
         policy: Policy,
         state_dir: Option<&Path>,
         cluster_ids: &[String],
-        clients: Clients,
+        mode: Mode,
     ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
         let Settings { listen, upstream, stores, congestion, connect_timeout } = settings;
         let dialer = Dialer { trust: Trust::new(&upstream, stores, policy)?, congestion, connect_timeout };
-        let refused = |error| StartError::Listen { listen: listen.clone(), error };
-        let listener = TcpListener::bind((listen.ip, listen.port)).map_err(refused)?;
-        let address = listener.local_addr().map_err(refused)?;
+        let listen_error = |error| StartError::Listen { listen: listen.clone(), error };
+        let listener = TcpListener::bind((listen.ip, listen.port)).map_err(listen_error)?;
+        let address = listener.local_addr().map_err(listen_error)?;
         let system = |what| move |error| StartError::System { what, error };
         let state = if listen.port == 0 { Ok(None) } else { open_state(state_dir, address, &upstream) };
         let nodes = Nodes::new(listen.ip, listen.port, state.map_err(system("use the state directory (--state-dir)"))?);
@@ -199,23 +202,25 @@ impl Gateway {
         let (stop, stopping) = watch::channel(false);
         let (opened, listeners) = mpsc::unbounded_channel();
         let cluster = Arc::new(Cluster::new(&upstream, dialer, nodes, cluster_ids, opened.clone()));
-        // It is taken as soon as the thread runs.
+        // The accept loop receives it as soon as the thread runs.
         let _ = opened.send((listener, Target::Any));
         let (first, connected) = oneshot::channel();
         let shared = Arc::clone(&cluster);
         let work = async move {
-            if matches!(clients, Clients::Others) {
-                let learning = tokio::spawn(Arc::clone(&shared).learn());
-                let mut served = serve(Arc::clone(&shared), listen, clients, listeners, stopping).await;
-                learning.abort();
-                if timeout(DRAIN, served.recv()).await.is_err() {
-                    tracing::warn!("clients are disconnected after {DRAIN:?}: unacknowledged requests may be lost");
+            if matches!(mode, Mode::Standalone) {
+                let discovery = tokio::spawn(Arc::clone(&shared).discover());
+                let mut served = serve(Arc::clone(&shared), listen, mode, listeners, stopping).await;
+                discovery.abort();
+                if timeout(DRAIN_TIMEOUT, served.recv()).await.is_err() {
+                    tracing::warn!(
+                        "clients are disconnected after {DRAIN_TIMEOUT:?}: unacknowledged requests may be lost"
+                    );
                 }
-                shared.close(GOODBYE).await;
+                shared.close(CLOSE_TIMEOUT).await;
             } else {
-                let _ = first.send(shared.learn_once().with_subscriber(NoSubscriber::default()).await);
-                serve(Arc::clone(&shared), listen, clients, listeners, stopping).await;
-                shared.close(GOODBYE_OWN).await;
+                let _ = first.send(shared.discover_once().with_subscriber(NoSubscriber::default()).await);
+                serve(Arc::clone(&shared), listen, mode, listeners, stopping).await;
+                shared.close(IN_PROCESS_CLOSE_TIMEOUT).await;
             }
         };
         let serve = move || runtime.block_on(work);
@@ -231,7 +236,7 @@ impl Gateway {
 
     /// The broker that clients of `port` reach.
     pub fn broker_at(&self, port: u16) -> Option<Address> {
-        if port == self.address.port() { self.cluster.best() } else { self.cluster.broker_at(port) }
+        if port == self.address.port() { self.cluster.last_upstream() } else { self.cluster.broker_at(port) }
     }
 
     /// Why the broker that has `port` could not be reached. Its clients see only a closed connection.
@@ -239,7 +244,7 @@ impl Gateway {
         self.cluster.failure_at(port)
     }
 
-    /// Ends it: requests that are on their way are answered, brokers are told.
+    /// Shuts down: waits for the responses to in-flight requests, and closes the connections to brokers.
     pub fn stop(self) {
         drop(self);
     }
@@ -247,7 +252,7 @@ impl Gateway {
 
 impl Drop for Gateway {
     fn drop(&mut self) {
-        // An error means that it has ended.
+        // An error means that the thread has already exited.
         let _ = self.stop.send(true);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -274,25 +279,25 @@ fn open_state(
     }
 }
 
-/// Accepts clients on every listener until the stop. The channel that it returns ends with the last of them.
+/// Accepts clients on every listener until shutdown. The returned channel closes when the last client has disconnected.
 async fn serve(
     cluster: Arc<Cluster>,
     listen: Listen,
-    clients: Clients,
+    mode: Mode,
     mut listeners: mpsc::UnboundedReceiver<(TcpListener, Target)>,
     stopping: watch::Receiver<bool>,
 ) -> mpsc::Receiver<()> {
     let mut stop = stopping.clone();
-    // Each client holds a clone; when all are gone, the other end says so.
+    // Each client holds a clone of the sender, so the channel closes when all are gone.
     let (alive, served) = mpsc::channel::<()>(1);
     let mut accepting = tokio::task::JoinSet::new();
     loop {
         tokio::select! {
-            () = wire::asked_to_stop(&mut stop) => break,
+            () = wire::wait_for_shutdown(&mut stop) => break,
             Some((listener, target)) = listeners.recv() => {
                 let (cluster, stopping, alive) = (Arc::clone(&cluster), stopping.clone(), alive.clone());
-                let door = Door { target, clients, listen: listen.clone(), cluster, stopping, alive };
-                accepting.spawn(door.accept(listener));
+                let acceptor = Acceptor { target, mode, listen: listen.clone(), cluster, stopping, alive };
+                accepting.spawn(acceptor.accept(listener));
             }
         }
     }
@@ -300,51 +305,51 @@ async fn serve(
     served
 }
 
-/// One listener, with what its clients need.
+/// Accepts and serves the clients of one listener.
 #[derive(Clone)]
-struct Door {
+struct Acceptor {
     target: Target,
-    clients: Clients,
+    mode: Mode,
     listen: Listen,
     cluster: Arc<Cluster>,
     stopping: watch::Receiver<bool>,
     alive: mpsc::Sender<()>,
 }
 
-impl Door {
+impl Acceptor {
     async fn accept(self, listener: TcpListener) {
         let listener = listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
         let listener = match listener {
             Ok(listener) => listener,
             Err(error) => return tracing::error!("cannot accept clients for {:?}: {error}", self.target),
         };
-        let mut is_refused = false;
+        let mut is_failing = false;
         loop {
             match listener.accept().await {
                 Ok((tcp, _)) => {
-                    is_refused = false;
+                    is_failing = false;
                     tokio::spawn(self.clone().serve(tcp));
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut is_refused, true) {
+                    if !std::mem::replace(&mut is_failing, true) {
                         tracing::warn!("clients cannot be accepted: {error}");
                     }
-                    sleep(ACCEPT_AGAIN).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     }
 
     async fn serve(self, tcp: tokio::net::TcpStream) {
-        if let Clients::Own(is_own) = self.clients
+        if let Mode::InProcess(is_own) = self.mode
             && !(tcp.peek(&mut [0]).await.is_ok() && tcp.peer_addr().is_ok_and(is_own))
         {
             return;
         }
-        // Answers are small and waited for.
+        // Responses are small and clients wait for them, so Nagle's algorithm would only add latency.
         let _ = tcp.set_nodelay(true);
         let host = match tcp.local_addr() {
-            // All of the machine's addresses: the client gets the one that it has reached.
+            // With a wildcard address, the client gets the address on which it connected.
             Ok(local) if self.listen.ip.is_unspecified() => local.ip().to_canonical().to_string(),
             _ => self.listen.host,
         };

@@ -1,5 +1,4 @@
-//! How a broker proves that it is the one that was meant: by its certificate's fingerprint, or by an authority that signed it. Only
-//! on this machine may both be missing.
+//! Verifies a broker's certificate, by its fingerprint or by a CA. Only a loopback address may have neither.
 
 use crate::upstream::{Address, Fingerprint, Upstream};
 use quinn::crypto::rustls::QuicClientConfig;
@@ -11,10 +10,10 @@ use std::sync::Arc;
 use transport_quic::ClientCrypto;
 use transport_quic::tls::{self, Identity, Policy, Rejected, Stores};
 
-/// Why nobody can be trusted as it was asked for.
+/// Why brokers cannot be verified with the given settings.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// A broker elsewhere that anybody could pretend to be.
+    /// A remote broker has neither a fingerprint nor a CA, so it could be impersonated.
     #[error(
         "{address} is not a loopback address, and its broker's certificate cannot be verified. Add the fingerprint \
          that the broker prints at startup, as in {address}#sha256:<64 hex digits>, or name the CA that signed its \
@@ -24,48 +23,48 @@ pub enum TrustError {
         /// The broker.
         address: Address,
     },
-    /// The library for TLS lacks what QUIC needs.
+    /// The TLS library rejected the configuration.
     #[error("TLS cannot be used: {0}")]
     Tls(String),
 }
 
-/// What was given on the command line to know brokers by.
+/// The fingerprints, CAs and client certificate from the command line.
 #[derive(Debug)]
 pub(crate) struct Trust {
     provider: Arc<CryptoProvider>,
-    given: Vec<Upstream>,
-    authorities: Option<Arc<tls::Verifier>>,
-    /// What brokers are shown that ask for a certificate.
+    upstreams: Vec<Upstream>,
+    ca_verifier: Option<Arc<tls::Verifier>>,
+    /// The client certificate for mTLS.
     identity: Option<Identity>,
     policy: Policy,
 }
 
-/// How one broker is known.
-pub(crate) struct Proof {
-    /// What its connections are made with.
+/// The TLS configuration for one broker.
+pub(crate) struct ClientTls {
+    /// The crypto configuration of its connections.
     pub(crate) tls: ClientCrypto,
-    /// Anybody is believed, so it must be on this machine.
-    pub(crate) is_only_local: bool,
+    /// Any certificate is accepted, so only loopback addresses may be used.
+    pub(crate) is_loopback_only: bool,
 }
 
 impl Trust {
-    /// Checks that every given broker can be known.
-    pub(crate) fn new(given: &[Upstream], stores: Stores, policy: Policy) -> Result<Trust, TrustError> {
-        let authorities = stores.trusted.as_ref().map(tls::Verifier::new).transpose();
-        let authorities = authorities.map_err(|error| TrustError::Tls(error.to_string()))?.map(|mut verifier| {
+    /// Fails unless every upstream can be verified.
+    pub(crate) fn new(upstreams: &[Upstream], stores: Stores, policy: Policy) -> Result<Trust, TrustError> {
+        let ca_verifier = stores.trusted.as_ref().map(tls::Verifier::new).transpose();
+        let ca_verifier = ca_verifier.map_err(|error| TrustError::Tls(error.to_string()))?.map(|mut verifier| {
             verifier.checks_names = !policy.verifies_no_host();
             Arc::new(verifier)
         });
         let provider = policy.provider();
-        let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity, policy };
-        given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
+        let trust = Trust { provider, upstreams: upstreams.to_vec(), ca_verifier, identity: stores.identity, policy };
+        upstreams.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
         Ok(trust)
     }
 
-    /// How a broker is known, be it given or named by another.
-    pub(crate) fn proof(&self, broker: &Address, alpn: &[u8]) -> Result<Proof, TrustError> {
+    /// The TLS configuration for a broker, whether it is an upstream or was discovered.
+    pub(crate) fn client_tls(&self, broker: &Address, alpn: &[u8]) -> Result<ClientTls, TrustError> {
         let verifier = self.verifier(broker)?;
-        let is_only_local = verifier.is_only_local();
+        let is_loopback_only = verifier.is_loopback_only();
         let builder = rustls::ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| TrustError::Tls(error.to_string()))?;
@@ -78,27 +77,27 @@ impl Trust {
         };
         tls.alpn_protocols = vec![alpn.to_vec()];
         let tls = QuicClientConfig::try_from(tls).map_err(|error| TrustError::Tls(error.to_string()))?;
-        Ok(Proof { tls: self.policy.restrict_client(Arc::new(tls)), is_only_local })
+        Ok(ClientTls { tls: self.policy.restrict_client(Arc::new(tls)), is_loopback_only })
     }
 
-    /// A broker that was given with a fingerprint has that one. One that another broker named has any of those given: each of
-    /// them belongs to the cluster.
+    /// An upstream with a fingerprint must present exactly that certificate. A discovered broker may present that of
+    /// any upstream, since all of them belong to the cluster.
     fn verifier(&self, broker: &Address) -> Result<Verifier, TrustError> {
-        let own = self.given.iter().find(|upstream| upstream.address == *broker);
+        let own = self.upstreams.iter().find(|upstream| upstream.address == *broker);
         let fingerprints: Vec<Fingerprint> = match own {
             Some(upstream) => upstream.fingerprint.into_iter().collect(),
-            None => self.given.iter().filter_map(|upstream| upstream.fingerprint).collect(),
+            None => self.upstreams.iter().filter_map(|upstream| upstream.fingerprint).collect(),
         };
         let is_pinned = own.is_some() && !fingerprints.is_empty();
-        let authorities = self.authorities.clone().filter(|_| !is_pinned);
-        if fingerprints.is_empty() && authorities.is_none() && !broker.is_loopback() {
+        let ca_verifier = self.ca_verifier.clone().filter(|_| !is_pinned);
+        if fingerprints.is_empty() && ca_verifier.is_none() && !broker.is_loopback() {
             return Err(TrustError::Unproven { address: broker.clone() });
         }
-        Ok(Verifier { provider: Arc::clone(&self.provider), fingerprints, authorities })
+        Ok(Verifier { provider: Arc::clone(&self.provider), fingerprints, ca_verifier })
     }
 }
 
-/// What is wrong with a certificate whose fingerprint is `got`, and what to do.
+/// Describes why the certificate with the fingerprint `got` was rejected, and what to do.
 fn explain(why: Rejected, got: Fingerprint) -> Error {
     Error::General(match why {
         Rejected::Hostname { host, names } => format!(
@@ -113,17 +112,17 @@ fn explain(why: Rejected, got: Fingerprint) -> Error {
     })
 }
 
-/// Looks at one broker's certificate. Without fingerprints and authorities, any will do.
+/// Verifies one broker's certificate. Without fingerprints and CAs, it accepts any.
 #[derive(Debug)]
 struct Verifier {
     provider: Arc<CryptoProvider>,
     fingerprints: Vec<Fingerprint>,
-    authorities: Option<Arc<tls::Verifier>>,
+    ca_verifier: Option<Arc<tls::Verifier>>,
 }
 
 impl Verifier {
-    fn is_only_local(&self) -> bool {
-        self.fingerprints.is_empty() && self.authorities.is_none()
+    fn is_loopback_only(&self) -> bool {
+        self.fingerprints.is_empty() && self.ca_verifier.is_none()
     }
 }
 
@@ -137,11 +136,11 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let got = Fingerprint(tls::sha256(certificate));
-        if self.is_only_local() || self.fingerprints.contains(&got) {
+        if self.is_loopback_only() || self.fingerprints.contains(&got) {
             return Ok(ServerCertVerified::assertion());
         }
-        match &self.authorities {
-            Some(authorities) => authorities
+        match &self.ca_verifier {
+            Some(ca_verifier) => ca_verifier
                 .check_server(certificate, chain, name, now)
                 .map(|()| ServerCertVerified::assertion())
                 .map_err(|error| explain(error, got)),
@@ -171,8 +170,8 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match &self.authorities {
-            Some(authorities) => authorities.verify_tls13_signature(message, certificate, signature),
+        match &self.ca_verifier {
+            Some(ca_verifier) => ca_verifier.verify_tls13_signature(message, certificate, signature),
             None => verify_tls13_signature(
                 message,
                 certificate,
@@ -200,21 +199,21 @@ mod tests {
     }
 
     #[test]
-    fn only_this_machine_needs_no_proof() {
+    fn only_loopback_needs_no_verification() {
         assert!(trust("quic://localhost,quic://[::1],quic://127.0.0.1").is_ok());
         let error = trust("quic://127.0.0.1,quic://far").unwrap_err().to_string();
         assert!(error.contains("quic://far:9092#sha256:") && error.contains("--ca"), "{error}");
     }
 
     #[test]
-    fn a_named_broker_is_known_by_what_was_given() {
+    fn a_discovered_broker_may_have_any_upstream_fingerprint() {
         let hash = |digit: &str| format!("sha256:{}", digit.repeat(64));
         let trust = trust(&format!("quic://a#{},quic://b#{},quic://127.0.0.1", hash("a"), hash("b"))).unwrap();
         let expected = |host| trust.verifier(&at(host)).unwrap().fingerprints.len();
         assert_eq!((expected("a"), expected("b"), expected("c"), expected("127.0.0.1")), (1, 1, 2, 0));
         let local = self::trust("quic://127.0.0.1").unwrap();
-        assert!(matches!(local.proof(&at("far"), b"x"), Err(TrustError::Unproven { .. })));
-        assert!(local.proof(&at("127.0.0.2"), b"x").unwrap().is_only_local);
+        assert!(matches!(local.client_tls(&at("far"), b"x"), Err(TrustError::Unproven { .. })));
+        assert!(local.client_tls(&at("127.0.0.2"), b"x").unwrap().is_loopback_only);
     }
 
     #[test]
@@ -229,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn sha_256_of_nothing() {
+    fn sha_256_of_empty_input() {
         let got = Fingerprint(tls::sha256(&CertificateDer::from(Vec::new()))).to_string();
         assert_eq!(got, "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     }

@@ -1,7 +1,7 @@
-//! The kernel's UDP socket. It replaces quinn's, which hides the two errors that matter here: a send that exceeds the interface's MTU,
-//! and the ICMP message that a killed broker's host returns. Batching is in [`socket`](crate::socket).
+//! The kernel's UDP socket. It replaces quinn's, which hides the two errors that matter here: a send that exceeds the
+//! interface's MTU, and the ICMP message that a killed broker's host returns. Batching is in [`socket`](crate::socket).
 
-use crate::limits::SEND_AGAIN;
+use crate::limits::SEND_BACKOFF;
 use quinn::UdpPoller;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use std::io::{self, IoSliceMut};
@@ -31,7 +31,8 @@ impl Udp {
         Ok(Udp { socket, state, is_full: AtomicBool::new(false) })
     }
 
-    /// Waits for an ICMP "port unreachable". From the first call on, errors take up receive buffer until this reads them.
+    /// Waits for an ICMP "port unreachable". From the first call on, errors take up receive buffer until this reads
+    /// them.
     pub(crate) async fn refused(&self) -> io::Result<()> {
         keep_errors(&self.socket, self.socket.local_addr()?)?;
         let next = || next_error(&self.socket);
@@ -43,7 +44,7 @@ impl Udp {
     async fn writable(self: Arc<Self>) {
         match self.socket.as_fd().try_clone_to_owned().and_then(|fd| UdpSocket::from_std(fd.into())) {
             Ok(socket) => drop(socket.writable().await),
-            Err(_) => tokio::time::sleep(SEND_AGAIN).await,
+            Err(_) => tokio::time::sleep(SEND_BACKOFF).await,
         }
         self.is_full.store(false, Ordering::Relaxed);
     }

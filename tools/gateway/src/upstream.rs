@@ -1,17 +1,17 @@
-//! Where brokers are said to be, and how they are known: `quic://HOST:PORT#sha256:<64 hex digits>`, several with commas between
-//! them. How a broker proves it is in [`trust`](crate::trust).
+//! Parses upstream addresses: a comma-separated list of `quic://HOST:PORT#sha256:<64 hex digits>`. Certificates are
+//! verified in [`trust`](crate::trust).
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// The port of an address that names none.
+/// The port of an address that has none.
 pub const DEFAULT_PORT: u16 = 9092;
 
 const SCHEME: &str = "quic://";
 const HASH: &str = "sha256:";
 
-/// A broker's host and port, as it was written or as an answer named it.
+/// A broker's host and port, from the command line or from a response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Address {
     /// A name or an IP address, without brackets.
@@ -51,43 +51,43 @@ impl fmt::Debug for Fingerprint {
     }
 }
 
-/// A broker of the command line.
+/// A bootstrap broker from the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upstream {
-    /// Where it is.
+    /// Its address.
     pub address: Address,
-    /// Its certificate's, if it was given.
+    /// The fingerprint of its certificate, if one was given.
     pub fingerprint: Option<Fingerprint>,
 }
 
 /// What is wrong with an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpstreamError {
-    /// Nothing between two commas, or nothing at all.
+    /// The list has no address.
     #[error("an address is missing in `{list}`; expected quic://HOST:PORT, or a comma-separated list of them")]
     Empty {
         /// The list as it was given.
         list: String,
     },
-    /// Another protocol, or none.
+    /// The scheme is missing or is not `quic://`.
     #[error("`{got}` does not begin with quic://; expected quic://HOST:PORT")]
     Scheme {
         /// The address as it was given.
         got: String,
     },
-    /// Characters that no host name has.
+    /// The host is missing or invalid.
     #[error("`{got}` names no host; expected quic://HOST:PORT, an IPv6 address in brackets")]
     Host {
         /// The address as it was given.
         got: String,
     },
-    /// The part behind the host is no port.
+    /// The port is invalid.
     #[error("`{got}` has no usable port; expected quic://HOST:PORT with a port from 1 to 65535")]
     Port {
         /// The address as it was given.
         got: String,
     },
-    /// The part behind the `#` is no fingerprint.
+    /// The fingerprint after the `#` is invalid.
     #[error(
         "`{got}` has no usable fingerprint; expected #sha256: and 64 hexadecimal digits, the SHA-256 of the broker's certificate in \
          DER (openssl x509 -in FILE -outform der | sha256sum)"
@@ -101,7 +101,7 @@ pub enum UpstreamError {
 impl FromStr for Fingerprint {
     type Err = ();
 
-    /// Reads `sha256:` and 64 digits; colons between pairs of them, as openssl prints them, do not count.
+    /// Parses `sha256:` and 64 hexadecimal digits. Colons, which openssl prints between pairs of digits, are ignored.
     fn from_str(text: &str) -> Result<Self, ()> {
         let digits: Vec<u8> = text.strip_prefix(HASH).ok_or(())?.bytes().filter(|byte| *byte != b':').collect();
         let mut bytes = [0; 32];
@@ -125,11 +125,13 @@ impl FromStr for Upstream {
             .split_at_checked(SCHEME.len())
             .and_then(|(scheme, rest)| scheme.eq_ignore_ascii_case(SCHEME).then_some(rest))
             .ok_or_else(|| UpstreamError::Scheme { got: got() })?;
-        let (place, fingerprint) = match rest.split_once('#') {
+        let (authority, fingerprint) = match rest.split_once('#') {
             None => (rest, None),
-            Some((place, hash)) => (place, Some(hash.parse().map_err(|()| UpstreamError::Fingerprint { got: got() })?)),
+            Some((authority, hash)) => {
+                (authority, Some(hash.parse().map_err(|()| UpstreamError::Fingerprint { got: got() })?))
+            }
         };
-        let (host, port) = split(place).ok_or_else(|| UpstreamError::Host { got: got() })?;
+        let (host, port) = split(authority).ok_or_else(|| UpstreamError::Host { got: got() })?;
         let port = match port {
             None => DEFAULT_PORT,
             Some(digits) => {
@@ -140,22 +142,22 @@ impl FromStr for Upstream {
     }
 }
 
-/// Host without brackets, and what is behind its colon.
+/// Splits an address into the host, without brackets, and the unparsed port.
 pub(crate) fn split(text: &str) -> Option<(&str, Option<&str>)> {
     if let Some((host, rest)) = text.strip_prefix('[').and_then(|text| text.split_once(']')) {
         host.parse::<std::net::Ipv6Addr>().ok()?;
         return if rest.is_empty() { Some((host, None)) } else { Some((host, Some(rest.strip_prefix(':')?))) };
     }
     let (host, port) = text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
-    let fits = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-    let is_host = !host.is_empty() && host.chars().all(fits) && !port.is_some_and(|port| port.contains(':'));
+    let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    let is_host = !host.is_empty() && host.chars().all(is_host_char) && !port.is_some_and(|port| port.contains(':'));
     is_host.then_some((host, port))
 }
 
-/// Reads a list with commas between its addresses.
+/// Parses a comma-separated list of addresses.
 ///
 /// # Errors
-/// The first address that is none.
+/// The error of the first invalid address.
 pub fn parse_list(list: &str) -> Result<Vec<Upstream>, UpstreamError> {
     let parts: Vec<&str> = list.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     if parts.is_empty() {
@@ -171,7 +173,7 @@ mod tests {
     const HEX: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1F";
 
     #[test]
-    fn addresses_as_people_write_them() {
+    fn valid_addresses() {
         for (text, host, port) in [
             ("quic://broker-1.example:9093", "broker-1.example", 9093),
             ("quic://10.0.0.1", "10.0.0.1", 9092),
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_are_none() {
+    fn invalid_addresses() {
         let got = |text: &str| text.parse::<Upstream>().unwrap_err().to_string();
         for (text, expect) in [
             ("a:1", "does not begin with quic://"),
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_on_this_machine() {
+    fn loopback_addresses() {
         for (host, expect) in
             [("localhost", true), ("127.0.0.9", true), ("::1", true), ("10.0.0.1", false), ("localhost.example", false)]
         {

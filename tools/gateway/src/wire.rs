@@ -1,21 +1,22 @@
-//! One client: its TCP connection here, and a stream of its own to the broker. What ends on one side ends the same way on the other.
+//! Proxies one client between its TCP connection and its own QUIC stream to the broker. A close on one side is mirrored
+//! on the other.
 //!
-//! | one side | the other |
+//! | event | effect on the other side |
 //! |---|---|
-//! | the client says that it will send no more | FIN; answers still come |
-//! | the broker says so | half-close; requests still go |
-//! | the client resets the connection | FIN, because what it sent before counts; answers are dropped |
-//! | the client sends what is no request | RESET_STREAM, STOP_SENDING |
+//! | the client half-closes | FIN; responses are still forwarded |
+//! | the broker finishes the stream | half-close; requests are still forwarded |
+//! | the client resets the connection | FIN, because its earlier requests count; responses are dropped |
+//! | the client sends an invalid request | RESET_STREAM, STOP_SENDING |
 //! | the broker resets the stream | reset |
 //! | the connection to the broker is lost | close |
 
-use crate::answers::{Answers, Broken};
 use crate::cluster::{Cluster, Target};
-use crate::limits::{ASKED_MAX, PIECES, READ_MAX, READ_MIN};
+use crate::limits::{CHUNKS_PER_WRITE, IN_FLIGHT_MAX, READ_MAX, READ_MIN};
 use crate::link::Stream;
 use crate::lock;
 use crate::requests::{PendingRequest, Refused, Requests};
-use crate::rewrite::{Local, RewriteError};
+use crate::responses::{ResponseError, Responses};
+use crate::rewrite::{LocalAddress, RewriteError};
 use bytes::{Buf, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, RecvStream, SendStream, WriteError};
 use std::collections::VecDeque;
@@ -27,9 +28,9 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{Notify, watch};
 use transport_quic::CloseCode;
 
-/// Why a client's connection ended other than by both sides having said all.
+/// Why a client's connection ended, other than by an orderly close of both directions.
 #[derive(Debug, thiserror::Error)]
-enum End {
+enum CloseReason {
     #[error("the client sent {0}")]
     Refused(#[from] Refused),
     #[error("the broker has ended the stream")]
@@ -39,27 +40,28 @@ enum End {
     #[error("the connection to the broker is lost: {0}")]
     Lost(ConnectionError),
     #[error("the broker sent {0}")]
-    Broken(#[from] Broken),
+    ResponseError(#[from] ResponseError),
 }
 
 /// What both directions of one client share.
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Rings when there is room for requests again.
-    room: Notify,
+    /// Notified when the number of in-flight requests falls below the limit.
+    has_capacity: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    asked: VecDeque<PendingRequest>,
-    /// The broker takes no more requests.
+    pending: VecDeque<PendingRequest>,
+    /// The broker accepts no more requests.
     is_stopped: bool,
-    /// The broker gives no more answers.
+    /// The broker sends no more responses.
     is_finished: bool,
 }
 
-/// Serves one client until one of the three ends it. `stopping` asks it to end with the request that is under way.
+/// Serves one client until it, the broker or the gateway closes the connection. `stopping` closes it at the next
+/// request boundary.
 pub(crate) async fn serve(
     mut tcp: TcpStream,
     target: Target,
@@ -67,99 +69,101 @@ pub(crate) async fn serve(
     cluster: &Cluster,
     stopping: watch::Receiver<bool>,
 ) {
-    // The reason was said by the link, once for all clients.
+    // The link has logged the reason, once for all clients.
     let Ok(mut stream) = cluster.open(target).await else { return };
     let shared = Shared::default();
     let (from_client, to_client) = tcp.split();
     let Stream { send, recv, .. } = &mut stream;
     let ended = tokio::try_join!(
-        requests(from_client, send, &shared, stopping),
-        answers(recv, to_client, &shared, own_host, cluster)
+        forward_requests(from_client, send, &shared, stopping),
+        forward_responses(recv, to_client, &shared, own_host, cluster)
     );
     let Err(end) = ended else { return };
     tracing::debug!("client connection closed: {end}");
     let why = match &end {
-        End::Broker => return,
-        End::Lost(why) => return stream.tell_loss(why),
-        End::Reset => {
-            // The client is to see that answers are missing.
+        CloseReason::Broker => return,
+        CloseReason::Lost(why) => return stream.log_loss_once(why),
+        CloseReason::Reset => {
+            // A TCP reset shows the client that responses are missing.
             let _ = tcp.set_zero_linger();
             CloseCode::NoError
         }
-        End::Refused(_) => CloseCode::RequestRefused,
-        End::Broken(Broken::Rewrite(RewriteError::Node(why))) => {
+        CloseReason::Refused(_) => CloseCode::RequestRefused,
+        CloseReason::ResponseError(ResponseError::Rewrite(RewriteError::Node(why))) => {
             tracing::warn!("a client is disconnected: {why}");
             CloseCode::RequestRefused
         }
-        End::Broken(why) => {
+        CloseReason::ResponseError(why) => {
             tracing::warn!(
                 "{target:?} sent {why}; its client is disconnected, so that no address bypasses the gateway"
             );
             CloseCode::RequestRefused
         }
     };
-    // Either may have ended already.
+    // Either direction may be closed already.
     let _ = stream.send.reset(why.into());
     let _ = stream.recv.stop(why.into());
 }
 
-/// Waits for the gateway's end.
-pub(crate) async fn asked_to_stop(stopping: &mut watch::Receiver<bool>) {
-    // An error means that whoever could ask is gone.
+/// Waits until the gateway shuts down.
+pub(crate) async fn wait_for_shutdown(stopping: &mut watch::Receiver<bool>) {
+    // An error means that the gateway has been dropped.
     let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
 }
 
-/// Passes requests on until the client has sent all.
-async fn requests(
+/// Forwards requests until the client closes its side.
+async fn forward_requests(
     mut client: ReadHalf<'_>,
     broker: &mut SendStream,
     shared: &Shared,
     mut stopping: watch::Receiver<bool>,
-) -> Result<(), End> {
-    let (mut requests, mut waiting, mut room) = (Requests::default(), BytesMut::new(), READ_MIN);
+) -> Result<(), CloseReason> {
+    let (mut requests, mut buffer, mut read_size) = (Requests::default(), BytesMut::new(), READ_MIN);
     loop {
-        waiting.reserve(room);
-        let is_between = requests.is_between() && waiting.is_empty();
+        buffer.reserve(read_size);
+        let is_at_boundary = requests.is_at_boundary() && buffer.is_empty();
         let got = tokio::select! {
             biased;
-            got = client.read_buf(&mut waiting) => got.unwrap_or(0),
-            () = asked_to_stop(&mut stopping), if is_between => 0,
+            got = client.read_buf(&mut buffer) => got.unwrap_or(0),
+            () = wait_for_shutdown(&mut stopping), if is_at_boundary => 0,
         };
         if got == 0 {
-            // What is left is the begin of a request, and the broker is to see that its end is missing.
-            let left = waiting.split().freeze();
+            // The remaining bytes are a partial request. They are forwarded, so that the broker sees that it was
+            // truncated.
+            let left = buffer.split().freeze();
             return match broker.write_chunk(left).await {
-                Ok(()) => broker.finish().map_err(|_| End::Broker),
-                Err(error) => stopped(error, client, shared).await,
+                Ok(()) => broker.finish().map_err(|_| CloseReason::Broker),
+                Err(error) => discard_requests(error, client, shared).await,
             };
         }
-        room = if got >= room { (2 * room).min(READ_MAX) } else { got.clamp(READ_MIN, room) };
-        let now = requests.pass(&mut waiting, &mut lock(&shared.state).asked)?;
-        if now > 0
-            && let Err(error) = broker.write_chunk(waiting.split_to(now).freeze()).await
+        read_size = if got >= read_size { (2 * read_size).min(READ_MAX) } else { got.clamp(READ_MIN, read_size) };
+        let forwardable = requests.pass(&mut buffer, &mut lock(&shared.state).pending)?;
+        if forwardable > 0
+            && let Err(error) = broker.write_chunk(buffer.split_to(forwardable).freeze()).await
         {
-            return stopped(error, client, shared).await;
+            return discard_requests(error, client, shared).await;
         }
-        while lock(&shared.state).asked.len() >= ASKED_MAX {
+        while lock(&shared.state).pending.len() >= IN_FLIGHT_MAX {
             if lock(&shared.state).is_finished {
-                return Err(End::Broker);
+                return Err(CloseReason::Broker);
             }
-            shared.room.notified().await;
+            shared.has_capacity.notified().await;
         }
     }
 }
 
-/// The broker takes no more requests. What it has still to answer comes, and what the client still sends is dropped.
-async fn stopped(error: WriteError, mut client: ReadHalf<'_>, shared: &Shared) -> Result<(), End> {
+/// Handles a broker that accepts no more requests. Its outstanding responses are still forwarded, and further requests
+/// are discarded.
+async fn discard_requests(error: WriteError, mut client: ReadHalf<'_>, shared: &Shared) -> Result<(), CloseReason> {
     match error {
-        WriteError::ConnectionLost(why) => return Err(End::Lost(why)),
+        WriteError::ConnectionLost(why) => return Err(CloseReason::Lost(why)),
         WriteError::Stopped(_) | WriteError::ClosedStream | WriteError::ZeroRttRejected => {}
     }
     {
         let mut state = lock(&shared.state);
         state.is_stopped = true;
         if state.is_finished {
-            return Err(End::Broker);
+            return Err(CloseReason::Broker);
         }
     }
     let mut dropped = [0; 1024];
@@ -167,64 +171,64 @@ async fn stopped(error: WriteError, mut client: ReadHalf<'_>, shared: &Shared) -
     Ok(())
 }
 
-/// Passes answers on until the broker has sent all.
-async fn answers(
+/// Forwards responses until the broker finishes the stream.
+async fn forward_responses(
     broker: &mut RecvStream,
     mut client: WriteHalf<'_>,
     shared: &Shared,
     own_host: &str,
     cluster: &Cluster,
-) -> Result<(), End> {
-    let mut pieces = vec![Bytes::new(); PIECES];
-    let (mut answers, mut out) = (Answers::default(), Vec::new());
+) -> Result<(), CloseReason> {
+    let mut chunks = vec![Bytes::new(); CHUNKS_PER_WRITE];
+    let (mut responses, mut out) = (Responses::default(), Vec::new());
     let mut to_local = |id: i32, host: &str, port: i32| {
         let port = cluster.port_of(id, host, port)?;
-        Ok(Local { host: own_host.to_owned(), port })
+        Ok(LocalAddress { host: own_host.to_owned(), port })
     };
-    while let Some(count) = broker.read_chunks(&mut pieces).await.map_err(unread)? {
+    while let Some(count) = broker.read_chunks(&mut chunks).await.map_err(read_error_reason)? {
         {
             let mut state = lock(&shared.state);
-            let was_full = state.asked.len() >= ASKED_MAX;
-            for piece in &mut pieces[..count] {
-                answers.push(std::mem::take(piece), &mut state.asked, &mut to_local, &mut out)?;
+            let was_full = state.pending.len() >= IN_FLIGHT_MAX;
+            for chunk in &mut chunks[..count] {
+                responses.push(std::mem::take(chunk), &mut state.pending, &mut to_local, &mut out)?;
             }
-            if was_full && state.asked.len() < ASKED_MAX {
-                shared.room.notify_one();
+            if was_full && state.pending.len() < IN_FLIGHT_MAX {
+                shared.has_capacity.notify_one();
             }
         }
-        // A client that is gone needs no answers.
+        // If the client has disconnected, its responses are dropped.
         let _ = write_all(&mut client, &mut out).await;
         out.clear();
     }
     let _ = client.shutdown().await;
-    shared.room.notify_one();
+    shared.has_capacity.notify_one();
     let mut state = lock(&shared.state);
     state.is_finished = true;
-    if state.is_stopped { Err(End::Broker) } else { Ok(()) }
+    if state.is_stopped { Err(CloseReason::Broker) } else { Ok(()) }
 }
 
-fn unread(error: ReadError) -> End {
+fn read_error_reason(error: ReadError) -> CloseReason {
     match error {
-        ReadError::ConnectionLost(why) => End::Lost(why),
-        _ => End::Reset,
+        ReadError::ConnectionLost(why) => CloseReason::Lost(why),
+        _ => CloseReason::Reset,
     }
 }
 
-/// Writes all pieces, many in one system call.
+/// Writes all chunks with vectored writes.
 async fn write_all(client: &mut WriteHalf<'_>, out: &mut [Bytes]) -> io::Result<()> {
     let mut first = 0;
     while first < out.len() {
-        let mut slices = [IoSlice::new(&[]); PIECES];
-        let count = slices.iter_mut().zip(&out[first..]).map(|(slice, piece)| *slice = IoSlice::new(piece)).count();
+        let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
+        let count = slices.iter_mut().zip(&out[first..]).map(|(slice, chunk)| *slice = IoSlice::new(chunk)).count();
         let mut written = client.write_vectored(&slices[..count]).await?;
-        // A piece without bytes counts as written.
-        while let Some(piece) = out.get_mut(first).filter(|piece| piece.len() <= written) {
-            written -= piece.len();
-            piece.clear();
+        // An empty chunk counts as written.
+        while let Some(chunk) = out.get_mut(first).filter(|chunk| chunk.len() <= written) {
+            written -= chunk.len();
+            chunk.clear();
             first += 1;
         }
-        if let Some(piece) = out.get_mut(first) {
-            piece.advance(written);
+        if let Some(chunk) = out.get_mut(first) {
+            chunk.advance(written);
         }
     }
     Ok(())

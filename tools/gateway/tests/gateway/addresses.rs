@@ -1,7 +1,7 @@
-//! Whoever a client asks for, it comes back through the gateway. If this breaks, clients get addresses that they cannot reach, or that
-//! lead past the gateway.
+//! Every address that a client learns leads through the gateway. If this breaks, clients get addresses that they cannot
+//! reach, or that bypass the gateway.
 
-use crate::broker::{Peers, Plan, Reply, Request};
+use crate::broker::{BrokerSpec, Peers, Reply, Request};
 use crate::client::Client;
 use crate::{connected, gateway};
 use protocol::Records;
@@ -19,13 +19,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[test]
 fn every_broker_has_an_address_of_its_own_and_keeps_it() {
     let peers = Peers::default();
-    let start = |id| peers.plan(id).start();
+    let start = |id| peers.spec(id).start();
     let brokers = [start(1), start(2), start(3)];
     let gateway = gateway(&brokers.each_ref());
     let (_, named) = Client::to(gateway.address()).cluster();
     assert_eq!(named.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 2, 3]);
     for (id, address) in &named {
-        assert!(!peers.list().iter().any(|(_, direct)| direct == address), "{address} leads past the gateway");
+        assert!(!peers.list().iter().any(|(_, direct)| direct == address), "{address} bypasses the gateway");
         assert_eq!(Client::to(*address).cluster(), (*id, named.clone()));
     }
 }
@@ -33,9 +33,9 @@ fn every_broker_has_an_address_of_its_own_and_keeps_it() {
 #[test]
 fn a_broker_that_moves_keeps_its_address_at_the_gateway() {
     let peers = Peers::default();
-    let start = |id| peers.plan(id).start();
+    let start = |id| peers.spec(id).start();
     let (first, second) = (start(1), start(2));
-    // Both fingerprints would be needed for a new certificate; on this machine none is.
+    // A new certificate would need both fingerprints, but a loopback address needs none.
     let gateway = crate::started(&first.url()).unwrap();
     let (_, named) = Client::to(gateway.address()).cluster();
     assert_eq!(Client::to(named[1].1).cluster().0, 2);
@@ -51,32 +51,32 @@ fn a_moved_broker_is_found_without_a_bootstrap_once_the_upstream_serves_metadata
     let peers = Peers::default();
     let rejected = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&rejected);
-    let first = peers.plan(1).answering(move |request| {
+    let first = peers.spec(1).with_handler(move |request| {
         let is_gateway = request.frame[10..].starts_with(b"ringlog-gateway");
         (is_gateway && request.is::<MetadataRequest<'_>>()).then(|| {
             count.fetch_add(1, Ordering::Relaxed);
             Reply::Reset
         })
     });
-    let (first, second) = (first.start(), peers.plan(2).start());
+    let (first, second) = (first.start(), peers.spec(2).start());
     let gateway = crate::started(&first.url()).unwrap();
     let mut client = Client::to(gateway.address());
     let port = client.cluster().1[1].1;
 
-    let _unavailable = Plan { alpn: b"other", ..Plan::new(2) }.replace(second);
-    let _moved = peers.plan(2).start();
+    let _unavailable = BrokerSpec { alpn: b"other", ..BrokerSpec::new(2) }.replace(second);
+    let _moved = peers.spec(2).start();
     for _ in 0..5 {
         let _ = Client::to(port).end();
     }
     // The request at startup may overlap the first client's.
     assert!((1..=2).contains(&rejected.load(Ordering::Relaxed)));
 
-    let _restarted = peers.plan(1).replace(first);
+    let _restarted = peers.spec(1).replace(first);
     client.end().unwrap();
     assert_eq!(Client::to(port).cluster().0, 2);
 }
 
-/// The address of broker 2, which answers of this broker name in all their ways.
+/// The address of broker 2, which the mock broker puts into every kind of response.
 const ELSEWHERE: (&str, i32) = ("127.0.0.1", 7);
 
 fn sends_elsewhere(request: &Request) -> Option<Reply> {
@@ -84,29 +84,29 @@ fn sends_elsewhere(request: &Request) -> Option<Reply> {
     let records = vec![1; 200 << 10];
     if request.is::<FindCoordinatorRequest<'_>>() {
         let found = Coordinator { node_id: 2, host: host.into(), port, ..Default::default() };
-        let answer = match request.version {
+        let response = match request.version {
             4.. => FindCoordinatorResponse { coordinators: vec![found], ..Default::default() },
             _ => FindCoordinatorResponse { node_id: 2, host: host.into(), port, ..Default::default() },
         };
-        return Some(request.answer(|w, version| answer.encode(w, version)));
+        return Some(request.respond(|w, version| response.encode(w, version)));
     }
     if request.is::<ProduceRequest<'_>>() {
         let endpoint = produce::NodeEndpoint { node_id: 2, host: host.into(), port, rack: None };
         let node_endpoints = if request.version >= 10 { vec![endpoint] } else { Vec::new() };
         return Some(
-            request.answer(|w, version| ProduceResponse { node_endpoints, ..Default::default() }.encode(w, version)),
+            request.respond(|w, version| ProduceResponse { node_endpoints, ..Default::default() }.encode(w, version)),
         );
     }
     if request.is::<FetchRequest<'_>>() {
-        let asked = FetchRequest::decode(&mut body(request), request.version).unwrap();
+        let fetch_request = FetchRequest::decode(&mut body(request), request.version).unwrap();
         let endpoint = fetch::NodeEndpoint { node_id: 2, host: host.into(), port, rack: None };
-        // The test says with its limit how much it wants.
-        let records = &records[..(asked.max_bytes as usize).min(records.len())];
+        // The test selects the response size with `max_bytes`.
+        let records = &records[..(fetch_request.max_bytes as usize).min(records.len())];
         let partition = PartitionData { records: Records::Bytes(records), ..Default::default() };
         let topic = FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
         let node_endpoints = if request.version >= 16 { vec![endpoint] } else { Vec::new() };
-        let answer = FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() };
-        return Some(request.answer(|w, version| answer.encode(w, version)));
+        let response = FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() };
+        return Some(request.respond(|w, version| response.encode(w, version)));
     }
     None
 }
@@ -119,64 +119,64 @@ fn body(request: &Request) -> protocol::Reader<'_> {
 
 #[test]
 fn coordinators_and_leaders_are_found_through_the_gateway() {
-    let (_broker, _gateway, mut client) = connected(Plan::new(1).answering(sends_elsewhere));
+    let (_broker, _gateway, mut client) = connected(BrokerSpec::new(1).with_handler(sends_elsewhere));
     let mut seen: Vec<(String, i32)> = Vec::new();
     for version in [0, 3, 4, 6] {
-        let answer = client.ask(&FindCoordinatorRequest::default(), version);
-        let answer = answer.read();
-        let found = answer.coordinators.first().map(|found| (found.host.to_string(), found.port));
-        seen.push(found.unwrap_or_else(|| (answer.host.to_string(), answer.port)));
+        let response = client.call(&FindCoordinatorRequest::default(), version);
+        let response = response.read();
+        let found = response.coordinators.first().map(|found| (found.host.to_string(), found.port));
+        seen.push(found.unwrap_or_else(|| (response.host.to_string(), response.port)));
     }
     let produce = ProduceRequest { acks: 1, ..Default::default() };
-    assert!(client.ask(&produce, 9).read().node_endpoints.is_empty());
-    let answer = client.ask(&produce, 10);
-    seen.extend(answer.read().node_endpoints.iter().map(|node| (node.host.to_string(), node.port)));
+    assert!(client.call(&produce, 9).read().node_endpoints.is_empty());
+    let response = client.call(&produce, 10);
+    seen.extend(response.read().node_endpoints.iter().map(|node| (node.host.to_string(), node.port)));
     let fetch = |max_bytes| FetchRequest { max_bytes, ..Default::default() };
-    assert!(client.ask(&fetch(100), 15).read().node_endpoints.is_empty());
-    let answer = client.ask(&fetch(100), 16);
-    seen.extend(answer.read().node_endpoints.iter().map(|node| (node.host.to_string(), node.port)));
+    assert!(client.call(&fetch(100), 15).read().node_endpoints.is_empty());
+    let response = client.call(&fetch(100), 16);
+    seen.extend(response.read().node_endpoints.iter().map(|node| (node.host.to_string(), node.port)));
 
     let local: SocketAddr = format!("{}:{}", seen[0].0, seen[0].1).parse().unwrap();
     assert!(local.ip().is_loopback() && i32::from(local.port()) != ELSEWHERE.1);
     assert_eq!(seen, vec![seen[0].clone(); 6]);
 
-    // Too large to be held: the address is hidden, and the records stay.
-    let answer = client.ask(&fetch(200 << 10), 17);
-    let answer = answer.read();
-    assert!(answer.node_endpoints.is_empty());
-    assert_eq!(answer.responses[0].partitions[0].records.len(), 200 << 10);
+    // This response is too large to buffer, so the address is hidden and the records are unchanged.
+    let response = client.call(&fetch(200 << 10), 17);
+    let response = response.read();
+    assert!(response.node_endpoints.is_empty());
+    assert_eq!(response.responses[0].partitions[0].records.len(), 200 << 10);
 }
 
 #[test]
-fn a_newer_broker_is_spoken_to_in_versions_that_the_gateway_can_read() {
+fn a_newer_brokers_versions_are_capped_to_those_the_gateway_can_read() {
     let newer = |request: &Request| {
         if !request.is::<ApiVersionsRequest<'_>>() {
             return None;
         }
         let row = |api_key, max_version| ApiVersion { api_key, min_version: 0, max_version };
-        let answer = ApiVersionsResponse { api_keys: vec![row(3, 99), row(18, 9)], ..Default::default() };
+        let response = ApiVersionsResponse { api_keys: vec![row(3, 99), row(18, 9)], ..Default::default() };
         if request.version <= 4 {
-            return Some(request.answer(|w, version| answer.encode(w, version)));
+            return Some(request.respond(|w, version| response.encode(w, version)));
         }
-        // This broker would know version 5 to 9, but is asked in one that it does not know.
+        // This broker supports versions 5 to 9, but the gateway sends one that it does not support.
         assert_eq!(request.version, i16::MAX);
-        Some(request.answer(|w, _| ApiVersionsResponse { error_code: 35, ..answer }.encode(w, 0)))
+        Some(request.respond(|w, _| ApiVersionsResponse { error_code: 35, ..response }.encode(w, 0)))
     };
-    let (_broker, _gateway, mut client) = connected(Plan::new(1).answering(newer));
-    let offered = |answer: &ApiVersionsResponse<'_>| {
-        answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect::<Vec<_>>()
+    let (_broker, _gateway, mut client) = connected(BrokerSpec::new(1).with_handler(newer));
+    let offered = |response: &ApiVersionsResponse<'_>| {
+        response.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect::<Vec<_>>()
     };
-    assert_eq!(offered(&client.ask(&ApiVersionsRequest::default(), 4).read()), [(3, 13), (18, 4)]);
+    assert_eq!(offered(&client.call(&ApiVersionsRequest::default(), 4).read()), [(3, 13), (18, 4)]);
 
     use std::io::Write;
     let mut request = crate::broker::frame(&ApiVersionsRequest::default(), 4, 7);
     request[7] = 5;
     client.tcp.write_all(&request).unwrap();
     let frame = client.receive().unwrap();
-    let answer = ApiVersionsResponse::decode(&mut protocol::Reader::new(&frame[4..]), 0).unwrap();
-    assert_eq!((answer.error_code, offered(&answer)), (35, vec![(3, 13), (18, 4)]));
+    let response = ApiVersionsResponse::decode(&mut protocol::Reader::new(&frame[4..]), 0).unwrap();
+    assert_eq!((response.error_code, offered(&response)), (35, vec![(3, 13), (18, 4)]));
 
-    // Who asks in such a version all the same is not served.
+    // A client that uses an unreadable version anyway is disconnected.
     let mut request = crate::broker::frame(&protocol::messages::MetadataRequest::default(), 13, 8);
     request[7] = 14;
     client.tcp.write_all(&request).unwrap();

@@ -1,4 +1,5 @@
-//! A broker of QUIC's side of the protocol: it has no topics, knows the others of its cluster, and answers otherwise what a test says.
+//! A mock broker over QUIC. It has no topics, knows the other brokers of its cluster, and otherwise responds as a test
+//! specifies.
 
 use bytes::Bytes;
 use protocol::client::{Api, InFlight};
@@ -17,29 +18,29 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
-/// A request as it came.
+/// A request as it was received.
 pub(crate) struct Request {
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    /// Without the length.
+    /// The frame without its length prefix.
     pub(crate) frame: Vec<u8>,
 }
 
 /// What a broker does next on a stream.
 pub(crate) enum Reply {
     Frame(Vec<u8>),
-    /// As to a Produce with `acks=0`.
+    /// No response, as for a Produce with `acks=0`.
     Nothing,
     /// Resets the stream.
     Reset,
-    /// Sends this, and no more. Further requests are stopped.
+    /// Sends these bytes, finishes the stream, and stops reading requests.
     Last(Vec<u8>),
 }
 
 impl Request {
-    /// The answer's frame, its length included.
-    pub(crate) fn answer(&self, body: impl FnOnce(&mut Writer, i16) -> Result<(), EncodeError>) -> Reply {
+    /// Builds the response frame, including its length prefix.
+    pub(crate) fn respond(&self, body: impl FnOnce(&mut Writer, i16) -> Result<(), EncodeError>) -> Reply {
         let mut writer = Writer::new();
         let start = writer.begin_frame();
         let key = ApiKey::try_from(self.key).unwrap();
@@ -60,16 +61,16 @@ impl Request {
     }
 }
 
-type Answer = Arc<dyn Fn(&Request) -> Option<Reply> + Send + Sync>;
+type Handler = Arc<dyn Fn(&Request) -> Option<Reply> + Send + Sync>;
 
-/// Brokers that know each other.
+/// The brokers of one cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Peers(Arc<Mutex<Vec<(i32, SocketAddr)>>>);
 
 impl Peers {
     /// A broker of this cluster.
-    pub(crate) fn plan(&self, id: i32) -> Plan {
-        Plan { peers: self.clone(), ..Plan::new(id) }
+    pub(crate) fn spec(&self, id: i32) -> BrokerSpec {
+        BrokerSpec { peers: self.clone(), ..BrokerSpec::new(id) }
     }
 
     fn put(&self, id: i32, address: SocketAddr) {
@@ -83,8 +84,8 @@ impl Peers {
     }
 }
 
-/// How a broker differs from others.
-pub(crate) struct Plan {
+/// The configuration of a mock broker.
+pub(crate) struct BrokerSpec {
     pub(crate) id: i32,
     pub(crate) cluster_id: Option<&'static str>,
     pub(crate) peers: Peers,
@@ -93,15 +94,15 @@ pub(crate) struct Plan {
     /// How many streams a connection may have.
     pub(crate) streams: u32,
     pub(crate) alpn: &'static [u8],
-    /// What its certificate is for.
+    /// The name in its certificate.
     pub(crate) name: &'static str,
-    pub(crate) answer: Answer,
+    pub(crate) handler: Handler,
 }
 
-impl Plan {
-    pub(crate) fn new(id: i32) -> Plan {
+impl BrokerSpec {
+    pub(crate) fn new(id: i32) -> BrokerSpec {
         let (peers, alpn) = (Peers::default(), transport_quic::ALPN_CLIENT);
-        Plan {
+        BrokerSpec {
             id,
             cluster_id: Some("east"),
             peers,
@@ -109,19 +110,22 @@ impl Plan {
             streams: 64,
             alpn,
             name: "127.0.0.1",
-            answer: Arc::new(|_| None),
+            handler: Arc::new(|_| None),
         }
     }
 
-    pub(crate) fn answering(self, answer: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static) -> Plan {
-        Plan { answer: Arc::new(answer), ..self }
+    pub(crate) fn with_handler(
+        self,
+        handler: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,
+    ) -> BrokerSpec {
+        BrokerSpec { handler: Arc::new(handler), ..self }
     }
 
     /// Stops `old`, and starts on its port.
     pub(crate) fn replace(self, old: Broker) -> Broker {
         let port = old.address.port();
         drop(old);
-        Plan { port, ..self }.start()
+        BrokerSpec { port, ..self }.start()
     }
 
     pub(crate) fn start(self) -> Broker {
@@ -170,7 +174,7 @@ impl Broker {
         format!("sha256:{digits}")
     }
 
-    /// Its address and what it is known by.
+    /// Its address with its fingerprint.
     pub(crate) fn pinned(&self) -> String {
         format!("{}#{}", self.url(), self.fingerprint())
     }
@@ -184,16 +188,16 @@ impl Drop for Broker {
     }
 }
 
-fn config(plan: &Plan, certificate: CertificateDer<'static>, key: Vec<u8>) -> ServerConfig {
+fn config(spec: &BrokerSpec, certificate: CertificateDer<'static>, key: Vec<u8>) -> ServerConfig {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]);
     let key = PrivateKeyDer::try_from(key).unwrap();
     let mut tls = tls.unwrap().with_no_client_auth().with_single_cert(vec![certificate], key).unwrap();
-    tls.alpn_protocols = vec![plan.alpn.to_vec()];
+    tls.alpn_protocols = vec![spec.alpn.to_vec()];
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).unwrap()));
     let mut transport = TransportConfig::default();
-    transport.max_concurrent_bidi_streams(plan.streams.into()).max_concurrent_uni_streams(0u32.into());
-    // As brokers have it for clients.
+    transport.max_concurrent_bidi_streams(spec.streams.into()).max_concurrent_uni_streams(0u32.into());
+    // These are the values that real brokers use for clients.
     transport.stream_receive_window((2u32 << 20).into()).send_window(8 << 20);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(10u32.into());
@@ -202,21 +206,25 @@ fn config(plan: &Plan, certificate: CertificateDer<'static>, key: Vec<u8>) -> Se
     config
 }
 
-async fn serve(endpoint: &Endpoint, plan: Arc<Plan>) {
+async fn serve(endpoint: &Endpoint, spec: Arc<BrokerSpec>) {
     while let Some(incoming) = endpoint.accept().await {
-        tokio::spawn(streams(incoming, Arc::clone(&plan)));
+        tokio::spawn(streams(incoming, Arc::clone(&spec)));
     }
 }
 
-async fn streams(incoming: Incoming, plan: Arc<Plan>) {
+async fn streams(incoming: Incoming, spec: Arc<BrokerSpec>) {
     let Ok(connection) = incoming.await else { return };
     while let Ok((send, recv)) = connection.accept_bi().await {
-        // An error is the client's end.
-        tokio::spawn(wire(send, recv, Arc::clone(&plan)));
+        // An error means that the client has disconnected.
+        tokio::spawn(serve_stream(send, recv, Arc::clone(&spec)));
     }
 }
 
-async fn wire(mut send: SendStream, mut recv: RecvStream, plan: Arc<Plan>) -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn serve_stream(
+    mut send: SendStream,
+    mut recv: RecvStream,
+    spec: Arc<BrokerSpec>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
     loop {
         let mut len = [0; 4];
         if recv.read_exact(&mut len).await.is_err() {
@@ -225,7 +233,7 @@ async fn wire(mut send: SendStream, mut recv: RecvStream, plan: Arc<Plan>) -> Re
         let mut frame = vec![0; u32::from_be_bytes(len) as usize];
         recv.read_exact(&mut frame).await?;
         let request = Request::new(frame);
-        match (plan.answer)(&request).unwrap_or_else(|| usual(&request, &plan)) {
+        match (spec.handler)(&request).unwrap_or_else(|| default_reply(&request, &spec)) {
             Reply::Frame(bytes) => send.write_chunk(Bytes::from(bytes)).await?,
             Reply::Nothing => {}
             Reply::Reset => return Ok(send.reset(3u32.into())?),
@@ -238,30 +246,31 @@ async fn wire(mut send: SendStream, mut recv: RecvStream, plan: Arc<Plan>) -> Re
     }
 }
 
-/// What every broker can say.
-fn usual(request: &Request, plan: &Plan) -> Reply {
+/// The default response to a request.
+fn default_reply(request: &Request, spec: &BrokerSpec) -> Reply {
     if request.is::<MetadataRequest<'_>>() {
-        let brokers = plan.peers.list().into_iter().map(|(node_id, address)| MetadataResponseBroker {
+        let brokers = spec.peers.list().into_iter().map(|(node_id, address)| MetadataResponseBroker {
             node_id,
             host: address.ip().to_string().into(),
             port: address.port().into(),
             rack: None,
         });
-        // The controller is whoever answers, so that clients of a test see whom they have reached.
-        let answer = MetadataResponse { brokers: brokers.collect(), controller_id: plan.id, ..Default::default() };
-        request.answer(|w, version| answer.encode(w, version))
+        // Each broker names itself as the controller, so that a test sees which one it has reached.
+        let response = MetadataResponse { brokers: brokers.collect(), controller_id: spec.id, ..Default::default() };
+        request.respond(|w, version| response.encode(w, version))
     } else if request.is::<ApiVersionsRequest<'_>>() {
-        let supported_features = plan.cluster_id.map(protocol::cluster_probe::encode).into_iter().collect();
-        request.answer(|w, version| ApiVersionsResponse { supported_features, ..Default::default() }.encode(w, version))
+        let supported_features = spec.cluster_id.map(protocol::cluster_probe::encode).into_iter().collect();
+        request
+            .respond(|w, version| ApiVersionsResponse { supported_features, ..Default::default() }.encode(w, version))
     } else if request.is::<HeartbeatRequest<'_>>() {
-        request.answer(|w, version| HeartbeatResponse::default().encode(w, version))
+        request.respond(|w, version| HeartbeatResponse::default().encode(w, version))
     } else {
-        panic!("nobody has said how API {} is answered", request.key)
+        panic!("the test has no handler for API {}", request.key)
     }
 }
 
 /// A request as clients send it.
 pub(crate) fn frame<Q: Api>(request: &Q, version: i16, correlation_id: i32) -> Vec<u8> {
-    let asked = InFlight { key: Q::KEY, version, correlation_id };
-    asked.frame("client", |w| request.encode(w, version)).unwrap()
+    let in_flight = InFlight { key: Q::KEY, version, correlation_id };
+    in_flight.frame("client", |w| request.encode(w, version)).unwrap()
 }

@@ -1,6 +1,7 @@
-//! An address can come to serve another cluster. If this breaks, a running producer writes to a cluster that nobody chose, or to two.
+//! An address can come to serve another cluster. If this breaks, a running producer writes to the wrong cluster, or to
+//! two.
 
-use crate::broker::{Broker, Peers, Plan};
+use crate::broker::{Broker, BrokerSpec, Peers};
 use crate::client::Client;
 use crate::{log, started};
 use gateway::{Gateway, Settings};
@@ -8,16 +9,16 @@ use transport_quic::tls::Policy;
 
 fn east() -> [Broker; 2] {
     let peers = Peers::default();
-    [1, 2].map(|id| peers.plan(id).start())
+    [1, 2].map(|id| peers.spec(id).start())
 }
 
 /// Broker 7 of the cluster "west" takes over the address.
 pub(crate) fn replace(old: Broker) -> Broker {
-    Plan { cluster_id: Some("west"), ..Plan::new(7) }.replace(old)
+    BrokerSpec { cluster_id: Some("west"), ..BrokerSpec::new(7) }.replace(old)
 }
 
 fn restricted(broker: &Broker, ids: &[&str]) -> Gateway {
-    log::keep();
+    log::capture();
     let settings = Settings::new(gateway::parse_list(&broker.url()).unwrap());
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     Gateway::start_for_clusters(settings, Policy::default(), None, &ids).unwrap()
@@ -33,12 +34,12 @@ fn an_advertised_address_in_another_cluster_is_refused_until_it_is_back() {
     let lines = log::lines(&format!("quic://{} ", stranger.address));
     assert!(lines.len() == 1 && lines[0].contains("cluster west instead of east"), "{lines:?}");
 
-    let _back = Plan::new(2).replace(stranger);
+    let _back = BrokerSpec::new(2).replace(stranger);
     assert_eq!(Client::to(port).cluster().0, 2);
 }
 
 #[test]
-fn one_upstream_in_another_cluster_is_passed_over() {
+fn one_upstream_in_another_cluster_is_skipped() {
     let [first, second] = east();
     let gateway = started(&format!("quic://{},quic://{}", first.address, second.address)).unwrap();
     let mut client = Client::to(gateway.address());
@@ -50,13 +51,14 @@ fn one_upstream_in_another_cluster_is_passed_over() {
 
 #[test]
 fn a_broker_restart_moves_no_client_to_another_upstreams_cluster() {
-    let (east, west) = (Plan::new(1).start(), Plan { cluster_id: Some("west"), ..Plan::new(7) }.start());
+    let (east, west) =
+        (BrokerSpec::new(1).start(), BrokerSpec { cluster_id: Some("west"), ..BrokerSpec::new(7) }.start());
     let gateway = started(&format!("quic://{},quic://{}", east.address, west.address)).unwrap();
     let mut client = Client::to(gateway.address());
     assert_eq!(client.cluster().0, 1);
 
     // A failed handshake stands in for the outage, and needs no timeout.
-    let _unavailable = Plan { alpn: b"other", ..Plan::new(1) }.replace(east);
+    let _unavailable = BrokerSpec { alpn: b"other", ..BrokerSpec::new(1) }.replace(east);
     client.end().unwrap();
     assert!(!Client::to(gateway.address()).is_served());
 }
@@ -86,7 +88,7 @@ fn a_client_that_knows_only_a_dead_broker_follows_a_failover() {
     let mut client = Client::to(gateway.address());
     let port = client.cluster().1[1].1;
 
-    let _unavailable = Plan { alpn: b"other", ..Plan::new(2) }.replace(second);
+    let _unavailable = BrokerSpec { alpn: b"other", ..BrokerSpec::new(2) }.replace(second);
     let _west = replace(first);
     client.end().unwrap();
     assert_eq!(Client::to(port).cluster().0, 7);
@@ -94,7 +96,7 @@ fn a_client_that_knows_only_a_dead_broker_follows_a_failover() {
 
 #[test]
 fn a_broker_without_an_id_is_refused_only_if_one_is_required() {
-    let old = Plan { cluster_id: None, ..Plan::new(1) }.start();
+    let old = BrokerSpec { cluster_id: None, ..BrokerSpec::new(1) }.start();
     assert!(Client::to(restricted(&old, &[]).address()).is_served());
     assert!(!Client::to(restricted(&old, &["east"]).address()).is_served());
 }

@@ -1,7 +1,7 @@
-//! Frames of many megabytes, and more clients than a connection has streams. If this breaks, bytes are lost or the gateway holds what it
-//! should pass on.
+//! Frames of many megabytes, and more clients than a connection has streams. If this breaks, bytes are lost or the
+//! gateway buffers what it should stream.
 
-use crate::broker::{Plan, frame};
+use crate::broker::{BrokerSpec, frame};
 use crate::client::Client;
 use crate::{connected, gateway};
 use protocol::Records;
@@ -9,7 +9,7 @@ use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{FetchRequest, HeartbeatRequest, ProduceRequest, ProduceResponse};
 use std::io::Write;
 
-/// Bytes that differ everywhere.
+/// Pseudo-random bytes.
 fn noise(len: usize) -> Vec<u8> {
     let mut state = 1u64;
     let next = || {
@@ -23,15 +23,15 @@ fn noise(len: usize) -> Vec<u8> {
 fn megabytes_pass_both_ways() {
     let content = noise(10 << 20);
     let expect = content.clone();
-    let plan = Plan::new(1).answering(move |request| {
+    let spec = BrokerSpec::new(1).with_handler(move |request| {
         if request.is::<ProduceRequest<'_>>() {
             assert!(request.frame.windows(64).any(|part| part == &expect[..64]) && request.frame.ends_with(&[0, 0, 0]));
             assert!(request.frame.len() > expect.len());
             let from = request.frame.len() - expect.len() - 3;
             assert!(request.frame[from..from + expect.len()] == expect[..]);
-            return Some(request.answer(|w, version| ProduceResponse::default().encode(w, version)));
+            return Some(request.respond(|w, version| ProduceResponse::default().encode(w, version)));
         }
-        // Version 11 has no addresses and passes whatever it is.
+        // Version 11 has no addresses, so the gateway forwards any content.
         let passes = || {
             let mut frame = ((4 + expect.len()) as i32).to_be_bytes().to_vec();
             frame.extend_from_slice(&request.correlation_id.to_be_bytes());
@@ -40,12 +40,12 @@ fn megabytes_pass_both_ways() {
         };
         request.is::<FetchRequest<'_>>().then(passes)
     });
-    let (_broker, _gateway, mut client) = connected(plan);
+    let (_broker, _gateway, mut client) = connected(spec);
     let partition = PartitionProduceData { index: 0, records: Records::Bytes(&content), mirror_at: -1 };
     let topic = TopicProduceData { name: "t".into(), partition_data: vec![partition], ..Default::default() };
     let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
     for _ in 0..2 {
-        client.ask(&produce, 9);
+        client.call(&produce, 9);
         client.send(&FetchRequest::default(), 11);
         assert!(client.receive().unwrap()[4..] == content);
     }
@@ -53,10 +53,10 @@ fn megabytes_pass_both_ways() {
 
 #[test]
 fn clients_beyond_the_streams_of_a_connection_get_another_one() {
-    let broker = Plan { streams: 4, ..Plan::new(1) }.start();
+    let broker = BrokerSpec { streams: 4, ..BrokerSpec::new(1) }.start();
     let gateway = gateway(&[&broker]);
     let mut clients: Vec<Client> = (0..11).map(|_| Client::to(gateway.address())).collect();
-    // All of them at once, while the first connection is being made.
+    // All clients send at once, while the first connection is being opened.
     let request = frame(&HeartbeatRequest::default(), 4, 1);
     clients.iter_mut().for_each(|client| client.tcp.write_all(&request).unwrap());
     clients.iter_mut().for_each(|client| drop(client.receive().unwrap()));

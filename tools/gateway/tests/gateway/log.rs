@@ -1,15 +1,15 @@
-//! What gateways log, kept for tests to look at. They share it, so each looks for its own addresses.
+//! Captures the log for tests to inspect. All tests share it, so each looks for its own addresses.
 
 use std::io::{self, Write};
 use std::sync::{Mutex, Once};
 use std::time::{Duration, Instant};
 
 static LINES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-static KEPT: Once = Once::new();
+static INIT: Once = Once::new();
 
-struct Keep;
+struct Capture;
 
-impl Write for Keep {
+impl Write for Capture {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         LINES.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -20,18 +20,18 @@ impl Write for Keep {
     }
 }
 
-/// Keeps everything from now on.
-pub(crate) fn keep() {
-    KEPT.call_once(|| tracing_subscriber::fmt().with_writer(|| Keep).with_ansi(false).init());
+/// Starts capturing the log.
+pub(crate) fn capture() {
+    INIT.call_once(|| tracing_subscriber::fmt().with_writer(|| Capture).with_ansi(false).init());
 }
 
-/// The lines with this in them.
+/// The lines that contain `part`.
 pub(crate) fn lines(part: &str) -> Vec<String> {
     let text = String::from_utf8_lossy(&LINES.lock().unwrap()).into_owned();
     text.lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
 }
 
-/// Waits until there are so many lines with this in them.
+/// Waits until `count` lines contain `part`, or for 20 seconds.
 pub(crate) fn wait_for(part: &str, count: usize) -> Vec<String> {
     let end = Instant::now() + Duration::from_secs(20);
     loop {

@@ -1,7 +1,7 @@
-//! A port keeps leading to the same broker across restarts. If this breaks, running producers write to another cluster, or find their
-//! broker's port closed.
+//! A port keeps leading to the same broker across restarts. If this breaks, running producers write to another cluster,
+//! or find their broker's port closed.
 
-use crate::broker::{Broker, Peers, Plan, Reply};
+use crate::broker::{Broker, BrokerSpec, Peers, Reply};
 use crate::client::Client;
 use gateway::{Gateway, Settings, StartError};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -21,7 +21,7 @@ struct Host {
 impl Host {
     fn new() -> Host {
         static NEXT: AtomicU8 = AtomicU8::new(2);
-        crate::log::keep();
+        crate::log::capture();
         let [.., high, low] = std::process::id().to_be_bytes();
         let ip = Ipv4Addr::new(127, high, low, NEXT.fetch_add(1, Ordering::Relaxed));
         Host { state: tempfile::tempdir().unwrap(), ip }
@@ -37,7 +37,7 @@ impl Host {
 /// Brokers 1 and 2. Like brokers with SASL, they refuse the gateway's own Metadata request, which has version 1.
 fn cluster() -> [Broker; 2] {
     let peers = Peers::default();
-    [1, 2].map(|id| peers.plan(id).answering(|request| (request.version == 1).then_some(Reply::Reset)).start())
+    [1, 2].map(|id| peers.spec(id).with_handler(|request| (request.version == 1).then_some(Reply::Reset)).start())
 }
 
 fn bootstrap(gateway: &Gateway) -> Vec<(i32, SocketAddr)> {
@@ -106,6 +106,6 @@ fn a_corrupt_state_file_is_named() {
     let host = Host::new();
     let file = host.state.path().join(format!("{}:{PORT}.ports", host.ip));
     std::fs::write(&file, "upstream quic://a:1\nbroker 1\n").unwrap();
-    let error = host.start(PORT, &Plan::new(1).start().url()).unwrap_err().to_string();
+    let error = host.start(PORT, &BrokerSpec::new(1).start().url()).unwrap_err().to_string();
     assert!(error.contains(&format!("{}: the file is corrupt", file.display())), "{error}");
 }

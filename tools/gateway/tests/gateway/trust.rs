@@ -1,6 +1,7 @@
-//! Only the broker that was meant is spoken to. If this breaks, whoever sits between could read and change everything.
+//! The gateway connects only to the intended broker. If this breaks, a man in the middle can read and change all
+//! traffic.
 
-use crate::broker::{Peers, Plan};
+use crate::broker::{BrokerSpec, Peers};
 use crate::client::Client;
 use crate::{connected, log, started};
 use gateway::{Gateway, Settings};
@@ -9,8 +10,8 @@ use transport_quic::tls::{Stores, Trusted};
 
 #[test]
 fn another_certificate_is_refused_with_both_fingerprints() {
-    let (meant, other) = (Plan::new(1).start(), Plan::new(2).start());
-    let hash = meant.fingerprint();
+    let (intended, other) = (BrokerSpec::new(1).start(), BrokerSpec::new(2).start());
+    let hash = intended.fingerprint();
     let gateway = started(&format!("quic://{}#{hash}", other.address)).unwrap();
     let mut client = Client::to(gateway.address());
     client.end().unwrap();
@@ -22,7 +23,7 @@ fn another_certificate_is_refused_with_both_fingerprints() {
 #[test]
 fn a_broker_whose_fingerprint_is_not_listed_is_refused_with_advice() {
     let peers = Peers::default();
-    let brokers = [1, 2].map(|id| peers.plan(id).start());
+    let brokers = [1, 2].map(|id| peers.spec(id).start());
     let gateway = crate::gateway(&[&brokers[0]]);
     let (_, unlisted) = Client::to(gateway.address()).cluster().1[1];
     Client::to(unlisted).end().unwrap();
@@ -31,20 +32,20 @@ fn a_broker_whose_fingerprint_is_not_listed_is_refused_with_advice() {
 }
 
 #[test]
-fn an_authority_answers_for_names() {
-    log::keep();
-    for (name, is_meant) in [("127.0.0.1", true), ("broker.example", false)] {
-        let broker = Plan { name, ..Plan::new(1) }.start();
+fn a_ca_verifies_the_host_name() {
+    log::capture();
+    for (name, name_matches) in [("127.0.0.1", true), ("broker.example", false)] {
+        let broker = BrokerSpec { name, ..BrokerSpec::new(1) }.start();
         let upstream = gateway::parse_list(&broker.url()).unwrap();
         let stores = Stores { identity: None, trusted: Some(Trusted::from_pem(broker.pem.as_bytes()).unwrap()) };
         let gateway =
             Gateway::start(Settings { listen: "localhost:0".parse().unwrap(), stores, ..Settings::new(upstream) })
                 .unwrap();
         let mut client = Client::to(gateway.address());
-        if is_meant {
-            // Clients are told the host that was given.
-            let answer = client.ask(&MetadataRequest::default(), 1);
-            assert_eq!(answer.read().brokers[0].host, "localhost");
+        if name_matches {
+            // The gateway advertises the host of its listen address as it was given.
+            let response = client.call(&MetadataRequest::default(), 1);
+            assert_eq!(response.read().brokers[0].host, "localhost");
         } else {
             client.end().unwrap();
             let lines = log::wait_for(&broker.url(), 1);
@@ -54,8 +55,8 @@ fn an_authority_answers_for_names() {
 }
 
 #[test]
-fn what_speaks_something_else_is_named() {
-    let (broker, _gateway, mut client) = connected(Plan { alpn: b"h3", ..Plan::new(1) });
+fn a_server_with_another_alpn_protocol_is_reported() {
+    let (broker, _gateway, mut client) = connected(BrokerSpec { alpn: b"h3", ..BrokerSpec::new(1) });
     client.end().unwrap();
     let lines = log::wait_for(&broker.url(), 1);
     assert!(lines[0].contains("does not speak Kafka over QUIC"), "{lines:?}");

@@ -1,19 +1,19 @@
-//! Prometheus' text format, written as it is sent.
+//! A streaming writer of the Prometheus text exposition format.
 
-use crate::http::PIECE_BYTES;
+use crate::http::CHUNK_BYTES;
 use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-/// Most series of one family in one answer. What is beyond is counted in `ringlog_dropped_series`.
+/// The most series of one family in one response. Further ones are counted in `ringlog_dropped_series`.
 pub const SERIES_MAX: usize = 100_000;
 
 /// A label's name and value.
 pub type Label<'a> = (&'a str, &'a dyn Shown);
 
-/// What can be a value, or a label's. `Display` took half of a scrape's time.
+/// A sample value or label value. It replaces `Display`, with which formatting takes half of a scrape's time.
 pub trait Shown {
-    /// Appends it as the format has it.
+    /// Appends the value, escaped as the format requires.
     fn show(&self, line: &mut String);
 }
 
@@ -62,20 +62,22 @@ macro_rules! shown_as_integers {
 }
 shown_as_integers!(u8 i32 i64 u64 usize);
 
-/// Families follow each other: [`family`](Self::family), then its series. A failed write is remembered.
+/// Writes metric families in sequence: call [`family`](Self::family), then write its series. A write error is kept, and
+/// reported at the end.
 pub struct Exposition<'a> {
     out: &'a mut dyn Write,
-    /// The present family's name, and its head until it has a series.
+    /// The current family's name. `head` holds its HELP and TYPE lines until the first series is written.
     name: String,
     head: String,
-    /// Whole lines that have yet to leave.
+    /// Complete lines that have not been sent yet.
     lines: String,
     series: usize,
     dropped: usize,
     written: io::Result<()>,
 }
 
-/// What a family is. One whose borrowed name breaks Prometheus' rules for its kind has none.
+/// The type of a metric family. A family is untyped if its name, taken from another exporter, breaks Prometheus' naming
+/// rules for its type.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "they are Prometheus'")]
 pub enum Kind {
@@ -91,7 +93,7 @@ impl<'a> Exposition<'a> {
         Exposition { out, name, head, lines, series: 0, dropped: 0, written: Ok(()) }
     }
 
-    /// Begins one. It is left out if it gets no series.
+    /// Begins a family. It is omitted if it gets no series.
     pub fn family(&mut self, name: &str, kind: Kind, help: &str) -> &mut Self {
         let kind = ["counter", "gauge", "histogram", "untyped"][kind as usize];
         (self.name, self.head, self.series) =
@@ -99,13 +101,14 @@ impl<'a> Exposition<'a> {
         self
     }
 
-    /// One series of the present family.
+    /// Writes one series of the current family.
     pub fn series(&mut self, labels: &[Label<'_>], value: impl Shown) -> &mut Self {
         self.write("", labels, None, &value);
         self
     }
 
-    /// One histogram of the present family: each bucket's upper end with its own count, the rest, and the sum.
+    /// Writes one histogram of the current family. `buckets` has each upper bound with its non-cumulative count, and
+    /// `rest` is the count above the last bound.
     pub fn histogram(&mut self, labels: &[Label<'_>], buckets: impl Iterator<Item = (f64, u64)>, rest: u64, sum: f64) {
         let mut count = 0;
         for (bound, own) in buckets {
@@ -126,15 +129,15 @@ impl<'a> Exposition<'a> {
         let lines = &mut self.lines;
         lines.extend([&self.head, &self.name, suffix]);
         self.head.clear();
-        let mut before = "{";
+        let mut separator = "{";
         for (name, value) in labels.iter().chain(&last) {
-            lines.extend([std::mem::replace(&mut before, "\","), name, "=\""]);
+            lines.extend([std::mem::replace(&mut separator, "\","), name, "=\""]);
             value.show(lines);
         }
-        lines.push_str(if before == "{" { " " } else { "\"} " });
+        lines.push_str(if separator == "{" { " " } else { "\"} " });
         value.show(lines);
         lines.push('\n');
-        if lines.len() >= PIECE_BYTES {
+        if lines.len() >= CHUNK_BYTES {
             self.written = self.out.write_all(lines.as_bytes());
             lines.clear();
         }
@@ -165,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_people_stay_in_their_labels_and_buckets_add_up() {
+    fn label_values_are_escaped_and_buckets_are_cumulative() {
         let text = text(|out| {
             out.family("empty", Kind::Gauge, "No.");
             out.family("a", Kind::Gauge, "A.").series(&[("g", &"x\"} 1\n\\"), ("p", &7)], 2);
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_family_is_bounded_and_the_answer_says_so() {
+    fn a_family_is_bounded_and_dropped_series_are_counted() {
         let text = text(|out| {
             out.family("a", Kind::Gauge, "A.");
             (0..SERIES_MAX + 3).for_each(|at| _ = out.series(&[("n", &at)], 1));

@@ -5,25 +5,25 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Between two points.
+/// The interval between two points.
 pub(crate) const STEP: Duration = Duration::from_secs(10);
 const POINTS_MAX: usize = 8_640;
-/// A chart gets no more.
-const SHOWN_MAX: usize = 360;
+/// The most points that a chart gets.
+const CHART_POINTS_MAX: usize = 360;
 const NAMES: [&str; 6] =
     ["produced_bytes", "fetched_bytes", "produced_records", "produce_p99_us", "cpu", "connections"];
 
 #[derive(Default)]
 pub(crate) struct History {
     last: Option<(i64, Summary)>,
-    /// Seconds since 1970, with the values of [`NAMES`]; counts are rates.
+    /// Unix time in seconds, with the values of [`NAMES`]. Counters are stored as per-second rates.
     points: VecDeque<(u32, [f32; 6])>,
-    /// Each shard's share of a core between the last two points.
+    /// Each shard's CPU utilization between the last two points, as a fraction of a core.
     pub(crate) busy: Vec<f64>,
 }
 
 impl History {
-    /// One that follows the last too closely for a rate is left out.
+    /// Adds a point. A sample less than a second after the previous one is skipped, since its rate would be noisy.
     pub(crate) fn add(&mut self, now_ms: i64, now: &Summary) {
         if self.last.as_ref().is_some_and(|(ms, _)| (0..1_000).contains(&(now_ms - ms))) {
             return;
@@ -41,6 +41,7 @@ impl History {
             .collect();
         let buckets = now.produce_latency.iter().zip(&before.produce_latency);
         let buckets = Vec::from_iter(buckets.map(|((bound, now), (_, before))| (*bound, now.saturating_sub(*before))));
+        // The p99 is the bucket, counted from the slowest, in which the slowest 1 % of requests is exceeded.
         let mut slower = buckets.iter().map(|(_, count)| count).sum::<u64>() / 100;
         let p99_us =
             buckets.iter().rev().find(|(_, count)| slower.checked_sub(*count).inspect(|left| slower = *left).is_none());
@@ -58,19 +59,19 @@ impl History {
         self.points.push_back(((now_ms / 1000) as u32, values.map(|it| it as f32)));
     }
 
-    /// Whether it has too few points for a line, so that a page which waits may add some.
-    pub(crate) fn is_young(&self) -> bool {
+    /// Whether there are too few points for a chart, so that a page request should add one.
+    pub(crate) fn needs_more_points(&self) -> bool {
         self.points.len() < 6
     }
 
-    /// Pairs of second and value by name, of the last `seconds`. Of points that fall together the highest is shown.
+    /// For each name, the (time, value) pairs of the last `seconds`. Downsampling keeps the maximum of each bucket.
     pub(crate) fn document(&self, now_ms: i64, seconds: i64) -> Value {
         let points = Vec::from_iter(
             self.points.iter().filter(|(at, _)| i64::from(*at).saturating_add(seconds) >= now_ms / 1000),
         );
-        let together = points.chunks(points.len().div_ceil(SHOWN_MAX).max(1));
+        let downsampled = points.chunks(points.len().div_ceil(CHART_POINTS_MAX).max(1));
         let series = |at: usize| {
-            together.clone().map(move |all| json!([all[0].0, all.iter().map(|it| it.1[at]).fold(0.0, f32::max)]))
+            downsampled.clone().map(move |all| json!([all[0].0, all.iter().map(|it| it.1[at]).fold(0.0, f32::max)]))
         };
         NAMES.iter().enumerate().map(|(at, name)| (*name, Value::from_iter(series(at)))).collect()
     }
@@ -91,6 +92,6 @@ mod tests {
             );
         }
         assert_eq!((history.points.len(), history.points[0].1), (POINTS_MAX, [7.0, 0.0, 0.0, 500.0, 0.0, 0.0]));
-        assert_eq!(history.document(90_000_000, 86_400)["cpu"].as_array().unwrap().len(), SHOWN_MAX);
+        assert_eq!(history.document(90_000_000, 86_400)["cpu"].as_array().unwrap().len(), CHART_POINTS_MAX);
     }
 }

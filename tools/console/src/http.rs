@@ -1,7 +1,7 @@
 //! Connects the console's two route tables to the shared HTTP server.
 
 pub use http_server::Listener;
-pub(crate) use http_server::{CHUNK_BYTES as PIECE_BYTES, JSON, Request, Response, TEXT, decoded};
+pub(crate) use http_server::{CHUNK_BYTES, JSON, Request, Response, TEXT, decoded};
 
 use crate::Console;
 use http_server::{Limits, Server};
@@ -18,7 +18,7 @@ const LIMITS: Limits =
 pub(crate) struct Handler {
     /// Static files by path. They are served without a thread, since each thread may cost a huge page.
     pub(crate) file: fn(&str) -> Option<File>,
-    pub(crate) answer: fn(&Arc<Console>, &Request) -> Response,
+    pub(crate) respond: fn(&Arc<Console>, &Request) -> Response,
 }
 
 /// Headers and content.
@@ -38,7 +38,7 @@ impl http_server::Handler for Routes {
     }
 
     fn respond(&self, request: &Request) -> Response {
-        (self.handler.answer)(&self.console, request)
+        (self.handler.respond)(&self.console, request)
     }
 
     fn body_too_large(&self) -> Response {
@@ -46,7 +46,7 @@ impl http_server::Handler for Routes {
     }
 }
 
-/// Serves for as long as the process lives. `tick` is called at every `step`, and may block.
+/// Serves until the process exits. `tick` is called once per `step`, and may block.
 pub(crate) fn serve(
     console: Arc<Console>,
     listeners: Vec<(Listener, Handler)>,

@@ -1,4 +1,4 @@
-//! What operators see over HTTP, served by threads beside the shards.
+//! The web console, metrics and health checks, served over HTTP by threads beside the shards.
 //!
 //! ```text
 //!  metrics.listener ─► public ─► /livez /readyz ────────► Node
@@ -6,8 +6,9 @@
 //!                             ─► /v3/… ────► burrow ────► watch ────────────────────┼─► Kafka's protocol
 //!  admin.listener ───► admin ──► the page, /api/… ──────► as the user ──────────────┘
 //! ```
-//! What is about this process comes from the [`Node`]. What is about the cluster is asked as any client would, so that every node has all of
-//! it, other clusters can be watched alike, and the broker's own rules decide what a person may see. Handlers block; `http` gives each a thread.
+//! Data about this process comes from the [`Node`]. Data about the cluster is requested as a Kafka client, so every
+//! node has all of it, other clusters can be watched in the same way, and the brokers' ACLs decide what a user may see.
+//! Handlers block, so `http` runs each on a thread.
 
 pub mod exposition;
 
@@ -41,15 +42,15 @@ use std::time::Duration;
 use telemetry::Telemetry;
 use watch::Watch;
 
-/// The process that is shown. Every call may block.
+/// The process that the console shows. Every call may block.
 pub trait Node: Send + Sync {
-    /// How far it is.
+    /// Its liveness and readiness.
     fn health(&self) -> Health;
     /// A fault that the node has although it is ready.
     fn warning(&self) -> Option<&'static str> {
         None
     }
-    /// Its numbers now; `None` while it starts, or if a shard does not answer.
+    /// Its current statistics; `None` while it starts, or if a shard does not respond.
     fn summary(&self) -> Option<Summary>;
     /// The same, with the subject of each of its problems.
     fn summary_with_subjects(&self) -> Option<(Summary, Vec<Subject>)> {
@@ -69,7 +70,7 @@ pub trait Node: Send + Sync {
     fn has_caught_up(&self) -> bool {
         true
     }
-    /// `admin.token`, which every request needs where there are no logins.
+    /// `admin.token`, which every request needs if the console has no authentication.
     fn access_token(&self) -> Option<&str> {
         None
     }
@@ -79,19 +80,19 @@ pub trait Node: Send + Sync {
     fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
         None
     }
-    /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
+    /// Writes its metric families: Ringlog's if `ours`, and those with the names of Kafka's JMX exporter if `jmx`.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
     fn ways(&self) -> Option<ClientRoutes>;
-    /// What verifies users who have no password; `None` if they cannot log in.
+    /// The verifier for users without a password; `None` if they cannot log in.
     fn authenticator(&self) -> Option<&dyn Authenticator> {
         None
     }
-    /// Whether an access rule that means this user is for one host only.
+    /// Whether an ACL that applies to this user is restricted to one host.
     fn has_rule_by_host(&self, user: &str) -> bool;
     /// The last lines of its log.
     fn log(&self) -> String;
-    /// The level of its log, as `tracing` spells it, after it was set to `new` if there is that.
+    /// Sets the log level to `new`, if given, and returns the current level as `tracing` spells it.
     fn log_level(&self, new: Option<&str>) -> String;
 }
 
@@ -107,14 +108,14 @@ pub trait Authenticator {
     fn verify_token(&self, token: &str) -> Result<Claims, String>;
 }
 
-/// For probes.
+/// The result of the liveness and readiness probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
     /// It serves clients.
     Ready,
-    /// It lives, and serves none for this reason.
+    /// It is alive, but serves no clients, for this reason.
     Unready(&'static str),
-    /// A shard does not answer.
+    /// A shard does not respond.
     Stuck,
 }
 
@@ -147,7 +148,7 @@ pub struct ClientRoutes {
     pub watcher: ClientSettings,
     /// The settings for connecting as a user, or why that is impossible.
     pub guests: Result<UserRoute, String>,
-    /// Where the token for changes is put.
+    /// The file to which the token for changes is written.
     pub token_file: PathBuf,
 }
 
@@ -160,21 +161,21 @@ pub struct UserRoute {
     pub mechanisms: Vec<Mechanism>,
 }
 
-/// A node in a few numbers. Counts are those since its start.
+/// A node's key statistics. Counters are totals since its start.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Summary {
     pub produced_bytes: u64,
     pub fetched_bytes: u64,
     pub produced_records: u64,
-    /// Each bucket's upper end in microseconds, and how many Produce requests fell into it.
+    /// Each bucket's upper bound in microseconds, and its count of Produce requests.
     pub produce_latency: Vec<(u64, u64)>,
     pub topics: usize,
     pub partitions: usize,
     pub brokers: usize,
     pub shards: Vec<ShardSummary>,
     pub folders: Vec<Folder>,
-    /// Each with whether records or clients suffer now.
+    /// Each problem's text, and whether it affects data or clients right now.
     pub problems: Vec<(bool, String)>,
 }
 
@@ -188,7 +189,7 @@ pub struct ShardSummary {
     pub memory_bytes: usize,
 }
 
-/// One data folder.
+/// One log directory.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Folder {
@@ -198,16 +199,16 @@ pub struct Folder {
     pub free_bytes: u64,
 }
 
-/// What the configuration says.
+/// The console's configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Of this cluster, in Burrow's routes.
+    /// The name of this cluster in Burrow's routes.
     pub cluster_name: String,
     /// Further clusters, by name.
     pub others: Vec<(String, ClientSettings)>,
-    /// How groups are judged.
+    /// The parameters of the consumer lag evaluation.
     pub judging: Judging,
-    /// Where changes of verdicts are posted.
+    /// The URL to which changes of a group's status are posted.
     pub webhook: Option<security::Secret<String>>,
 }
 
@@ -215,7 +216,7 @@ pub struct Settings {
 pub struct Console {
     node: Arc<dyn Node>,
     settings: Settings,
-    /// This cluster's first.
+    /// One for each cluster. The node's own comes first.
     watches: Vec<Arc<Watch>>,
     telemetry: Telemetry,
     history: Mutex<History>,
@@ -223,7 +224,7 @@ pub struct Console {
 }
 
 impl Console {
-    /// Nothing runs yet.
+    /// Creates the console without starting any thread.
     pub fn new(node: Arc<dyn Node>, settings: Settings) -> Arc<Console> {
         let others = settings.others.iter().map(|(name, client)| (name, Some(client.clone())));
         let clusters = std::iter::once((&settings.cluster_name, None)).chain(others);
@@ -233,28 +234,28 @@ impl Console {
         Arc::new(Console { node, settings, watches, telemetry, history, sessions })
     }
 
-    /// Serves for as long as the process lives. Every further thread is started from the calling one, and inherits its priority.
+    /// Serves until the process exits. Every further thread is started from the calling one, and inherits its priority.
     pub fn serve(self: Arc<Self>, metrics: Option<Listener>, admin: Option<Listener>) -> std::io::Result<()> {
         if self.settings.webhook.is_some() {
             self.watches.iter().for_each(Watch::begin);
         }
-        let is_shown = admin.is_some();
-        let listeners = metrics.map(|it| (it, http::Handler { file: |_| None, answer: public::answer })).into_iter();
-        let admin = admin.map(|it| (it, http::Handler { file: admin::file, answer: admin::answer }));
+        let has_admin = admin.is_some();
+        let listeners = metrics.map(|it| (it, http::Handler { file: |_| None, respond: public::respond })).into_iter();
+        let admin = admin.map(|it| (it, http::Handler { file: admin::file, respond: admin::respond }));
         let sample = move |console: &Console| {
-            if let Some(summary) = is_shown.then(|| console.node.summary()).flatten() {
+            if let Some(summary) = has_admin.then(|| console.node.summary()).flatten() {
                 lock(&console.history).add(now_ms(), &summary);
             }
         };
         http::serve(self, listeners.chain(admin).collect(), history::STEP, sample)
     }
 
-    /// What allows changes where there are no logins.
+    /// The token that authorizes changes if the console has no authentication.
     pub fn token(&self) -> &str {
         &self.sessions.token
     }
 
-    /// Takes what a client has pushed (KIP-714), without waiting for anybody.
+    /// Stores the metrics that a client has pushed (KIP-714). It does no I/O.
     pub fn take_telemetry(&self, instance: String, client_id: String, interval: Duration, otlp: &[u8]) {
         self.telemetry.take(instance, client_id, interval, otlp);
     }

@@ -1,14 +1,14 @@
-//! The routes of `metrics.listener`. None changes anything, and none shows a record.
+//! The routes of `metrics.listener`. They are read-only, and expose no records.
 
 use crate::exposition::Exposition;
 use crate::http::{Request, Response, TEXT};
 use crate::{Console, Health, burrow, families};
 use std::sync::Arc;
 
-/// What `/metrics?families=` can name.
+/// The valid values of `/metrics?families=`.
 const FAMILIES: [&str; 6] = ["ringlog", "jmx", "clients", "groups", "kafka_exporter", "burrow"];
 
-pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
+pub(crate) fn respond(console: &Arc<Console>, request: &Request) -> Response {
     let is_browser = request.header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
     if request.local.ip().is_loopback() && is_browser && !request.is_for_localhost() {
         return Response::new(403, TEXT, "browsers must address this port as localhost or 127.0.0.1\n");
@@ -18,16 +18,17 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
     read(console, request)
 }
 
-/// Answers a GET.
+/// Responds to a GET request.
 pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
-    let text = |is_well, text: &str| Response::new(if is_well { 200 } else { 503 }, TEXT, text.to_owned());
+    let text = |is_healthy, text: &str| Response::new(if is_healthy { 200 } else { 503 }, TEXT, text.to_owned());
     match request.path.as_str() {
         "/livez" | "/readyz" | "/readyz/in-sync" | "/readyz/writable" => match console.node.health() {
             Health::Ready if request.path == "/readyz/in-sync" && !console.node.has_caught_up() => {
                 text(false, "catching up: a replica has not joined its ISR yet\n")
             }
             Health::Ready => match console.node.warning().filter(|_| request.path != "/livez") {
-                // `/readyz` must pass, or Kubernetes would cut off the consumers, and the operator who has to free space.
+                // `/readyz` must pass, or Kubernetes would cut off the consumers, and the operator who has to free
+                // space.
                 Some(warning) if request.path == "/readyz/writable" => text(false, &format!("{warning}\n")),
                 Some(warning) => text(true, &format!("ok\nwarning: {warning}\n")),
                 None => text(true, "ok\n"),
@@ -40,20 +41,20 @@ pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
         "/burrow/admin/ready" => text(false, "STARTING"),
         "/metrics" => metrics(console, request),
         "/" => text(true, "Ringlog: /metrics /livez /readyz /v3/kafka\n"),
-        _ => burrow::answer(console, request),
+        _ => burrow::respond(console, request),
     }
 }
 
 fn metrics(console: &Arc<Console>, request: &Request) -> Response {
-    let asked = request.parameter("families").unwrap_or_else(|| FAMILIES.join(","));
-    if let Some(unknown) = asked.split(',').find(|name| !FAMILIES.contains(name)) {
+    let requested = request.parameter("families").unwrap_or_else(|| FAMILIES.join(","));
+    if let Some(unknown) = requested.split(',').find(|name| !FAMILIES.contains(name)) {
         return Response::new(
             400,
             TEXT,
             format!("unknown metric family `{unknown}`; expected any of {}\n", FAMILIES.join(",")),
         );
     }
-    let [ours, jmx, clients, groups, exporter, burrow] = FAMILIES.map(|name| asked.split(',').any(|it| it == name));
+    let [ours, jmx, clients, groups, exporter, burrow] = FAMILIES.map(|name| requested.split(',').any(|it| it == name));
     let console = Arc::clone(console);
     Response::written("text/plain; version=0.0.4; charset=utf-8", move |out| {
         let mut out = Exposition::new(out);
@@ -67,13 +68,13 @@ fn metrics(console: &Arc<Console>, request: &Request) -> Response {
             console.watches.iter().for_each(crate::Watch::begin);
             let views = Vec::from_iter(console.watches.iter().map(|watch| (watch.name.as_str(), watch.view())));
             if groups {
-                families::ours(&views, &mut out);
+                families::write_ringlog(&views, &mut out);
             }
             if let Some(view) = views[0].1.as_ref().filter(|_| exporter) {
-                families::of_kafka_exporter(view, &mut out);
+                families::write_kafka_exporter(view, &mut out);
             }
             if burrow {
-                families::of_burrow(&views, &mut out);
+                families::write_burrow(&views, &mut out);
             }
         }
         out.finish()

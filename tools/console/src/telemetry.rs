@@ -1,5 +1,7 @@
-//! The metrics that clients push (KIP-714): the newest of each, until it has been silent for long. Of OTLP's protobuf only the numbers of gauges
-//! and sums are read, field by field where they lie; a decoder that builds the messages would let a megabyte become fifty.
+//! The metrics that clients push (KIP-714). The latest push of each client is kept until it expires.
+//!
+//! Only the data points of OTLP gauges and sums are read, in place and field by field. A decoder that builds the
+//! messages could expand one megabyte to fifty.
 
 use crate::exposition::{Exposition, Kind, Label};
 use crate::lock;
@@ -8,65 +10,68 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Of one client, and of all.
+/// The most data points of one client, and of all clients together.
 const POINTS_MAX: (usize, usize) = (2_000, 20_000);
-/// Of one point.
+/// The most labels of one data point.
 const LABELS_MAX: usize = 8;
-/// Bytes of a name or a value.
+/// The most bytes of a name or a value.
 const TEXT_MAX: usize = 128;
-/// The labels that are ours or Prometheus'.
-const TAKEN: [&str; 7] = ["metric", "client_id", "client_instance_id", "job", "instance", "le", "quantile"];
+/// Label names that Ringlog or Prometheus reserves.
+const RESERVED_LABELS: [&str; 7] = ["metric", "client_id", "client_instance_id", "job", "instance", "le", "quantile"];
 
 /// Values by metric and attributes.
 type Points = BTreeMap<(String, BTreeMap<String, String>), f64>;
 
 #[derive(Default)]
-pub(crate) struct Telemetry(Mutex<Known>);
+pub(crate) struct Telemetry(Mutex<State>);
 
 #[derive(Default)]
-struct Known {
-    /// By instance: its client id, until when it counts, and its points.
+struct State {
+    /// By client instance id: the client id, the expiry time, and the data points.
     clients: BTreeMap<String, (String, Instant, Arc<Points>)>,
     unreadable: u64,
-    crowded_out: u64,
+    over_limit: u64,
 }
 
 impl Telemetry {
     pub(crate) fn take(&self, instance: String, client_id: String, interval: Duration, otlp: &[u8]) {
-        let (points, known) = (points(otlp), &mut *lock(&self.0));
-        known.clients.retain(|id, (_, until, _)| *until > Instant::now() && *id != instance);
-        let held: usize = known.clients.values().map(|(.., points)| points.len()).sum();
+        let (points, state) = (points(otlp), &mut *lock(&self.0));
+        state.clients.retain(|id, (_, expires_at, _)| *expires_at > Instant::now() && *id != instance);
+        let stored: usize = state.clients.values().map(|(.., points)| points.len()).sum();
         match points {
-            None => known.unreadable += 1,
+            None => state.unreadable += 1,
             Some(points) if points.is_empty() => {}
-            Some(points) if held + points.len() > POINTS_MAX.1 => known.crowded_out += 1,
+            Some(points) if stored + points.len() > POINTS_MAX.1 => state.over_limit += 1,
             Some(points) => {
-                let until = Instant::now() + (3 * interval).max(Duration::from_secs(60));
-                known.clients.insert(instance, (short(client_id.as_bytes()), until, Arc::new(points)));
+                let expires_at = Instant::now() + (3 * interval).max(Duration::from_secs(60));
+                state.clients.insert(instance, (truncated_text(client_id.as_bytes()), expires_at, Arc::new(points)));
             }
         }
     }
 
     pub(crate) fn expose(&self, out: &mut Exposition<'_>) {
-        let (clients, unreadable, crowded_out) = {
-            let known = lock(&self.0);
-            let clients = Vec::from_iter(known.clients.iter().map(|(instance, it)| (instance.clone(), it.clone())));
-            (clients, known.unreadable, known.crowded_out)
+        let (clients, unreadable, over_limit) = {
+            let state = lock(&self.0);
+            let clients = Vec::from_iter(state.clients.iter().map(|(instance, it)| (instance.clone(), it.clone())));
+            (clients, state.unreadable, state.over_limit)
         };
         out.family(
             "ringlog_client_pushes_dropped_total",
             Kind::Counter,
             "Client telemetry pushes (KIP-714) that were dropped.",
         );
-        out.series(&[("reason", &"unreadable")], unreadable).series(&[("reason", &"too_many")], crowded_out);
+        out.series(&[("reason", &"unreadable")], unreadable).series(&[("reason", &"too_many")], over_limit);
         out.family(
             "ringlog_client_metric",
             Kind::Untyped,
             "Latest value of a client metric (KIP-714); sums are cumulative.",
         );
-        for (instance, (client_id, _, points)) in clients.iter().filter(|(_, (_, until, _))| *until > Instant::now()) {
+        for (instance, (client_id, _, points)) in
+            clients.iter().filter(|(_, (_, expires_at, _))| *expires_at > Instant::now())
+        {
             for ((name, attributes), value) in points.iter() {
-                let mut labels: Vec<Label<'_>> = vec![(TAKEN[0], name), (TAKEN[1], client_id), (TAKEN[2], instance)];
+                let mut labels: Vec<Label<'_>> =
+                    vec![(RESERVED_LABELS[0], name), (RESERVED_LABELS[1], client_id), (RESERVED_LABELS[2], instance)];
                 labels.extend(attributes.iter().map(|(key, value)| (key.as_str(), value as _)));
                 out.series(&labels, value);
             }
@@ -84,16 +89,17 @@ pub fn render_push(otlp: &[u8]) -> Vec<u8> {
     text
 }
 
-/// Of a `MetricsData`; `None` if it is none. The numbers are those of the fields in `metrics.proto`.
+/// Parses the data points of a `MetricsData`; `None` if it is malformed. The numbers are the field numbers in
+/// `metrics.proto`.
 fn points(data: &[u8]) -> Option<Points> {
     let mut all = Points::new();
-    each(data, 1, &mut |resource| {
-        each(resource, 2, &mut |scope| {
-            each(scope, 2, &mut |metric| {
-                let name = short(first(metric, 1)?.unwrap_or_default());
-                let Some(numbers) = first(metric, 5)?.or(first(metric, 7)?) else { return Some(()) };
-                each(numbers, 1, &mut |point| {
-                    let bits = |field| Some(first(point, field)?.and_then(|bytes| bytes.try_into().ok()));
+    for_each_field(data, 1, &mut |resource| {
+        for_each_field(resource, 2, &mut |scope| {
+            for_each_field(scope, 2, &mut |metric| {
+                let name = truncated_text(first_field(metric, 1)?.unwrap_or_default());
+                let Some(numbers) = first_field(metric, 5)?.or(first_field(metric, 7)?) else { return Some(()) };
+                for_each_field(numbers, 1, &mut |point| {
+                    let bits = |field| Some(first_field(point, field)?.and_then(|bytes| bytes.try_into().ok()));
                     let value = bits(4)?.map(f64::from_le_bytes).or(bits(6)?.map(|it| i64::from_le_bytes(it) as f64));
                     if let Some(value) = value.filter(|it| it.is_finite() && all.len() < POINTS_MAX.0) {
                         all.insert((name.clone(), attributes(point)?), value);
@@ -106,21 +112,21 @@ fn points(data: &[u8]) -> Option<Points> {
     Some(all)
 }
 
-/// Those that are text or whole numbers, with keys that Prometheus takes.
+/// The string and integer attributes of a data point, with their keys converted to valid Prometheus label names.
 fn attributes(point: &[u8]) -> Option<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
-    each(point, 7, &mut |pair| {
-        let key = short(first(pair, 1)?.unwrap_or_default())
+    for_each_field(point, 7, &mut |pair| {
+        let key = truncated_text(first_field(pair, 1)?.unwrap_or_default())
             .to_ascii_lowercase()
             .replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let value = match first(pair, 2)?.unwrap_or_default() {
-            // Field 3, a whole number: so librdkafka names a broker.
+        let value = match first_field(pair, 2)?.unwrap_or_default() {
+            // Field 3 is an integer, which librdkafka uses for a broker id.
             [0x18, number @ ..] => decode_varint(&mut &*number).ok()?.cast_signed().to_string(),
-            any => short(first(any, 1)?.unwrap_or_default()),
+            any => truncated_text(first_field(any, 1)?.unwrap_or_default()),
         };
-        // To Prometheus an empty label is none, which would make two series one.
+        // Prometheus treats an empty label as absent, which could make two series identical.
         if key.starts_with(|c: char| c.is_ascii_lowercase())
-            && !TAKEN.contains(&&*key)
+            && !RESERVED_LABELS.contains(&&*key)
             && !value.is_empty()
             && all.len() < LABELS_MAX
         {
@@ -131,23 +137,23 @@ fn attributes(point: &[u8]) -> Option<BTreeMap<String, String>> {
     Some(all)
 }
 
-fn short(bytes: &[u8]) -> String {
-    // Replacing an invalid byte takes three.
+fn truncated_text(bytes: &[u8]) -> String {
+    // The replacement of an invalid byte takes three bytes, so the text is truncated again.
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(TEXT_MAX)]);
     text[..text.floor_char_boundary(TEXT_MAX)].to_owned()
 }
 
-fn first(message: &[u8], field: u32) -> Option<Option<&[u8]>> {
+fn first_field(message: &[u8], field: u32) -> Option<Option<&[u8]>> {
     let mut found = None;
-    each(message, field, &mut |bytes| {
+    for_each_field(message, field, &mut |bytes| {
         found.get_or_insert(bytes);
         Some(())
     })?;
     Some(found)
 }
 
-/// Hands out the bytes of every field of that number that is no varint.
-fn each<'a>(mut message: &'a [u8], field: u32, take: &mut dyn FnMut(&'a [u8]) -> Option<()>) -> Option<()> {
+/// Calls `take` with the bytes of every occurrence of `field`, except varints and groups.
+fn for_each_field<'a>(mut message: &'a [u8], field: u32, take: &mut dyn FnMut(&'a [u8]) -> Option<()>) -> Option<()> {
     while !message.is_empty() {
         let (number, wire_type) = decode_key(&mut message).ok()?;
         let start = message;
@@ -173,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_and_no_bytes_do_harm() {
+    fn data_points_are_read_and_corrupt_input_is_tolerated() {
         let pair = |key: &[u8]| field(7, &[field(1, key), field(2, &field(1, b"t"))].concat());
         let point = [
             &pair(b"Topic.x")[..],
@@ -190,7 +196,7 @@ mod tests {
             BTreeMap::from([("n".to_owned(), "5".to_owned()), ("topic_x".to_owned(), "t".to_owned())]),
         );
         assert_eq!(points(&data), Some(Points::from([(key, 2.5)])));
-        assert!(short(&[0xff; TEXT_MAX]).len() <= TEXT_MAX);
+        assert!(truncated_text(&[0xff; TEXT_MAX]).len() <= TEXT_MAX);
         for at in 1..data.len() {
             assert_eq!(points(&data[..at]), None);
             for byte in [0, 0x7f, 0x80, 0xff] {

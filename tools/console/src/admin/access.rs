@@ -1,6 +1,6 @@
 //! The routes of the Security page: ACLs and SCRAM users. The brokers authorize each request.
 
-use super::Person;
+use super::Caller;
 use client::admin::{acls, users};
 use client::failure::Failure;
 use protocol::ErrorCode;
@@ -9,8 +9,8 @@ use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, ITERATIONS, Salted};
 use serde_json::{Value, json};
 
-pub(super) fn list_acls(person: &Person) -> Result<Value, Failure> {
-    let all = match acls::list(&mut person.connect()?, acls::ALL) {
+pub(super) fn list_acls(caller: &Caller) -> Result<Value, Failure> {
+    let all = match acls::list(&mut caller.connect()?, acls::ALL) {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             return Ok(json!({ "has_authorizer": false, "acls": [] }));
         }
@@ -26,27 +26,27 @@ pub(super) fn list_acls(person: &Person) -> Result<Value, Failure> {
     Ok(json!({ "has_authorizer": true, "acls": Value::from_iter(rows) }))
 }
 
-pub(super) fn create_acl(person: &Person, body: &Value) -> Result<Value, Failure> {
+pub(super) fn create_acl(caller: &Caller, body: &Value) -> Result<Value, Failure> {
     let acl = parse_acl(body)?;
     // Brokers would store it, and it would never match.
     if acl.host != security::acl::WILDCARD && acl.host.parse::<std::net::IpAddr>().is_err() {
         return Err(Failure::usage(format!("host: expected an IP address or *, got `{}`", acl.host)));
     }
 
-    acls::add(&mut person.connect()?, &[acl])?;
+    acls::add(&mut caller.connect()?, &[acl])?;
     Ok(json!({}))
 }
 
-pub(super) fn delete_acl(person: &Person, body: &Value) -> Result<Value, Failure> {
+pub(super) fn delete_acl(caller: &Caller, body: &Value) -> Result<Value, Failure> {
     let acl = parse_acl(body)?;
-    match acls::remove(&mut person.connect()?, std::iter::once(acls::exactly(&acl)))? {
+    match acls::remove(&mut caller.connect()?, std::iter::once(acls::exactly(&acl)))? {
         0 => Err(Failure::not_found("there is no such ACL")),
         _ => Ok(json!({})),
     }
 }
 
-pub(super) fn list_users(person: &Person) -> Result<Value, Failure> {
-    let all = users::list(&mut person.connect()?, None)?;
+pub(super) fn list_users(caller: &Caller) -> Result<Value, Failure> {
+    let all = users::list(&mut caller.connect()?, None)?;
     let rows = all.iter().flat_map(|user| {
         let credentials = user.credentials.iter();
         credentials.map(|(mechanism, count)| json!({ "name": user.name, "mechanism": mechanism, "iterations": count }))
@@ -54,15 +54,15 @@ pub(super) fn list_users(person: &Person) -> Result<Value, Failure> {
     Ok(json!({ "users": Value::from_iter(rows) }))
 }
 
-pub(super) fn set_user(person: &Person, body: &Value) -> Result<Value, Failure> {
+pub(super) fn set_user(caller: &Caller, body: &Value) -> Result<Value, Failure> {
     let (password, salt) = (required(body, "password")?, security::random::<32>().to_vec());
     let credential = Salted::new(parse_hash(body)?, password.as_bytes(), salt, *ITERATIONS.start());
-    users::set(&mut person.connect()?, required(body, "name")?, &credential)?;
+    users::set(&mut caller.connect()?, required(body, "name")?, &credential)?;
     Ok(json!({}))
 }
 
-pub(super) fn delete_user(person: &Person, body: &Value) -> Result<Value, Failure> {
-    users::delete(&mut person.connect()?, required(body, "name")?, parse_hash(body)?)?;
+pub(super) fn delete_user(caller: &Caller, body: &Value) -> Result<Value, Failure> {
+    users::delete(&mut caller.connect()?, required(body, "name")?, parse_hash(body)?)?;
     Ok(json!({}))
 }
 

@@ -1,7 +1,8 @@
-//! The routes that read. Those that write are in `changes`. `page/types.d.ts` declares the responses, and a test compares the two.
+//! The routes that read. Those that write are in `changes`. `page/types.d.ts` declares the responses, and a test
+//! compares the two.
 
 use super::regions::RegionStatus;
-use super::{Person, access, storage, subjects, topics, traffic};
+use super::{Caller, access, storage, subjects, topics, traffic};
 use crate::http::Request;
 use crate::watch::Group;
 use crate::{Console, Subject, lock, now_ms};
@@ -17,11 +18,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// The route's document, with `stale` set to the reason if it may be out of date.
-pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
-    let mut document = dispatch(console, person, route, request)?;
+pub(super) fn read(console: &Console, caller: &Caller, route: &str, request: &Request) -> Result<Value, Failure> {
+    let mut document = dispatch(console, caller, route, request)?;
 
     let stale = match route {
-        // These do not rest on the node's metadata, or query the nodes themselves.
+        // These routes do not depend on this node's metadata, or they query the nodes directly.
         "log" | "cluster" | "subjects" | "subject" | "schema" => None,
         "groups" | "group" | "consumers" if console.watches[0].failure().is_some() => {
             Some("Consumer lag cannot be evaluated at the moment.")
@@ -34,23 +35,23 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
     Ok(document)
 }
 
-fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
+fn dispatch(console: &Console, caller: &Caller, route: &str, request: &Request) -> Result<Value, Failure> {
     let (name, watch) = (request.parameter("name").unwrap_or_default(), &console.watches[0]);
     match route {
         "overview" => {
-            overview(console, person, request.parameter("seconds").and_then(|it| it.parse().ok()).unwrap_or(3600))
+            overview(console, caller, request.parameter("seconds").and_then(|it| it.parse().ok()).unwrap_or(3600))
         }
-        "cluster" => Ok(json::status(&health::status(&mut person.connect()?)?)),
-        "regions" => RegionStatus::read(person).map(|status| status.to_json()),
+        "cluster" => Ok(json::status(&health::status(&mut caller.connect()?)?)),
+        "regions" => RegionStatus::read(caller).map(|status| status.to_json()),
         "configs" => {
             let resource = config_resource(&request.parameter("kind").unwrap_or_default(), &name)?;
-            let client = &mut person.connect()?;
+            let client = &mut caller.connect()?;
             configs::require(client, &resource)?;
             Ok(json::configs(&resource, &resource.read(client, true)?))
         }
-        "log" => person.needs(Operation::DescribeConfigs).map(|()| json!({ "text": console.node.log() })),
+        "log" => caller.require_permission(Operation::DescribeConfigs).map(|()| json!({ "text": console.node.log() })),
         "topics" => {
-            let (cluster, view) = (person.connect()?.metadata(Topics::All)?, watch.view_now());
+            let (cluster, view) = (caller.connect()?.metadata(Topics::All)?, watch.view_now());
             let topics = cluster.topics.iter().map(|topic| {
                 let offsets = view.as_ref().and_then(|view| view.offsets_of(&topic.name));
                 let records = offsets.map(|all| all.iter().flatten().map(|(start, end)| end - start).sum::<i64>());
@@ -61,18 +62,18 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
                 json!({ "brokers": Value::from_iter(cluster.brokers.iter().map(|it| it.id)), "topics": Value::from_iter(topics) }),
             )
         }
-        "topic" => topic(person, &name),
-        "consumers" => consumers(console, person, &name),
-        "sizes" => storage::sizes(person, &name),
-        "retention" => topics::retention(person),
-        "traffic" => traffic::read(person, &name),
-        "subjects" | "subject" | "schema" => subjects::read(console, person, route, request),
-        "disks" => storage::disks(person),
-        "reassignments" => storage::reassignments(person),
-        "acls" => access::list_acls(person),
-        "users" => access::list_users(person),
+        "topic" => topic(caller, &name),
+        "consumers" => consumers(console, caller, &name),
+        "sizes" => storage::sizes(caller, &name),
+        "retention" => topics::retention(caller),
+        "traffic" => traffic::read(caller, &name),
+        "subjects" | "subject" | "schema" => subjects::read(console, caller, route, request),
+        "disks" => storage::disks(caller),
+        "reassignments" => storage::reassignments(caller),
+        "acls" => access::list_acls(caller),
+        "users" => access::list_users(caller),
         "groups" => {
-            let client = &mut person.connect()?;
+            let client = &mut caller.connect()?;
             let mut groups = groups::any::list(client)?;
             client::sort::by(&mut groups, |a, b| a.id.cmp(&b.id));
 
@@ -84,7 +85,7 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
             Ok(listed)
         }
         "group" => {
-            let client = &mut person.connect()?;
+            let client = &mut caller.connect()?;
             let group = groups::any::describe(client, &name).map_err(|error| groups::explain(client, &name, error))?;
             let mut group = json::group(&group, &groups::lag::of_group(client, &group)?);
 
@@ -115,7 +116,7 @@ fn visible_topics(client: &mut Client) -> Result<BTreeSet<String>, Failure> {
     Ok(client.metadata(Topics::All)?.topics.into_iter().map(|it| it.name).collect_set())
 }
 
-/// Nothing if the group reads a topic that is not among those that the person may know of.
+/// The group's lag evaluation, or null if it reads a topic that the caller may not describe.
 fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
     if !group.rows.iter().all(|row| topics.contains(&*row.topic)) {
         return Value::Null;
@@ -132,8 +133,8 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
 }
 
 /// The groups that have committed offsets for the topic, or are assigned some of it.
-fn consumers(console: &Console, person: &Person, topic: &str) -> Result<Value, Failure> {
-    let client = &mut person.connect()?;
+fn consumers(console: &Console, caller: &Caller, topic: &str) -> Result<Value, Failure> {
+    let client = &mut caller.connect()?;
     client.metadata(Topics::Named(&[topic]))?.require(topic)?;
     let visible = groups::any::list(client)?.into_iter().map(|it| it.id).collect_set();
     let view = console.watches[0].view();
@@ -152,7 +153,7 @@ fn consumers(console: &Console, person: &Person, topic: &str) -> Result<Value, F
     Ok(json!({ "groups": Value::from_iter(groups) }))
 }
 
-/// The subject's address within the page.
+/// The page's URL fragment for the subject of a problem.
 fn link(subject: &Subject) -> String {
     match subject {
         Subject::Cluster => "#/cluster".to_owned(),
@@ -165,20 +166,20 @@ fn link(subject: &Subject) -> String {
     }
 }
 
-fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, Failure> {
-    person.needs(Operation::Describe)?;
+fn overview(console: &Console, caller: &Caller, seconds: i64) -> Result<Value, Failure> {
+    caller.require_permission(Operation::Describe)?;
     let (mut summary, mut subjects) = console
         .node
         .summary_with_subjects()
         .ok_or_else(|| Failure::new(Exit::Unreachable, "a shard is not responding"))?;
     let (watch, view) = (&console.watches[0], console.watches[0].view());
-    let behind = view
+    let lagging_count = view
         .iter()
         .flat_map(|view| view.groups.values())
         .filter(|it| it.status != Status::Ok && !it.is_inactive())
         .count();
-    let lagging =
-        (behind > 0).then(|| (format!("lagging consumer groups: {behind}; see Groups"), Subject::LaggingGroups));
+    let lagging = (lagging_count > 0)
+        .then(|| (format!("lagging consumer groups: {lagging_count}; see Groups"), Subject::LaggingGroups));
     let failure = watch.failure().or_else(|| view.is_none().then(|| "their offsets are still being read".to_owned()));
     let unknown = failure.map(|why| (format!("groups cannot be evaluated: {why}"), Subject::Cluster));
     for (text, subject) in lagging.into_iter().chain(unknown) {
@@ -187,27 +188,27 @@ fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, F
     }
 
     let mut history = lock(&console.history);
-    if history.is_young() {
+    if history.needs_more_points() {
         history.add(now_ms(), &summary);
     }
     let shards = summary.shards.iter().enumerate().map(|(at, it)| {
         json!({ "busy": history.busy.get(at), "connections": it.connections, "requests": it.requests, "memory_bytes": it.memory_bytes })
     });
-    let folders = summary
+    let log_dirs = summary
         .folders
         .iter()
         .map(|it| json!({ "path": it.path, "online": it.is_online, "total": it.total_bytes, "free": it.free_bytes }));
     Ok(json!({
-        "problems": Value::from_iter(summary.problems.iter().map(|(is_harm, text)| json!({ "harm": is_harm, "text": text }))),
+        "problems": Value::from_iter(summary.problems.iter().map(|(is_critical, text)| json!({ "harm": is_critical, "text": text }))),
         "problem_links": Value::from_iter(subjects.iter().map(link)),
         "registered_brokers": console.node.registered_brokers().unwrap_or(summary.brokers),
         "brokers": summary.brokers, "topics": summary.topics, "partitions": summary.partitions, "groups": view.map(|it| it.groups.len()),
-        "shards": Value::from_iter(shards), "folders": Value::from_iter(folders), "history": history.document(now_ms(), seconds),
+        "shards": Value::from_iter(shards), "folders": Value::from_iter(log_dirs), "history": history.document(now_ms(), seconds),
     }))
 }
 
-fn topic(person: &Person, name: &str) -> Result<Value, Failure> {
-    let mut client = person.connect()?;
+fn topic(caller: &Caller, name: &str) -> Result<Value, Failure> {
+    let mut client = caller.connect()?;
     let cluster = client.metadata(Topics::Named(&[name]))?;
     let partitions = &cluster.require(name)?.partitions;
     let wanted = Vec::from_iter(partitions.iter().map(|it| (name, it.index)));

@@ -1,4 +1,5 @@
-//! Decodes keys and values to JSON, and renders records for the page. JSON travels as a string, so the browser rounds no number.
+//! Decodes keys and values to JSON, and renders records for the page. JSON travels as a string, so the browser rounds
+//! no number.
 
 use super::group_records;
 use crate::http::Request;
@@ -11,13 +12,14 @@ use schemas::wire::{self, SchemaId};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// A small big-endian integer starts like a schema id. The built-in registry is the default, even where producers use another.
+/// A small big-endian integer starts like a schema id. The built-in registry is the default, even where producers use
+/// another.
 const UNKNOWN_ID: &str = "the bytes may only resemble a schema id; for another registry, set admin.schema.registry.url";
 
 /// How much of a record is sent, in bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Extent {
-    /// Of a key, of a value, and of all headers together.
+    /// The limit for a key, for a value, and for all headers together.
     part: usize,
     header: usize,
 }
@@ -35,7 +37,7 @@ pub(super) enum Part {
 
 /// The decoding that a request has selected for the records of one topic.
 pub(super) struct Decoder {
-    /// By [`Part`].
+    /// Indexed by [`Part`].
     methods: [Method; 2],
     codec: Option<Codec>,
 }
@@ -85,9 +87,10 @@ impl Decoder {
 
     /// A line of the `messages` and `records` streams.
     pub(super) fn render(&mut self, record: &Consumed<'_>, extent: Extent) -> Value {
-        let mut room = extent.part;
+        let mut remaining_bytes = extent.part;
         let headers = record.headers.iter().map_while(|(name, value)| {
-            room = room.checked_sub(name.len() + value.as_ref().map_or(0, |it| it.len()).min(extent.header) + 64)?;
+            remaining_bytes = remaining_bytes
+                .checked_sub(name.len() + value.as_ref().map_or(0, |it| it.len()).min(extent.header) + 64)?;
             Some(json!([name, render_bytes(value.as_deref(), extent.header)]))
         });
 
@@ -159,7 +162,8 @@ impl Part {
     }
 }
 
-/// What follows a schema id and the message indexes. A bare message never has that prefix, because field numbers start at 1.
+/// What follows a schema id and the message indexes. A bare message never has that prefix, because field numbers start
+/// at 1.
 fn protobuf_message(bytes: &[u8]) -> Option<&[u8]> {
     let (_, mut rest) = wire::split(bytes)?;
     let zigzag_count = prost::encoding::decode_varint(&mut rest).ok()?;

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 /// A larger value matches no JSON path, because parsing it takes several times its size.
 const JSON_BYTES_MAX: usize = 4 << 20;
-/// Each comes before those that are a prefix of it.
+/// An operator comes before any that is a prefix of it, because the first match wins.
 const OPERATORS: [(&str, Operator); 7] = [
     ("==", Operator::Equal),
     ("=", Operator::Equal),
@@ -26,13 +26,13 @@ const OPERATORS: [(&str, Operator); 7] = [
 pub(super) struct Filter {
     key: Option<Finder<'static>>,
     value: Option<Finder<'static>>,
-    /// A name, and a part of its value.
+    /// A header name, and a substring of its value.
     header: Option<(String, Finder<'static>)>,
     field: Option<Field>,
     case: Case,
 }
 
-/// The names and indexes that lead into a JSON value, and the condition on what is there.
+/// A JSON path as field names and array indexes, and the condition on the value at that path.
 struct Field {
     steps: Vec<String>,
     condition: Option<(Operator, String)>,
@@ -45,7 +45,7 @@ enum Operator {
     Order(fn(Ordering) -> bool),
 }
 
-/// It applies to values, never to the names of headers and fields.
+/// Case sensitivity applies to values, never to the names of headers and fields.
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
     Exact,
@@ -100,7 +100,8 @@ impl Case {
     fn fold(self, text: &str) -> String {
         match self {
             Case::Exact => text.to_owned(),
-            // A sigma's lower case depends on its place in the word, which differs between a text and a part of it.
+            // The lower case of sigma depends on its position in the word, which can differ between a text and a
+            // substring.
             Case::Ignored => text.to_lowercase().replace('ς', "σ"),
         }
     }
@@ -109,38 +110,37 @@ impl Case {
 impl Field {
     /// `$.a['b.c'][0]`, optionally followed by an operator and a value.
     fn parse(text: &str) -> Result<Field, Failure> {
-        let wrong = || {
+        let invalid = || {
             let expected = "expected a path such as $.items[0].id, or $.items[0].id=7 with one of = != > >= < <=";
             Failure::usage(format!("{text}: {expected}"))
         };
         let (mut rest, mut steps) = (text.trim().trim_start_matches('$'), Vec::new());
         while !rest.is_empty() && !rest.starts_with(['=', '!', '<', '>']) {
-            let (step, behind) = if let Some(quoted) = rest.strip_prefix("['").or(rest.strip_prefix("[\"")) {
-                quoted.split_once(&format!("{}]", &rest[1..2])).ok_or_else(wrong)?
+            let (step, after) = if let Some(quoted) = rest.strip_prefix("['").or(rest.strip_prefix("[\"")) {
+                quoted.split_once(&format!("{}]", &rest[1..2])).ok_or_else(invalid)?
             } else {
                 let bare = rest.strip_prefix(['.', '[']).unwrap_or(rest);
-                let (step, behind) =
-                    bare.split_at(bare.find(['.', '[', ']', '=', '!', '<', '>']).unwrap_or(bare.len()));
+                let (step, after) = bare.split_at(bare.find(['.', '[', ']', '=', '!', '<', '>']).unwrap_or(bare.len()));
                 if step.trim().is_empty() || step.contains(['*', '?', '(']) {
-                    return Err(wrong());
+                    return Err(invalid());
                 }
-                (step.trim(), behind.strip_prefix(']').unwrap_or(behind))
+                (step.trim(), after.strip_prefix(']').unwrap_or(after))
             };
             steps.push(step.to_owned());
-            rest = behind.trim_start();
+            rest = after.trim_start();
         }
         if rest.is_empty() {
             return Ok(Field { steps, condition: None });
         }
 
         let split = OPERATORS.iter().find_map(|(sign, operator)| Some((*operator, rest.strip_prefix(*sign)?)));
-        let (operator, operand) = split.ok_or_else(wrong)?;
+        let (operator, operand) = split.ok_or_else(invalid)?;
         Ok(Field { steps, condition: Some((operator, operand.trim_start_matches('=').trim().to_owned())) })
     }
 
     /// An absent field matches no condition, not even `!=`.
     fn matches(&self, value: &[u8], case: Case) -> bool {
-        fn within<'a>(outer: &'a RawValue, step: &String) -> Option<&'a RawValue> {
+        fn child<'a>(outer: &'a RawValue, step: &String) -> Option<&'a RawValue> {
             if outer.get().starts_with('[') {
                 serde_json::from_str::<Vec<&RawValue>>(outer.get()).ok()?.get(step.parse::<usize>().ok()?).copied()
             } else {
@@ -148,7 +148,7 @@ impl Field {
             }
         }
         let whole = (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<&RawValue>(value).ok()).flatten();
-        let Some(found) = whole.and_then(|whole| self.steps.iter().try_fold(whole, within)).map(RawValue::get) else {
+        let Some(found) = whole.and_then(|whole| self.steps.iter().try_fold(whole, child)).map(RawValue::get) else {
             return false;
         };
         let Some((operator, operand)) = &self.condition else { return true };
@@ -170,8 +170,8 @@ fn is_equal(json: &str, operand: &str, case: Case) -> bool {
         || number(json).is_some_and(|it| Some(it) == number(&operand))
 }
 
-/// A number is also compared with strings of digits, which is how Protobuf's JSON has 64-bit integers. Other text is compared with
-/// strings, which orders ISO dates.
+/// A number is also compared with strings of digits, which is how Protobuf's JSON has 64-bit integers. Other text is
+/// compared with strings, which orders ISO dates.
 fn compare(json: &str, operand: &str, case: Case) -> Option<Ordering> {
     let string = serde_json::from_str::<String>(json).ok();
     let text = string.as_deref().unwrap_or(json);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_finds_what_it_names_and_no_neighbour() {
+    fn a_path_matches_only_the_field_that_it_names() {
         check(
             r#"{"a.b": 1, "a": {"b": 2}, "n": 7.0, "long": 123456789012345678901234, "list": [{"s": "x=y"}]}"#,
             Case::Exact,

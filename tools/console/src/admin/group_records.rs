@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets` as JSON.
 //!
-//! A key starts with the record's type, and a value with its version. Offset commits and classic groups get a field each. The values
-//! of the newer group protocols are rendered as one string.
+//! A key starts with the record's type, and a value with its version. Offset commits and classic groups get a field
+//! each. The values of the newer group protocols are rendered as one string.
 
 use super::decoding::Part;
 use protocol::messages::consumer_group_records as consumer;

@@ -1,12 +1,14 @@
-//! Looking for records. The scan is here, beside the broker; the page gets what matches and how far it is, a line of JSON each, and ends it by
-//! hanging up. One fetch is under way at a time, and while producers write to this node a scan rests for most of the time. Records
-//! of aborted transactions are left out.
+//! Searches a topic's records. The scan runs here, next to the broker. The page receives the matches and the progress
+//! as JSON lines, and cancels the search by disconnecting.
+//!
+//! One fetch is in flight at a time, and a scan is throttled while producers write to this node. Records of aborted
+//! transactions are omitted.
 
-use super::Person;
+use super::Caller;
 use super::decoding::{Decoder, Extent};
 use super::filter::Filter;
 use super::paging::{Direction, Page};
-use super::records::{RECORDS_MAX, parse_places};
+use super::records::{RECORDS_MAX, parse_locations};
 use crate::Console;
 use crate::http::{Request, Response};
 use client::exit::Exit;
@@ -20,14 +22,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Of all people at a time.
+/// The most concurrent scans, over all users.
 const SCANS_MAX: usize = 8;
-/// A live view asks for new partitions and leaders at every so many turns.
-const REFRESH_TURNS: u64 = 10;
-const PROGRESS: Duration = Duration::from_millis(200);
-/// Beside producers a scan fetches no more than this, and then rests so many times as long as that took.
-const MODEST_BYTES: i32 = 256 << 10;
-const RESTS: u32 = 4;
+/// A live view refreshes its metadata once in this many polls, to find new partitions and leaders.
+const METADATA_REFRESH_POLLS: u64 = 10;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// While producers write, a fetch is limited to this size, and the scan then sleeps [`THROTTLE_FACTOR`] times as long
+/// as the fetch took.
+const THROTTLED_FETCH_BYTES: i32 = 256 << 10;
+const THROTTLE_FACTOR: u32 = 4;
 
 static SCANS: AtomicUsize = AtomicUsize::new(0);
 
@@ -42,9 +45,9 @@ enum Start {
 
 struct Scan {
     console: Arc<Console>,
-    /// Of the login, with which it ends.
+    /// The session token. The scan stops when that session ends.
     token: Option<String>,
-    /// The node's count of produced records, and whether that has grown since the look before.
+    /// The node's count of produced records, and whether it has grown since the previous check.
     produced: (u64, bool),
     client: Client,
     cluster: Cluster,
@@ -52,9 +55,9 @@ struct Scan {
     filter: Filter,
     decoder: Decoder,
     limit: usize,
-    /// Offsets that were looked at, of so many; and their bytes.
+    /// The offsets scanned, the total to scan, and the bytes fetched.
     progress: (i64, i64, usize),
-    told_at: Instant,
+    progress_sent_at: Instant,
 }
 
 impl Drop for Scan {
@@ -63,7 +66,7 @@ impl Drop for Scan {
     }
 }
 
-pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request) -> Result<Response, Failure> {
+pub(super) fn search(console: &Arc<Console>, caller: &Caller, request: &Request) -> Result<Response, Failure> {
     let number = |name: &str| {
         let parsed = |text: String| {
             text.parse::<i64>()
@@ -86,25 +89,25 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
     let (topic, only, filter) =
         (request.parameter("topic").unwrap_or_default(), number("partition")?, Filter::of(request)?);
     let limit = (number("limit")?.unwrap_or(50) as usize).clamp(1, RECORDS_MAX);
-    let decoder = Decoder::of(request, person.registry(console, request))?;
+    let decoder = Decoder::of(request, caller.registry(console, request))?;
     let cursor = match request.parameter("page").as_deref() {
         None => None,
         Some("first") => Some(BTreeMap::new()),
-        Some(cursor) => Some(parse_places(cursor)?.into_iter().collect_map()),
+        Some(cursor) => Some(parse_locations(cursor)?.into_iter().collect_map()),
     };
     let page = Page::new(if start == Start::Newest { Direction::Backward } else { Direction::Forward }, limit, cursor);
 
-    let mut client = person.connect()?;
+    let mut client = caller.connect()?;
     let cluster = client.metadata(Topics::Named(&[&topic]))?;
     let all = cluster.require(&topic)?.partitions.iter().map(|it| it.index);
     let partitions = Vec::from_iter(all.filter(|at| only.is_none_or(|only| only == i64::from(*at))));
     if partitions.is_empty() {
         return Err(Failure::not_found(format!("topic `{topic}` has no partition {}", only.unwrap_or(0))));
     }
-    let is_crowded = SCANS.fetch_add(1, Ordering::Relaxed) >= SCANS_MAX;
+    let is_over_limit = SCANS.fetch_add(1, Ordering::Relaxed) >= SCANS_MAX;
     let mut scan = Scan {
         console: Arc::clone(console),
-        token: person.user.as_ref().map(|_| super::bearer(request).to_owned()),
+        token: caller.user.as_ref().map(|_| super::bearer(request).to_owned()),
         produced: (console.node.produced(), false),
         client,
         cluster,
@@ -113,9 +116,9 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
         decoder,
         limit,
         progress: (0, 0, 0),
-        told_at: Instant::now(),
+        progress_sent_at: Instant::now(),
     };
-    if is_crowded {
+    if is_over_limit {
         return Err(Failure::new(
             Exit::TimedOut,
             format!("{SCANS_MAX} searches are in progress; try again when one has finished"),
@@ -125,7 +128,7 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
         let last = scan
             .run(&partitions, only.is_none(), start, page, out)
             .map_or_else(|failure| super::error(&failure), |()| json!({ "end": true }));
-        scan.tell_progress(out)?;
+        scan.send_progress(out)?;
         writeln!(out, "{last}")
     }))
 }
@@ -143,16 +146,18 @@ impl Scan {
             partitions.iter().partition(|it| self.cluster.leader(&self.topic, **it).is_ok());
         let ends = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
         let written = self.offsets(&partitions, At::Latest, Isolation::ReadUncommitted)?;
-        // Asked again, for what came between the two questions waits behind nothing.
+        // The last stable offset is read again. Otherwise records that were appended between the two requests would
+        // seem to be behind an open transaction.
         let stable = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
-        let held: i64 = written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
+        let unstable: i64 =
+            written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
         let mut note = |text: String| writeln!(out, "{}", json!({ "note": text }));
         if let Some(first) = offline.first() {
             let count = client::text::counted(offline.len() as u64, "partition");
             note(format!("The search skips {count} without a leader, starting with partition {first}."))?;
         }
-        if held > 0 {
-            note(format!("Offsets behind an open transaction are left out: {held}."))?;
+        if unstable > 0 {
+            note(format!("Offsets behind an open transaction are left out: {unstable}."))?;
         }
         if start == Start::Live {
             return self.follow(ends, is_all, out);
@@ -167,12 +172,12 @@ impl Scan {
         }));
         self.progress.1 = ranges.iter().map(|(_, from, end)| end - from).sum();
         for (partition, first, end) in ranges {
-            // From the newest on, stretches that grow are read until they have had enough.
-            let (mut until, mut stretch, mut wanted) = (end, self.limit as i64, self.limit);
+            // A search for the newest records reads backwards in growing ranges, until it has enough matches.
+            let (mut until, mut range_len, mut wanted) = (end, self.limit as i64, self.limit);
             while until > first && wanted > 0 {
-                let from = if start == Start::Newest { (until - stretch).max(first) } else { first };
+                let from = if start == Start::Newest { (until - range_len).max(first) } else { first };
                 let mut found = self.read(partition, from, until, wanted, start == Start::Newest, out)?;
-                (until, stretch, wanted) = (from, (stretch * 4).min(1 << 18), wanted - found.len());
+                (until, range_len, wanted) = (from, (range_len * 4).min(1 << 18), wanted - found.len());
                 if page.is_paged() && start == Start::Newest {
                     found.make_contiguous().reverse();
                 }
@@ -204,7 +209,8 @@ impl Scan {
         Ok(offsets)
     }
 
-    /// The first, or the last, `wanted` matches from `from` up to `until`, each with its time and offset.
+    /// The first `wanted` matches in `from..until`, or the last with `keeps_last`. Each comes with its timestamp and
+    /// offset.
     fn read(
         &mut self,
         partition: i32,
@@ -216,7 +222,7 @@ impl Scan {
     ) -> Result<VecDeque<(i64, i64, Value)>, Failure> {
         let (leader, mut found, mut bytes) = (self.cluster.leader(&self.topic, partition)?, VecDeque::new(), 64 << 10);
         while from < until && (keeps_last || found.len() < wanted) {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let limits = FetchLimits {
                 max_wait: Duration::ZERO,
                 partition_max_bytes: bytes,
@@ -240,26 +246,27 @@ impl Scan {
             if next == from && is_at_end {
                 break;
             } else if next == from {
-                // The broker has no memory for a read from its disk just now.
-                std::thread::sleep(PROGRESS);
+                // The broker is short of memory for a disk read, so the scan backs off.
+                std::thread::sleep(PROGRESS_INTERVAL);
             }
             self.progress.0 += next.min(until) - from;
             let (_, has_producers) = self.produced;
-            (from, bytes) = (next, (bytes * 2).min(if has_producers { MODEST_BYTES } else { 1 << 20 }));
+            (from, bytes) = (next, (bytes * 2).min(if has_producers { THROTTLED_FETCH_BYTES } else { 1 << 20 }));
             if has_producers {
-                std::thread::sleep((begun.elapsed() * RESTS).min(PROGRESS));
+                std::thread::sleep((started_at.elapsed() * THROTTLE_FACTOR).min(PROGRESS_INTERVAL));
             }
-            if self.told_at.elapsed() >= PROGRESS {
+            if self.progress_sent_at.elapsed() >= PROGRESS_INTERVAL {
                 let produced = self.console.node.produced();
                 self.produced = (produced, produced > self.produced.0);
-                self.check_login()?;
-                self.tell_progress(out)?;
+                self.check_session()?;
+                self.send_progress(out)?;
             }
         }
         Ok(found)
     }
 
-    /// Until the page hangs up. Of more than it shows, the newest are sent, five times a second.
+    /// Tails the partitions until the page disconnects. Five times per second it sends the newest matches, up to the
+    /// limit.
     fn follow(&mut self, mut positions: BTreeMap<i32, i64>, is_all: bool, out: &mut dyn Write) -> Result<(), Failure> {
         let limits = FetchLimits {
             max_wait: Duration::ZERO,
@@ -267,15 +274,15 @@ impl Scan {
             isolation: Isolation::ReadCommitted,
             ..Default::default()
         };
-        for turn in 1_u64.. {
-            if turn % REFRESH_TURNS == 0 {
+        for poll in 1_u64.. {
+            if poll % METADATA_REFRESH_POLLS == 0 {
                 let known = self.cluster.require(&self.topic)?.partitions.len();
                 self.cluster = self.client.metadata(Topics::Named(&[&self.topic]))?;
                 let new = self.cluster.require(&self.topic)?.partitions.iter().skip(known);
                 positions.extend(new.filter(|_| is_all).map(|it| (it.index, 0)));
             }
-            self.check_login()?;
-            self.tell_progress(out)?;
+            self.check_session()?;
+            self.send_progress(out)?;
             let (topic, mut found) = (self.topic.as_str(), VecDeque::new());
             let by_leader = client::grouped(positions.iter().filter_map(|(&partition, &offset)| {
                 Some((self.cluster.leader(topic, partition).ok()?, FetchFrom { topic, partition, offset }))
@@ -295,19 +302,19 @@ impl Scan {
             }
             found.iter().try_for_each(|record| writeln!(out, "{record}"))?;
             out.flush()?;
-            std::thread::sleep(PROGRESS);
+            std::thread::sleep(PROGRESS_INTERVAL);
         }
         Ok(())
     }
 
-    fn check_login(&self) -> Result<(), Failure> {
+    fn check_session(&self) -> Result<(), Failure> {
         let is_open = self.token.as_ref().is_none_or(|token| self.console.sessions.is_open(token));
         if is_open { Ok(()) } else { Err(Failure::new(Exit::Denied, "the session has expired")) }
     }
 
-    fn tell_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {
+    fn send_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {
         let (scanned, total, bytes) = self.progress;
-        self.told_at = Instant::now();
+        self.progress_sent_at = Instant::now();
         writeln!(out, "{}", json!({ "progress": { "scanned": scanned, "total": total, "bytes": bytes } }))
             .and_then(|()| out.flush())
     }

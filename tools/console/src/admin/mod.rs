@@ -1,8 +1,9 @@
-//! `admin.listener`: the page, and who may ask what of it. What is asked is in `api`, `changes` and `messages`.
+//! `admin.listener`: serves the page, and authenticates and routes API requests. The routes are in `api`, `changes` and
+//! `messages`.
 //!
-//! A person has a bearer token, never a cookie, so a foreign page cannot act in their name. With logins the token stands for one
-//! of the `sessions`. Without, reading is free on loopback, and changes need the token of the process.
-//! With `admin.token`, reading needs that token too, and works from any address.
+//! A caller has a bearer token, never a cookie, so a cross-site page cannot act on their behalf. With authentication
+//! the token identifies one of the `sessions`. Without it, anyone on loopback can read, and changes need the process's
+//! token. With `admin.token`, reading needs that token too, and works from any address.
 
 mod access;
 mod api;
@@ -34,19 +35,22 @@ use sessions::Logins;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-/// Nothing is loaded from elsewhere, no text becomes code, and no other page frames this one.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+/// The Content-Security-Policy: no external resources, no inline or generated scripts, and no framing.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// Of every answer.
-const GUARDS: [(&str, &str); 3] =
-    [("content-security-policy", POLICY), ("cache-control", "no-store"), ("referrer-policy", "no-referrer")];
+/// The security headers of every response.
+const SECURITY_HEADERS: [(&str, &str); 3] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
+    ("cache-control", "no-store"),
+    ("referrer-policy", "no-referrer"),
+];
 
 macro_rules! files {
     ($($kind:literal: $($name:literal)+,)+) => { &[$($(($name, $kind, include_str!(concat!("../../page/", $name)))),+),+] };
 }
 
-/// Name, type and content.
+/// The page's static files: name, content type and content.
 const FILES: &[(&str, &str, &str)] = files! {
     "text/html; charset=utf-8": "index.html",
     "text/css; charset=utf-8": "style.css",
@@ -56,10 +60,10 @@ const FILES: &[(&str, &str, &str)] = files! {
         "diff.js" "traffic.js",
 };
 
-/// Who asks.
+/// The sender of a request, with the client settings that carry their identity.
 #[derive(Clone)]
-struct Person {
-    /// Where there are logins.
+struct Caller {
+    /// The authenticated user; `None` if the console has no authentication.
     user: Option<String>,
     may_change: bool,
     /// The node connects on their behalf.
@@ -67,7 +71,7 @@ struct Person {
     settings: Settings,
 }
 
-impl Person {
+impl Caller {
     fn connect(&self) -> Result<Client, Failure> {
         Ok(Client::connect(self.settings.clone())?)
     }
@@ -76,8 +80,9 @@ impl Person {
         console.node.schema_registry(self.user.as_deref(), request.peer)
     }
 
-    /// For what the node tells by itself, and no broker would refuse.
-    fn needs(&self, operation: Operation) -> Result<(), Failure> {
+    /// Requires a permission on the cluster. This protects data that the node serves itself, which no broker would
+    /// authorize.
+    fn require_permission(&self, operation: Operation) -> Result<(), Failure> {
         if client::admin::cluster::allows(&mut self.connect()?, operation)? {
             return Ok(());
         }
@@ -89,8 +94,8 @@ fn bearer(request: &Request) -> &str {
     request.header("authorization").and_then(|it| it.strip_prefix("Bearer ")).unwrap_or_default().trim()
 }
 
-pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
-    let mut response = guarded(console, request).unwrap_or_else(|failure| {
+pub(crate) fn respond(console: &Arc<Console>, request: &Request) -> Response {
+    let mut response = authenticate_and_route(console, request).unwrap_or_else(|failure| {
         let status = match failure.exit {
             Exit::Usage => 400,
             Exit::Denied => 403,
@@ -100,17 +105,17 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
         };
         Response::new(status, JSON, error(&failure).to_string())
     });
-    response.headers.extend(GUARDS);
+    response.headers.extend(SECURITY_HEADERS);
     response
 }
 
 pub(crate) fn file(path: &str) -> Option<File> {
     let name = Some(path.trim_start_matches('/')).filter(|it| !it.is_empty()).unwrap_or("index.html");
     let (_, kind, content) = FILES.iter().find(|(own, ..)| *own == name)?;
-    Some(([("content-type", *kind)].into_iter().chain(GUARDS).collect(), content))
+    Some(([("content-type", *kind)].into_iter().chain(SECURITY_HEADERS).collect(), content))
 }
 
-/// Without the hints that are about a command line's options.
+/// The error document. It omits hints about command-line options.
 fn error(failure: &Failure) -> Value {
     json!({ "error": failure.message, "hints": Vec::from_iter(failure.hints.iter().filter(|it| !it.contains("--"))) })
 }
@@ -119,13 +124,14 @@ fn document(document: Value) -> Response {
     Response::new(200, JSON, document.to_string())
 }
 
-fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failure> {
+fn authenticate_and_route(console: &Arc<Console>, request: &Request) -> Result<Response, Failure> {
     let name = request.path.trim_start_matches('/');
     let denied = |why: &str| Failure::new(Exit::Denied, why);
-    let is_foreign = |origin: &str| origin.split_once("://").map(|(_, host)| host) != request.header("host");
+    // Browsers that do not send Sec-Fetch-Site are checked by their Origin header.
+    let is_cross_origin = |origin: &str| origin.split_once("://").map(|(_, host)| host) != request.header("host");
     match request.header("sec-fetch-site") {
         Some("same-origin" | "none") => {}
-        None if !request.header("origin").is_some_and(is_foreign) => {}
+        None if !request.header("origin").is_some_and(is_cross_origin) => {}
         _ => return Err(denied("cross-origin requests are not allowed")),
     }
     let routes = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
@@ -138,14 +144,14 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     if !(has_logins || needs_token || request.is_for_localhost() && request.peer.to_canonical().is_loopback()) {
         return Err(denied("without authentication the console is served as localhost or 127.0.0.1 only"));
     }
-    let person = sessions.person(&logins, request);
+    let caller = sessions.caller(&logins, request);
     match (request.is_reading(), name) {
         (true, "api/session") => {
             let build = protocol::build::Build::current();
             return Ok(document(json!({
                 "version": build.version, "commit": build.commit,
                 "node": routes.node_id, "has_logins": has_logins, "logins": logins.methods(), "needs_token": needs_token,
-                "user": person.as_ref().and_then(|it| it.user.as_ref()), "may_change": person.as_ref().is_some_and(|it| it.may_change),
+                "user": caller.as_ref().and_then(|it| it.user.as_ref()), "may_change": caller.as_ref().is_some_and(|it| it.may_change),
             })));
         }
         (true, "api/token-file") if !has_logins && !needs_token => return Ok(document(sessions.token_file(&routes))),
@@ -156,7 +162,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         }
         _ => {}
     }
-    let Some(mut person) = person.filter(|it| it.may_change || request.is_reading()) else {
+    let Some(mut caller) = caller.filter(|it| it.may_change || request.is_reading()) else {
         let why = if has_logins {
             "log in first".to_owned()
         } else if needs_token {
@@ -166,29 +172,30 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         };
         return Ok(Response::new(401, JSON, json!({ "error": why }).to_string()));
     };
-    let is_here =
+    let is_local =
         [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&request.peer.to_canonical());
-    let user = person.user.as_deref().unwrap_or("ANONYMOUS");
-    if !is_here && !person.is_proxied && console.node.has_rule_by_host(user) {
-        // On the user's own connection the brokers would see this node's address. It only proves that the password is still valid.
-        person.connect()?;
-        person.settings = logins.on_behalf_of(user, request.peer);
+    let user = caller.user.as_deref().unwrap_or("ANONYMOUS");
+    if !is_local && !caller.is_proxied && console.node.has_rule_by_host(user) {
+        // On the user's own connection the brokers would apply host-specific ACLs to this node's address. So that
+        // connection only verifies that the password is still valid.
+        caller.connect()?;
+        caller.settings = logins.on_behalf_of(user, request.peer);
     }
     let response = match name.strip_prefix("api/") {
-        Some("messages") if request.is_reading() => messages::search(console, &person, request),
-        Some("records") if request.is_reading() => records::stream(console, &person, request),
-        Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
-        Some(route) => changes::apply(console, &person, route, request).map(document),
+        Some("messages") if request.is_reading() => messages::search(console, &caller, request),
+        Some("records") if request.is_reading() => records::stream(console, &caller, request),
+        Some(route) if request.is_reading() => api::read(console, &caller, route, request).map(document),
+        Some(route) => changes::apply(console, &caller, route, request).map(document),
         None if request.is_reading() => {
-            person.needs(Operation::Describe).map(|()| crate::public::read(console, request))
+            caller.require_permission(Operation::Describe).map(|()| crate::public::read(console, request))
         }
-        None => person
-            .needs(if request.method == "DELETE" { Operation::Alter } else { Operation::AlterConfigs })
-            .map(|()| crate::burrow::answer(console, request)),
+        None => caller
+            .require_permission(if request.method == "DELETE" { Operation::Alter } else { Operation::AlterConfigs })
+            .map(|()| crate::burrow::respond(console, request)),
     };
     if !request.is_reading() && name != "api/plan-reset" {
         let (who, outcome) = (
-            person.user.as_deref().unwrap_or("token holder"),
+            caller.user.as_deref().unwrap_or("token holder"),
             if response.as_ref().is_ok_and(|it| it.status == 200) { "done" } else { "refused" },
         );
         let what = security::printable(&format!("{} {} {}", request.method, request.path, changes::subject(request)));

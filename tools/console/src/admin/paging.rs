@@ -1,7 +1,8 @@
 //! Selects the records of one page from the matches of all partitions, and finds where the next page starts.
 //!
-//! Timestamps can go back and forth within a partition. A paged search therefore ranks a record no earlier than the one before it in
-//! its partition. A page is then a prefix of each partition's matches, and one offset per partition continues it without a gap.
+//! Timestamps can go back and forth within a partition. A paged search therefore ranks a record no earlier than the one
+//! before it in its partition. A page is then a prefix of each partition's matches, and one offset per partition
+//! continues it without a gap.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -14,7 +15,7 @@ pub(super) enum Direction {
 /// The rank, the partition, and the offset times the direction's sign.
 type Position = (i64, i32, i64);
 
-/// Offer it the matches of one partition after another.
+/// The selection of one page. The matches must be offered partition by partition.
 pub(super) struct Page {
     direction: Direction,
     limit: usize,
@@ -82,7 +83,7 @@ impl Page {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::records::parse_places;
+    use crate::admin::records::parse_locations;
 
     #[test]
     fn pages_show_every_record_once_whatever_the_timestamps() {
@@ -92,7 +93,7 @@ mod tests {
         {
             let (mut cursor, mut shown) = (Some(String::new()), Vec::new());
             while let Some(text) = cursor {
-                let mut page = Page::new(direction, limit, Some(parse_places(&text).unwrap().into_iter().collect()));
+                let mut page = Page::new(direction, limit, Some(parse_locations(&text).unwrap().into_iter().collect()));
                 for (partition, log) in (0..).zip(timestamps) {
                     let (first, end) = page.remaining(partition, 0, log.len() as i64);
                     let mut offsets = Vec::from_iter(first..end);

@@ -1,9 +1,9 @@
-//! The routes that produce: a typed record, an existing one again, and the records that dead letters stand for.
+//! The routes that produce: a record from the form, a copy of an existing record, and the originals of dead letters.
 //!
-//! A record is sent once. Without a response it may have been written, so only the user can decide to repeat it.
+//! A record is sent only once. Without a response it may have been written, so only the user can decide to retry.
 
 use super::records::{self, PartitionOffset};
-use super::{Person, subjects};
+use super::{Caller, subjects};
 use client::failure::Failure;
 use client::record::Typed;
 use client::text::counted;
@@ -16,13 +16,14 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::time::Duration;
 
-/// A typed record. With `key-subject` or `value-subject`, that part is JSON, which the subject's latest schema encodes.
+/// Produces a record from the form. With `key-subject` or `value-subject`, that part is JSON, and is encoded with the
+/// subject's latest schema.
 pub(super) fn produce(
-    person: &Person,
+    caller: &Caller,
     registry: Option<&registry_client::Client>,
     body: &Value,
 ) -> Result<Value, Failure> {
-    let (topic, mut client) = (body["topic"].as_str().unwrap_or_default(), person.connect()?);
+    let (topic, mut client) = (body["topic"].as_str().unwrap_or_default(), caller.connect()?);
     let cluster = client.metadata(Topics::Named(&[topic]))?;
     cluster.require(topic)?;
     let partition = match &body["partition"] {
@@ -42,35 +43,37 @@ pub(super) fn produce(
     Ok(json!({ "partition": partition, "offset": offset }))
 }
 
-/// Appends the key, value and headers of an existing record to the topic `to`. In its own topic, it keeps its partition.
-pub(super) fn produce_again(person: &Person, body: &Value) -> Result<Value, Failure> {
-    let [topic, to, place] = ["topic", "to", "records"].map(|key| body[key].as_str().unwrap_or_default());
-    let [place] = records::parse_selection(place)?[..] else {
+/// Appends the key, value and headers of an existing record to the topic `to`. In its own topic, it keeps its
+/// partition.
+pub(super) fn produce_again(caller: &Caller, body: &Value) -> Result<Value, Failure> {
+    let [topic, to, location] = ["topic", "to", "records"].map(|key| body[key].as_str().unwrap_or_default());
+    let [location] = records::parse_selection(location)?[..] else {
         return Err(Failure::usage("records: expected one PARTITION:OFFSET"));
     };
-    let mut client = person.connect()?;
+    let mut client = caller.connect()?;
     let mut names = vec![topic, to];
     names.dedup();
     let cluster = client.metadata(Topics::Named(&names))?;
 
-    let record = records::read(&mut client, &cluster, topic, place)?.ok_or_else(|| gone(topic, place))?;
+    let record =
+        records::read(&mut client, &cluster, topic, location)?.ok_or_else(|| record_not_found(topic, location))?;
     check_header_names(&record)?;
-    let (partition, offset) = send(&mut client, &cluster, to, (to == topic).then_some(place.0), &record)?;
+    let (partition, offset) = send(&mut client, &cluster, to, (to == topic).then_some(location.0), &record)?;
     Ok(json!({ "partition": partition, "offset": offset }))
 }
 
-/// Appends the records that these dead letters stand for to their source partitions. It stops at the first failure.
-pub(super) fn redrive(person: &Person, body: &Value) -> Result<Value, Failure> {
+/// Appends the originals of these dead letters to their source partitions. It stops at the first failure.
+pub(super) fn redrive(caller: &Caller, body: &Value) -> Result<Value, Failure> {
     let topic = body["topic"].as_str().unwrap_or_default();
-    let places = records::parse_selection(body["records"].as_str().unwrap_or_default())?;
-    let mut client = person.connect()?;
+    let locations = records::parse_selection(body["records"].as_str().unwrap_or_default())?;
+    let mut client = caller.connect()?;
     let cluster = client.metadata(Topics::All)?;
 
     let mut progress = Redrive::default();
-    for place in places {
-        progress.redrive(&mut client, &cluster, topic, place).map_err(|failure| {
+    for location in locations {
+        progress.redrive(&mut client, &cluster, topic, location).map_err(|failure| {
             let done = counted(progress.sources.len() as u64, "record");
-            failure.hint(format!("stopped at partition {}, offset {}, after redriving {done}", place.0, place.1))
+            failure.hint(format!("stopped at partition {}, offset {}, after redriving {done}", location.0, location.1))
         })?;
     }
     Ok(json!({ "redriven": progress.sources.len(), "copies": progress.copies }))
@@ -78,7 +81,8 @@ pub(super) fn redrive(person: &Person, body: &Value) -> Result<Value, Failure> {
 
 #[derive(Default)]
 struct Redrive {
-    /// The records that were sent. Several letters can stand for one, after a leader change or from several groups.
+    /// The originals that were sent. Several dead letters can refer to one, after a leader change or from several
+    /// groups.
     sources: HashSet<(String, PartitionOffset)>,
     /// How many of them came from the letter's copy, which lacks the headers.
     copies: usize,
@@ -90,9 +94,10 @@ impl Redrive {
         client: &mut Client,
         cluster: &Cluster,
         topic: &str,
-        place: PartitionOffset,
+        location: PartitionOffset,
     ) -> Result<(), Failure> {
-        let letter = records::read(client, cluster, topic, place)?.ok_or_else(|| gone(topic, place))?;
+        let letter =
+            records::read(client, cluster, topic, location)?.ok_or_else(|| record_not_found(topic, location))?;
         let source = source_of(&letter).ok_or_else(|| {
             Failure::usage("it is not a dead letter: it needs the headers __dlq.errors.topic, .partition and .offset")
         })?;
@@ -108,7 +113,11 @@ impl Redrive {
         let record = match original {
             Some(original) => original,
             None if has_copy => Typed { headers: Vec::new(), ..letter },
-            None => return Err(gone(&source.0, source.1).hint("its dead letter has no copy of the key and value")),
+            None => {
+                return Err(
+                    record_not_found(&source.0, source.1).hint("its dead letter has no copy of the key and value")
+                );
+            }
         };
 
         check_header_names(&record)?;
@@ -124,8 +133,8 @@ fn source_of(letter: &Typed<'_>) -> Option<(String, PartitionOffset)> {
         let (_, value) = letter.headers.iter().rfind(|(name, _)| name.strip_prefix("__dlq.errors.") == Some(suffix))?;
         str::from_utf8(value.as_deref()?).ok()
     };
-    let place = (header("partition")?.parse().ok()?, header("offset")?.parse().ok()?);
-    Some((header("topic")?.to_owned(), place))
+    let location = (header("partition")?.parse().ok()?, header("offset")?.parse().ok()?);
+    Some((header("topic")?.to_owned(), location))
 }
 
 /// Reading has replaced the invalid UTF-8 in a header's name, so a copy would differ.
@@ -136,7 +145,7 @@ fn check_header_names(record: &Typed<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn gone(topic: &str, (partition, offset): PartitionOffset) -> Failure {
+fn record_not_found(topic: &str, (partition, offset): PartitionOffset) -> Failure {
     Failure::not_found(format!("{topic}-{partition} has no record at offset {offset}"))
 }
 

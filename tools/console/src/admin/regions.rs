@@ -1,7 +1,7 @@
-//! The response for the Regions page. Brokers forward the status request to the active controller, so every node of either region
-//! serves it. `page/types.d.ts` declares the same types.
+//! The response for the Regions page. Brokers forward the status request to the active controller, so every node of
+//! either region serves it. `page/types.d.ts` declares the same types.
 
-use super::Person;
+use super::Caller;
 use client::admin::region;
 use client::exit::Exit;
 use client::failure::Failure;
@@ -26,8 +26,8 @@ pub(super) struct RegionStatus {
 }
 
 impl RegionStatus {
-    pub(super) fn read(person: &Person) -> Result<RegionStatus, Failure> {
-        let client = &mut person.connect()?;
+    pub(super) fn read(caller: &Caller) -> Result<RegionStatus, Failure> {
+        let client = &mut caller.connect()?;
         let configs = region::values(client)?;
         let [role, peer, trouble, cut] = ["region.role", "region.peer", "region.trouble", "region.cut"]
             .map(|key| configs.get(key).filter(|value| !value.is_empty()).cloned());
@@ -47,7 +47,7 @@ impl RegionStatus {
         })
     }
 
-    /// What needs the operator. Missing information counts, so that it never looks like zero lag.
+    /// The problems that need the operator. Missing information is one too, so that it never looks like zero lag.
     fn problems(&self) -> Vec<String> {
         let follows = !matches!(self.role.as_deref(), None | Some("yielding" | "promoted"));
         let mut problems = match self.role.as_deref() {

@@ -1,9 +1,9 @@
 //! Logins by password, client certificate or OAuth token, and the sessions that they open.
 //!
-//! A password goes to the brokers with every request. A certificate or a token is verified here with every request, and the node then
-//! connects on the user's behalf, with the browser's address.
+//! A password goes to the brokers with every request. A certificate or a token is verified here with every request, and
+//! the node then connects on the user's behalf, with the browser's address.
 
-use super::{Person, bearer};
+use super::{Caller, bearer};
 use crate::http::Request;
 use crate::{Authenticator, ClientRoutes, UserRoute, lock};
 use client::exit::Exit;
@@ -18,33 +18,33 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A login ends after so long.
-const SESSION: Duration = Duration::from_secs(12 * 3600);
+/// The lifetime of a session.
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const PASSWORD_LOGIN_BYTES_MAX: usize = 4096;
 const TOKEN_LOGIN_BYTES_MAX: usize = 32 << 10;
-/// The oldest of more ends.
+/// The most open sessions. A further login evicts the oldest.
 const SESSIONS_MAX: usize = 256;
 
 pub(crate) struct Sessions {
     pub(crate) token: String,
     /// The token is `admin.token`.
     pub(super) is_configured: bool,
-    /// Why the token is not in its file, once that was tried.
+    /// The error of writing the token file, if any. It is set by the first attempt.
     written: OnceLock<Option<String>>,
-    /// Oldest first, by their tokens.
+    /// The open sessions with their tokens, oldest first.
     open: Mutex<Vec<(String, Session)>>,
 }
 
 #[derive(Clone)]
 struct Session {
     user: String,
-    proof: Proof,
-    ends: Instant,
+    credential: Credential,
+    expires_at: Instant,
 }
 
 #[derive(Clone)]
-enum Proof {
-    /// How to connect with it.
+enum Credential {
+    /// The client settings that carry the password.
     Password(Box<Settings>),
     Certificate,
     Token(String),
@@ -57,12 +57,12 @@ pub(super) struct Logins<'a> {
 }
 
 impl<'a> Logins<'a> {
-    /// How the console connects if it has no logins.
+    /// The route of anonymous users, if the console has no authentication.
     pub(super) fn anonymous(&self) -> Option<&'a UserRoute> {
         self.routes.guests.as_ref().ok().filter(|it| it.mechanisms.is_empty())
     }
 
-    /// For the login page.
+    /// The authentication methods that the login page offers.
     pub(super) fn methods(&self) -> Vec<&'static str> {
         let authenticator = self.authenticator.filter(|_| self.anonymous().is_none());
         let all = [
@@ -81,22 +81,23 @@ impl<'a> Logins<'a> {
         settings
     }
 
-    /// The brokers judge the password.
+    /// Authenticates with the brokers, trying each SASL mechanism. Returns `None` if all reject the password.
     fn by_password(&self, user: &str, password: &str) -> Result<Option<Session>, Failure> {
-        let Ok(guests) = &self.routes.guests else { return Ok(None) };
-        for mechanism in &guests.mechanisms {
+        let Ok(user_route) = &self.routes.guests else { return Ok(None) };
+        for mechanism in &user_route.mechanisms {
             let Ok(credentials) = Credentials::of_user(*mechanism, user, password) else { continue };
-            let mut settings = guests.settings.clone();
+            let mut settings = user_route.settings.clone();
             settings.way.get_or_insert_default().protection.login = Some(Arc::new(credentials));
-            // Who guesses is answered late.
+            // Brokers delay failed authentications to slow down guessing, so the timeout is longer.
             match Client::connect(Settings { connect_timeout: Duration::from_secs(15), ..settings.clone() })
                 .map_err(Failure::from)
             {
                 Err(failure) if failure.exit == Exit::Denied => continue,
                 connected => drop(connected?),
             }
-            let (proof, ends) = (Proof::Password(Box::new(settings)), Instant::now() + SESSION);
-            return Ok(Some(Session { user: user.to_owned(), proof, ends }));
+            let (credential, expires_at) =
+                (Credential::Password(Box::new(settings)), Instant::now() + SESSION_LIFETIME);
+            return Ok(Some(Session { user: user.to_owned(), credential, expires_at }));
         }
         Ok(None)
     }
@@ -104,7 +105,7 @@ impl<'a> Logins<'a> {
     fn by_certificate(&self, request: &Request) -> Result<Session, String> {
         let authenticator = self.authenticator.ok_or("no listener uses mTLS")?;
         let user = authenticator.verify_certificate(&request.certificates)?;
-        Ok(Session { user, proof: Proof::Certificate, ends: Instant::now() + SESSION })
+        Ok(Session { user, credential: Credential::Certificate, expires_at: Instant::now() + SESSION_LIFETIME })
     }
 
     fn by_token(&self, token: &str) -> Result<Session, String> {
@@ -112,8 +113,8 @@ impl<'a> Logins<'a> {
         let left = Duration::from_millis(claims.expires_ms.saturating_sub(now_ms()).max(0).unsigned_abs());
         Ok(Session {
             user: claims.subject,
-            proof: Proof::Token(token.to_owned()),
-            ends: Instant::now() + left.min(SESSION),
+            credential: Credential::Token(token.to_owned()),
+            expires_at: Instant::now() + left.min(SESSION_LIFETIME),
         })
     }
 }
@@ -132,11 +133,11 @@ impl Sessions {
         }
     }
 
-    pub(super) fn person(&self, logins: &Logins<'_>, request: &Request) -> Option<Person> {
-        let is_shown = |token: &str| security::is_same(bearer(request).as_bytes(), token.as_bytes());
-        if let Some(guests) = logins.anonymous() {
-            let (may_change, settings) = (is_shown(&self.token), guests.settings.clone());
-            return (may_change || !self.is_configured).then_some(Person {
+    pub(super) fn caller(&self, logins: &Logins<'_>, request: &Request) -> Option<Caller> {
+        let is_presented = |token: &str| security::is_same(bearer(request).as_bytes(), token.as_bytes());
+        if let Some(user_route) = logins.anonymous() {
+            let (may_change, settings) = (is_presented(&self.token), user_route.settings.clone());
+            return (may_change || !self.is_configured).then_some(Caller {
                 user: None,
                 may_change,
                 is_proxied: false,
@@ -144,26 +145,27 @@ impl Sessions {
             });
         }
 
-        let session = lock(&self.open).iter().find(|(token, _)| is_shown(token)).map(|(_, it)| it.clone());
-        let Session { user, proof, .. } = session.filter(|it| it.ends > Instant::now())?;
-        let current = match proof {
-            Proof::Password(settings) => {
-                return Some(Person { user: Some(user), may_change: true, is_proxied: false, settings: *settings });
+        let session = lock(&self.open).iter().find(|(token, _)| is_presented(token)).map(|(_, it)| it.clone());
+        let Session { user, credential, .. } = session.filter(|it| it.expires_at > Instant::now())?;
+        let current = match credential {
+            Credential::Password(settings) => {
+                return Some(Caller { user: Some(user), may_change: true, is_proxied: false, settings: *settings });
             }
-            Proof::Certificate => logins.by_certificate(request),
-            Proof::Token(token) => logins.by_token(&token),
+            Credential::Certificate => logins.by_certificate(request),
+            Credential::Token(token) => logins.by_token(&token),
         };
         current.ok().filter(|it| it.user == user)?;
         let settings = logins.on_behalf_of(&user, request.peer);
-        Some(Person { user: Some(user), may_change: true, is_proxied: true, settings })
+        Some(Caller { user: Some(user), may_change: true, is_proxied: true, settings })
     }
 
-    /// Whether the login with this token still holds.
+    /// Whether the session with this token is still valid.
     pub(super) fn is_open(&self, token: &str) -> bool {
-        lock(&self.open).iter().any(|(own, session)| own == token && session.ends > Instant::now())
+        lock(&self.open).iter().any(|(own, session)| own == token && session.expires_at > Instant::now())
     }
 
-    /// A certificate needs this step too. The browser would also present it for a foreign page, which does not know the session's token.
+    /// Opens a session. A certificate needs one too: the browser would also present it for a cross-site page, which
+    /// does not know the session's token.
     pub(super) fn log_in(&self, logins: &Logins<'_>, request: &Request) -> Result<Value, Failure> {
         let methods = logins.methods();
         let bytes_max = if methods.contains(&"token") { TOKEN_LOGIN_BYTES_MAX } else { PASSWORD_LOGIN_BYTES_MAX };
@@ -173,9 +175,9 @@ impl Sessions {
         let body = request.document().map_err(Failure::usage)?;
         let [user, password, token] = ["user", "password", "token"].map(|key| body[key].as_str().unwrap_or_default());
 
-        let refuse = |who: &str, told: String| {
+        let refuse = |who: &str, message: String| {
             tracing::warn!(peer = %request.peer, "console: authentication failed for {}", security::printable(who));
-            Failure::new(Exit::Denied, told)
+            Failure::new(Exit::Denied, message)
         };
         let session = if body["certificate"] == true && methods.contains(&"certificate") {
             let refused =
@@ -192,8 +194,8 @@ impl Sessions {
 
         tracing::info!(peer = %request.peer, "console: User:{} authenticated", security::printable(&session.user));
         let (token, mut open) = (new_token(), lock(&self.open));
-        let ended = (open.len() + 1).saturating_sub(SESSIONS_MAX);
-        open.drain(..ended);
+        let evicted = (open.len() + 1).saturating_sub(SESSIONS_MAX);
+        open.drain(..evicted);
         open.push((token.clone(), session));
         Ok(json!({ "token": token }))
     }
@@ -202,7 +204,7 @@ impl Sessions {
         lock(&self.open).retain(|(token, _)| !security::is_same(token.as_bytes(), bearer(request).as_bytes()));
     }
 
-    /// Puts the token where only the broker's user can read it, the first time that a page needs it.
+    /// Writes the token to a file that only the broker's user can read, the first time that a page needs it.
     pub(super) fn token_file(&self, routes: &ClientRoutes) -> Value {
         let write = || {
             let _ = std::fs::remove_file(&routes.token_file);

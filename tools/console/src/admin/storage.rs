@@ -1,6 +1,7 @@
-//! The routes that rest on DescribeLogDirs: disk use, topic sizes with their tiers, and the progress of reassignments.
+//! The routes that are based on DescribeLogDirs: disk usage, topic sizes with their tiers, and the progress of
+//! reassignments.
 
-use super::Person;
+use super::Caller;
 use client::admin::log_dirs::{self, LogDir};
 use client::admin::tiers::{self, Scope};
 use client::admin::{json, reassignments};
@@ -21,10 +22,10 @@ struct Survey(Vec<(i32, Result<Vec<LogDir>, Error>)>);
 /// By topic and partition: the broker and bytes of each replica that was reported.
 struct Sizes<'a>(HashMap<(&'a str, i32), Vec<(i32, i64)>>);
 
-pub(super) fn disks(person: &Person) -> Result<Value, Failure> {
-    person.needs(Operation::Describe)?;
-    let client = &mut person.connect()?;
-    let survey = Survey::of(person, &client.metadata(Topics::None)?);
+pub(super) fn disks(caller: &Caller) -> Result<Value, Failure> {
+    caller.require_permission(Operation::Describe)?;
+    let client = &mut caller.connect()?;
+    let survey = Survey::of(caller, &client.metadata(Topics::None)?);
 
     let dirs = survey.dirs().map(|dir| {
         json!({
@@ -40,14 +41,14 @@ pub(super) fn disks(person: &Person) -> Result<Value, Failure> {
 
 /// Partition sizes of one topic, or of all that the user may describe. They are null without DESCRIBE on the cluster. A
 /// single topic also has `tiers`, by partition, if it is tiered.
-pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
+pub(super) fn sizes(caller: &Caller, topic: &str) -> Result<Value, Failure> {
     let named = [topic];
-    let cluster = person.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
+    let cluster = caller.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
     // Checked first, or every refresh would add a denial to each broker's audit log.
-    let is_allowed = person.needs(Operation::Describe).is_ok();
-    let survey = if is_allowed { Survey::of(person, &cluster) } else { Survey(Vec::new()) };
+    let is_allowed = caller.require_permission(Operation::Describe).is_ok();
+    let survey = if is_allowed { Survey::of(caller, &cluster) } else { Survey(Vec::new()) };
     let sizes = survey.sizes();
-    let tiered = if is_allowed && !topic.is_empty() { read_tiers(person, &cluster, topic) } else { HashMap::new() };
+    let tiered = if is_allowed && !topic.is_empty() { read_tiers(caller, &cluster, topic) } else { HashMap::new() };
 
     let topics = cluster.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| sizes.largest(&topic.name, it.index));
@@ -66,25 +67,25 @@ pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
 }
 
 /// The tiers of each partition whose leader reports them.
-fn read_tiers(person: &Person, cluster: &Cluster, topic: &str) -> HashMap<i32, Value> {
-    let reports = query_brokers(person, cluster, |client, id| tiers::report(client, id, Scope::Topic(topic), TIMEOUT));
+fn read_tiers(caller: &Caller, cluster: &Cluster, topic: &str) -> HashMap<i32, Value> {
+    let reports = query_brokers(caller, cluster, |client, id| tiers::report(client, id, Scope::Topic(topic), TIMEOUT));
     let partitions = reports.into_iter().filter_map(|(_, report)| report.ok()).flat_map(|report| report.partitions);
     partitions.map(|it| (it.partition, json::partition_tiers(&it))).collect()
 }
 
-pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
-    let client = &mut person.connect()?;
+pub(super) fn reassignments(caller: &Caller) -> Result<Value, Failure> {
+    let client = &mut caller.connect()?;
     let moves = reassignments::listed_in(client.any(&reassignments::request(client))?.read())?;
     if moves.is_empty() {
         return Ok(json!({ "reassignments": [] }));
     }
 
-    let survey = Survey::of(person, &client.metadata(Topics::None)?);
+    let survey = Survey::of(caller, &client.metadata(Topics::None)?);
     let sizes = survey.sizes();
     let rows = moves.iter().map(|(at, it)| {
         let (topic, index, adding) = (&at.topic, at.partition, &it.adding);
         let copies = sizes.replicas(topic, index).iter().filter(|(broker, _)| adding.contains(broker));
-        // Without a source, the partial copies would pass for the whole.
+        // Without a source replica's size, a partial copy would be mistaken for the total.
         let has_source = sizes.replicas(topic, index).iter().any(|(broker, _)| !adding.contains(broker));
         let size = sizes.largest(topic, index).filter(|_| has_source);
         json!({
@@ -98,7 +99,7 @@ pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
 
 /// Queries each broker over a connection of its own, several at a time.
 pub(super) fn query_brokers<T: Send>(
-    person: &Person,
+    caller: &Caller,
     cluster: &Cluster,
     query: impl Fn(&mut Client, i32) -> Result<T, Error> + Sync,
 ) -> Vec<(i32, Result<T, Error>)> {
@@ -107,21 +108,21 @@ pub(super) fn query_brokers<T: Send>(
             bootstrap: vec![broker.address.clone()],
             connect_timeout: TIMEOUT,
             request_timeout: TIMEOUT,
-            ..person.settings.clone()
+            ..caller.settings.clone()
         };
         (broker.id, Client::connect(settings).and_then(|mut client| query(&mut client, broker.id)))
     };
 
-    let shares = cluster.brokers.chunks(cluster.brokers.len().div_ceil(THREADS_MAX).max(1));
+    let batches = cluster.brokers.chunks(cluster.brokers.len().div_ceil(THREADS_MAX).max(1));
     std::thread::scope(|scope| {
-        let threads = Vec::from_iter(shares.map(|share| scope.spawn(move || Vec::from_iter(share.iter().map(read)))));
+        let threads = Vec::from_iter(batches.map(|batch| scope.spawn(move || Vec::from_iter(batch.iter().map(read)))));
         threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect()
     })
 }
 
 impl Survey {
-    fn of(person: &Person, cluster: &Cluster) -> Survey {
-        Survey(query_brokers(person, cluster, |client, id| log_dirs::read(client, &[id], &[])))
+    fn of(caller: &Caller, cluster: &Cluster) -> Survey {
+        Survey(query_brokers(caller, cluster, |client, id| log_dirs::read(client, &[id], &[])))
     }
 
     fn dirs(&self) -> impl Iterator<Item = &LogDir> {

@@ -1,6 +1,6 @@
 //! The routes of the Schemas page. They only read, and the registry authorizes each call.
 
-use super::Person;
+use super::Caller;
 use crate::Console;
 use crate::http::Request;
 use client::exit::Exit;
@@ -10,10 +10,10 @@ use schemas::wire::{SchemaId, parse_guid};
 use serde_json::{Value, json};
 
 /// The routes `subjects`, `subject` and `schema`.
-pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
-    // The registry takes the user's name on trust, so the brokers verify that the password is still valid.
-    person.connect()?;
-    let registry = person.registry(console, request);
+pub(super) fn read(console: &Console, caller: &Caller, route: &str, request: &Request) -> Result<Value, Failure> {
+    // The registry trusts the user name, so the brokers must verify that the password is still valid.
+    caller.connect()?;
+    let registry = caller.registry(console, request);
     if route == "subjects" {
         let subjects = registry.as_ref().map(Client::subjects).transpose().map_err(failure)?;
         return Ok(json!({ "has_registry": registry.is_some(), "subjects": subjects.unwrap_or_default() }));
@@ -71,7 +71,8 @@ fn schema(registry: &Client, id: SchemaId, subject: Option<&str>) -> Result<Valu
         SchemaId::Guid(_) => Value::Null,
     };
 
-    // The lookup may have succeeded in another context than that of `subject`, and the references are then in that one too.
+    // The lookup may have succeeded in another context than that of `subject`, and the references are then in that one
+    // too.
     let definition = definition.under(uses[0]["subject"].as_str().or(subject).unwrap_or_default());
 
     let uses = uses.as_array().into_iter().flatten().filter_map(|it| {

@@ -1,6 +1,6 @@
 //! A topic's life cycle: creation with settings, more partitions, purging, and the retention of all topics.
 
-use super::Person;
+use super::Caller;
 use client::admin::configs::resource::Kind;
 use client::admin::records::{self, Until};
 use client::admin::topics::change::{self, MorePartitions, NewTopic};
@@ -10,11 +10,11 @@ use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use serde_json::{Value, json};
 
-/// Topics in one DescribeConfigs request, which keeps a shard only briefly.
-const TOPICS_AT_ONCE: usize = 200;
+/// The most topics in one DescribeConfigs request, so that it occupies a shard only briefly.
+const TOPICS_PER_REQUEST: usize = 200;
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
-pub(super) fn create(person: &Person, name: &str, body: &Value) -> Result<Value, Failure> {
+pub(super) fn create(caller: &Caller, name: &str, body: &Value) -> Result<Value, Failure> {
     let topic = NewTopic {
         name: name.to_owned(),
         partitions: count(body, "partitions", i32::MAX)?,
@@ -22,22 +22,22 @@ pub(super) fn create(person: &Person, name: &str, body: &Value) -> Result<Value,
         configs: parse_settings(body["settings"].as_str().unwrap_or_default())?,
         ..NewTopic::default()
     };
-    change::create(&mut person.connect()?, &topic, false)
+    change::create(&mut caller.connect()?, &topic, false)
         .map_err(|error| client::admin::topics::creation_failure(error, &topic))?;
     Ok(json!({ "said": format!("Created topic {name}.") }))
 }
 
 /// `partitions` is the new total.
-pub(super) fn add_partitions(person: &Person, name: &str, body: &Value) -> Result<Value, Failure> {
+pub(super) fn add_partitions(caller: &Caller, name: &str, body: &Value) -> Result<Value, Failure> {
     let count = count(body, "partitions", i32::MAX)?.ok_or_else(|| Failure::usage("partitions is required"))?;
     let more = MorePartitions { topic: name.to_owned(), count, assignment: Vec::new() };
-    change::grow(&mut person.connect()?, &[more])?.into_iter().try_for_each(|(_, result)| result)?;
+    change::grow(&mut caller.connect()?, &[more])?.into_iter().try_for_each(|(_, result)| result)?;
     Ok(json!({ "said": format!("Topic {name} has {count} partitions.") }))
 }
 
 /// Deletes all records. A partition that fails does not stop the others.
-pub(super) fn purge(person: &Person, name: &str) -> Result<Value, Failure> {
-    let client = &mut person.connect()?;
+pub(super) fn purge(caller: &Caller, name: &str) -> Result<Value, Failure> {
+    let client = &mut caller.connect()?;
     let cluster = client.metadata(Topics::Named(&[name]))?;
     let partitions = cluster.require(name)?.partitions.iter();
     let plan = Vec::from_iter(partitions.map(|it| Until { topic: name.to_owned(), partition: it.index, offset: -1 }));
@@ -51,11 +51,11 @@ pub(super) fn purge(person: &Person, name: &str) -> Result<Value, Failure> {
 }
 
 /// The cleanup policy and retention of each topic whose settings the user may describe.
-pub(super) fn retention(person: &Person) -> Result<Value, Failure> {
-    let client = &mut person.connect()?;
+pub(super) fn retention(caller: &Caller) -> Result<Value, Failure> {
+    let client = &mut caller.connect()?;
     let cluster = client.metadata(Topics::All)?;
     let mut rows = Vec::new();
-    for topics in cluster.topics.chunks(TOPICS_AT_ONCE) {
+    for topics in cluster.topics.chunks(TOPICS_PER_REQUEST) {
         let resources = topics.iter().map(|topic| DescribeConfigsResource {
             resource_type: Kind::Topics.code(),
             resource_name: topic.name.as_str().into(),
@@ -83,7 +83,8 @@ fn parse_settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
     text.lines().filter(|line| !line.trim().is_empty()).map(parse).collect()
 }
 
-/// A form field from 1 to `max`, the maximum of its type; `None` if it is empty. Errors read like those of `ringlog topics create`.
+/// A form field from 1 to `max`, the maximum of its type; `None` if it is empty. Errors read like those of
+/// `ringlog topics create`.
 fn count<N: TryFrom<i64> + std::fmt::Display>(body: &Value, key: &str, max: N) -> Result<Option<N>, Failure> {
     let Some(text) = body[key].as_str().filter(|it| !it.is_empty()) else { return Ok(None) };
     let invalid = |why: String| Failure::usage(format!("invalid value '{text}' for '--{key} <N>': {why}"));

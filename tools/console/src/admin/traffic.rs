@@ -1,7 +1,7 @@
-//! The traffic counters of every broker. The page derives rates from them broker by broker, so that one that restarts or does not
-//! respond cannot cause a spike.
+//! The traffic counters of every broker. The page derives rates from them broker by broker, so that one that restarts
+//! or does not respond cannot cause a spike.
 
-use super::Person;
+use super::Caller;
 use super::storage::{TIMEOUT, query_brokers};
 use client::Topics;
 use client::admin::traffic;
@@ -11,15 +11,15 @@ use security::acl::Operation;
 use serde_json::{Value, json};
 
 /// For one topic, or for all that the user may describe. It lists no broker without DESCRIBE on the cluster.
-pub(super) fn read(person: &Person, topic: &str) -> Result<Value, Failure> {
+pub(super) fn read(caller: &Caller, topic: &str) -> Result<Value, Failure> {
     let named = [topic];
-    let cluster = person.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
+    let cluster = caller.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
     // Checked first, or every refresh would add a denial to each broker's audit log.
-    if person.needs(Operation::Describe).is_err() {
+    if caller.require_permission(Operation::Describe).is_err() {
         return Ok(json!({ "brokers": [], "unavailable": [] }));
     }
 
-    let reports = query_brokers(person, &cluster, |client, id| Ok((traffic::report(client, id, TIMEOUT)?, now_ms())));
+    let reports = query_brokers(caller, &cluster, |client, id| Ok((traffic::report(client, id, TIMEOUT)?, now_ms())));
     let (mut brokers, mut unavailable) = (Vec::new(), Vec::new());
     for (id, report) in reports {
         match report {

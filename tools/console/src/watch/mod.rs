@@ -1,5 +1,6 @@
-//! Watching the groups of one cluster: a thread follows what its coordinators write to `__consumer_offsets`, reads the ends of all logs, judges,
-//! and publishes a [`View`]. It begins when the first view is wanted, so a broker that nobody looks at pays nothing.
+//! Monitors the consumer groups of one cluster. A thread follows `__consumer_offsets`, reads the end offsets of all
+//! partitions, evaluates the lag, and publishes a [`View`]. It starts when the first view is requested, so an
+//! unmonitored broker pays nothing.
 
 mod ends;
 mod round;
@@ -16,29 +17,30 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Condvar, Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Between two rounds, at least and at most. In between it is so many times what a round takes, which keeps its cost below a percent.
-const PAUSE: (Duration, Duration, u32) = (Duration::from_secs(1), Duration::from_secs(10), 200);
-/// A view that is older, in milliseconds, is none: its verdicts would be taken for today's.
+/// The minimum and maximum interval between two rounds, and a factor. Between those bounds, the interval is the factor
+/// times a round's duration, which keeps its cost below one percent.
+const ROUND_INTERVAL: (Duration, Duration, u32) = (Duration::from_secs(1), Duration::from_secs(10), 200);
+/// A view older than this, in milliseconds, is withheld, because its statuses would be mistaken for current ones.
 const STALE_MS: i64 = 45_000;
-/// How long who asks waits for the first view.
-const FIRST_VIEW: Duration = Duration::from_secs(3);
+/// How long a request waits for the first view.
+const FIRST_VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How groups are judged.
+/// The parameters of the consumer lag evaluation.
 #[derive(Clone, Copy, Debug)]
 pub struct Judging {
-    /// Commits of a partition that count.
+    /// The number of commits in a partition's evaluation window.
     pub intervals: usize,
-    /// Those that are closer count as one.
+    /// Commits that are closer together than this count as one.
     pub min_distance_ms: i64,
-    /// A lag up to this is none.
+    /// A lag up to this many records counts as none.
     pub allowed_lag: u64,
 }
 
-/// A cluster at one moment.
+/// A snapshot of a cluster and its groups.
 pub(crate) struct View {
     pub(crate) seen_ms: i64,
     pub(crate) cluster: Cluster,
-    /// Start and end of each partition that has told them, as topics and partitions stand in `cluster`.
+    /// The start and end offset of each partition, if known, indexed like the topics and partitions of `cluster`.
     pub(crate) offsets: Vec<Vec<Option<(i64, i64)>>>,
     pub(crate) groups: BTreeMap<String, Group>,
 }
@@ -51,7 +53,7 @@ pub(crate) struct Group {
     pub(crate) assigned: Vec<(Arc<str>, usize)>,
     /// How many of those have no committed offset, and so no known lag.
     pub(crate) uncommitted: usize,
-    /// In the order of topics and partitions.
+    /// Sorted by topic and partition.
     pub(crate) rows: Vec<Row>,
 }
 
@@ -64,11 +66,11 @@ pub(crate) struct Row {
     pub(crate) lag: u64,
     pub(crate) lag_ms: i64,
     pub(crate) verdict: Verdict,
-    /// Host and client id of the member that has it.
+    /// The host and client id of the member that owns it.
     pub(crate) owner: Option<Arc<(String, String)>>,
 }
 
-/// See the module.
+/// The monitor of one cluster, shared between its thread and the request handlers.
 pub(crate) struct Watch {
     pub(crate) name: String,
     /// `None` for the node's own cluster.
@@ -76,7 +78,7 @@ pub(crate) struct Watch {
     node: Arc<dyn Node>,
     judging: Judging,
     webhook: Option<String>,
-    begun: Once,
+    started: Once,
     shared: Mutex<Shared>,
     changed: Condvar,
 }
@@ -86,14 +88,14 @@ struct Shared {
     view: Option<Arc<View>>,
     /// Why the last round has failed.
     failure: Option<String>,
-    /// Groups, or a topic of them, that the next round is to forget.
+    /// Groups, or single topics of them, that the next round removes.
     forgotten: Vec<(String, Option<String>)>,
-    /// Each group's lag at moments, oldest first.
+    /// Each group's lag history, oldest first.
     lags: HashMap<String, Vec<(u32, f32)>>,
 }
 
 impl View {
-    /// Each with its topic's name, and its start and end.
+    /// Every partition, with its topic's name and its start and end offset.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = (&str, &Partition, Option<(i64, i64)>)> {
         let topics = self.cluster.topics.iter().zip(&self.offsets);
         topics.flat_map(|(topic, offsets)| {
@@ -117,12 +119,12 @@ impl Group {
         self.members == 0 && self.status != Status::Ok && faults.all(|status| status == Status::Stop)
     }
 
-    /// None of them is empty.
+    /// The rows, grouped by topic. No slice is empty.
     pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[Row]> {
         self.rows.chunk_by(|a, b| a.topic == b.topic)
     }
 
-    /// What its worst partition says; of equal ones, that with most lag.
+    /// The reason of the partition with the worst status. Ties go to the largest lag.
     pub(crate) fn reason(&self) -> String {
         let worst = self.rows.iter().max_by_key(|row| (row.verdict.status, row.lag));
         worst.map_or("nothing was committed yet".to_owned(), |row| {
@@ -154,14 +156,14 @@ impl Watch {
             node: Arc::clone(node),
             judging: settings.judging,
             webhook: settings.webhook.as_ref().map(|url| url.0.clone()),
-            begun: Once::new(),
+            started: Once::new(),
             shared: Mutex::default(),
             changed: Condvar::new(),
         })
     }
 
     pub(crate) fn begin(self: &Arc<Self>) {
-        self.begun.call_once(|| {
+        self.started.call_once(|| {
             let watch = Arc::clone(self);
             if let Err(error) = std::thread::Builder::new().name("watch".to_owned()).spawn(move || watch.run()) {
                 lock(&self.shared).failure = Some(format!("no thread can be started: {error}"));
@@ -169,16 +171,16 @@ impl Watch {
         });
     }
 
-    /// The newest; `None` if the cluster has not answered for long. Waits a moment for the first.
+    /// The latest view; `None` if it is stale or missing. Waits briefly for the first round.
     pub(crate) fn view(self: &Arc<Self>) -> Option<Arc<View>> {
         self.begin();
         let is_untried = |it: &mut Shared| it.view.is_none() && it.failure.is_none();
-        let waited = self.changed.wait_timeout_while(lock(&self.shared), FIRST_VIEW, is_untried);
+        let waited = self.changed.wait_timeout_while(lock(&self.shared), FIRST_VIEW_TIMEOUT, is_untried);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
         self.view_now()
     }
 
-    /// The same without waiting.
+    /// Like [`Watch::view`], without waiting.
     pub(crate) fn view_now(self: &Arc<Self>) -> Option<Arc<View>> {
         self.begin();
         lock(&self.shared).view.clone().filter(|it| crate::now_ms() - it.seen_ms < STALE_MS)
@@ -188,12 +190,13 @@ impl Watch {
         lock(&self.shared).failure.clone()
     }
 
-    /// Seconds since 1970, with the lag then.
+    /// The group's lag history, as pairs of Unix time in seconds and lag.
     pub(crate) fn lags_of(&self, group: &str) -> Vec<(u32, f32)> {
         lock(&self.shared).lags.get(group).cloned().unwrap_or_default()
     }
 
-    /// Until it commits again. The cluster keeps its offsets.
+    /// Removes a group, or one topic of it, from the view until it commits again. Its offsets in the cluster are
+    /// unchanged.
     pub(crate) fn forget(&self, group: String, topic: Option<String>) {
         let mut shared = lock(&self.shared);
         if shared.view.as_ref().is_some_and(|view| view.groups.contains_key(&group)) {
@@ -205,10 +208,10 @@ impl Watch {
         let mut watcher = Watcher::new(self.judging);
         let mut webhook = self.webhook.clone().map(|url| webhook::Webhook::new(url, &self.name));
         loop {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let routes = self.node.ways();
             let Some(settings) = self.client.as_ref().or(routes.as_ref().map(|it| &it.watcher)) else {
-                std::thread::sleep(PAUSE.0 / 10);
+                std::thread::sleep(ROUND_INTERVAL.0 / 10);
                 continue;
             };
             watcher.forget(std::mem::take(&mut lock(&self.shared).forgotten));
@@ -216,10 +219,10 @@ impl Watch {
             match watcher.round(settings) {
                 Ok(view) => {
                     if let Some(webhook) = &mut webhook {
-                        webhook.tell(&view, routes.filter(|_| self.client.is_none()).map(|it| it.node_id));
+                        webhook.notify(&view, routes.filter(|_| self.client.is_none()).map(|it| it.node_id));
                     }
                     let shared = &mut *lock(&self.shared);
-                    note_lags(&mut shared.lags, &view);
+                    record_lags(&mut shared.lags, &view);
                     (shared.view, shared.failure) = (Some(Arc::new(view)), None);
                 }
                 Err(why) if lock(&self.shared).failure.replace(why.message.clone()).is_none() => {
@@ -228,14 +231,18 @@ impl Watch {
                 Err(_) => {}
             }
             self.changed.notify_all();
-            // The first round has read all commits that there are.
-            std::thread::sleep(if is_first { PAUSE.0 } else { (begun.elapsed() * PAUSE.2).clamp(PAUSE.0, PAUSE.1) });
+            // The first round reads all existing commits, so its duration says nothing about later rounds.
+            std::thread::sleep(if is_first {
+                ROUND_INTERVAL.0
+            } else {
+                (started_at.elapsed() * ROUND_INTERVAL.2).clamp(ROUND_INTERVAL.0, ROUND_INTERVAL.1)
+            });
         }
     }
 }
 
-/// Keeps a day of each group in few points: the older they are, the further apart.
-fn note_lags(lags: &mut HashMap<String, Vec<(u32, f32)>>, view: &View) {
+/// Keeps one day of each group's lag in a bounded number of points. Older points are further apart.
+fn record_lags(lags: &mut HashMap<String, Vec<(u32, f32)>>, view: &View) {
     const POINTS_MAX: usize = 360;
     const STEP_S: u32 = 5;
     let now_s = (view.seen_ms / 1000) as u32;

@@ -1,6 +1,7 @@
-//! One look at a cluster: metadata, new commits, the ends of logs, members; then the verdicts, by the rules of `ringlog groups status`.
+//! One evaluation round: reads the metadata, new commits, log end offsets and group members, then applies the rules of
+//! `ringlog groups status`.
 
-use super::ends::Ends;
+use super::ends::EndOffsetHistory;
 use super::shares::{self, Samples};
 use super::time_lag::TimeLags;
 use super::{Group, Judging, Row, View};
@@ -19,27 +20,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Burrow looks at the ends of logs so often, and remembers as many looks as commits.
-pub(super) const BURROWS_INTERVAL_MS: i64 = 10_000;
-/// A first commit is not judged for so many milliseconds: by Burrow's rules every consumer would begin as STALL.
-const FIRST_MS: i64 = 6 * BURROWS_INTERVAL_MS;
-/// A broker that does not answer holds up a round for so long.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Burrow's interval for reading log end offsets. It keeps as many of those samples as it keeps commits.
+pub(super) const BURROW_INTERVAL_MS: i64 = 10_000;
+/// The grace period for a first commit, in milliseconds. By Burrow's rules every new consumer would begin as STALL.
+const FIRST_COMMIT_GRACE_MS: i64 = 6 * BURROW_INTERVAL_MS;
+/// The longest that an unresponsive broker delays a request of a round.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Groups that are described in one request.
-pub(super) const GROUPS_AT_ONCE: usize = 200;
+pub(super) const GROUPS_PER_REQUEST: usize = 200;
 
 pub(super) type TopicPartition = (Arc<str>, i32);
-/// By topic: its id, and start and ends of each partition.
-pub(super) type Logs = HashMap<String, (Uuid, Vec<(i64, Ends)>)>;
+/// By topic: its id, and each partition's start offset and end offset history.
+pub(super) type Logs = HashMap<String, (Uuid, Vec<(i64, EndOffsetHistory)>)>;
 
-/// What is carried from round to round.
+/// The state that is kept between rounds.
 pub(super) struct Watcher {
     judging: Judging,
     client: Option<Client>,
     /// By partition of `__consumer_offsets`.
     commits: HashMap<i32, Commits>,
-    /// When the ends of logs were last read.
-    looked_ms: Option<i64>,
+    /// When the log end offsets were last read.
+    offsets_read_ms: Option<i64>,
     windows: BTreeMap<String, BTreeMap<TopicPartition, Arc<Window>>>,
     shares: HashMap<String, Samples>,
     logs: Logs,
@@ -62,7 +63,7 @@ impl Members {
 impl Watcher {
     pub(super) fn new(judging: Judging) -> Watcher {
         let (commits, windows, shares, logs, time_lags) = Default::default();
-        Watcher { judging, client: None, commits, looked_ms: None, windows, shares, logs, time_lags }
+        Watcher { judging, client: None, commits, offsets_read_ms: None, windows, shares, logs, time_lags }
     }
 
     pub(super) fn forget(&mut self, all: Vec<(String, Option<String>)>) {
@@ -74,16 +75,19 @@ impl Watcher {
     }
 
     pub(super) fn round(&mut self, settings: &Settings) -> Result<View, Failure> {
-        let own =
-            || Settings { client_id: "ringlog-watcher".to_owned(), request_timeout: PATIENCE, ..settings.clone() };
+        let own = || Settings {
+            client_id: "ringlog-watcher".to_owned(),
+            request_timeout: REQUEST_TIMEOUT,
+            ..settings.clone()
+        };
         let mut client = self.client.take().map_or_else(|| Client::connect(own()), Ok)?;
         let mut cluster = client.metadata(Topics::All)?;
-        // A partition is found by its number.
+        // Partitions are looked up by index, so a topic with a gap in its list is skipped.
         cluster.topics.retain(|topic| topic.partitions.iter().zip(0..).all(|(it, at)| it.index == at));
-        // Commits first: against an older end a lag would seem smaller than it is.
+        // Commits are read first: against an older end offset, the lag would seem smaller than it is.
         self.read_commits(&mut client, &cluster)?;
         self.read_offsets(&mut client, &cluster)?;
-        self.give_lags(&mut client, &cluster);
+        self.fill_commit_lags(&mut client, &cluster);
         let (members, share_groups) = members(&mut client, &cluster)?;
         shares::sample(&mut self.shares, &mut client, &share_groups, self.judging.intervals);
 
@@ -105,7 +109,8 @@ impl Watcher {
             ..Default::default()
         };
         for leader in cluster.brokers.iter().map(|it| it.id) {
-            // Each is read up to where it ended at the first answer, however fast groups commit.
+            // Each partition is read only up to the high watermark of the first response, so the loop ends however fast
+            // groups commit.
             let led = topic.partitions.iter().filter(|it| it.leader == Some(leader));
             let mut ends = led.map(|it| (it.index, i64::MAX)).collect_map();
             while !ends.is_empty() {
@@ -130,7 +135,7 @@ impl Watcher {
                             found.and_then(|rows| rows.into_iter().next().map_or(Ok(from), |it| Ok(it.result?.0)));
                         start.map(|start| (commits, end) = (Commits::at(start), i64::MAX)).map_err(Failure::from)
                     } else {
-                        commits.read(row, |entry| self.take(entry))
+                        commits.read(row, |entry| self.apply_entry(entry))
                     };
                     has_moved |= commits.next != from;
                     ends.extend((commits.next < end).then_some((partition, end)));
@@ -143,7 +148,7 @@ impl Watcher {
         Ok(())
     }
 
-    fn take(&mut self, entry: Entry) {
+    fn apply_entry(&mut self, entry: Entry) {
         let Judging { intervals, min_distance_ms, .. } = self.judging;
         match entry {
             Entry::Commit { group, topic, partition, offset, timestamp_ms } => {
@@ -170,7 +175,7 @@ impl Watcher {
             let wanted = Vec::from_iter(
                 led.filter(|(_, it)| it.leader.is_some()).map(|(topic, it)| (&*topic.name, it.index, at)),
             );
-            // In parts, each of which keeps a shard for a fraction of a millisecond.
+            // The request is split, so that each part occupies a shard for only a fraction of a millisecond.
             for part in wanted.chunks(256) {
                 let (found, now_ms) = (client.list_offsets(cluster, part, Isolation::ReadUncommitted)?, now_ms());
                 for row in found {
@@ -180,7 +185,7 @@ impl Watcher {
                         .and_then(|(_, logs)| logs.get_mut(usize::try_from(row.partition).ok()?));
                     match (log, row.result) {
                         (Some((start, _)), Ok((offset, _))) if at == At::Earliest => *start = offset.max(0),
-                        (Some((_, ends)), Ok((offset, _))) => ends.note(now_ms, offset.max(0)),
+                        (Some((_, ends)), Ok((offset, _))) => ends.record(now_ms, offset.max(0)),
                         _ => {}
                     }
                 }
@@ -189,19 +194,24 @@ impl Watcher {
         Ok(())
     }
 
-    /// Gives new commits the lag of their time; against today's end it would seem to shrink from one to the next. Between the last two looks
-    /// a log is taken to have grown evenly. For older commits the brokers are asked, as `ringlog groups status` does.
-    fn give_lags(&mut self, client: &mut Client, cluster: &Cluster) {
+    /// Sets the lag that each new commit had when it was made. Against the current end offset, the lag would seem to
+    /// shrink from one commit to the next.
+    ///
+    /// Between the last two rounds the end offset is interpolated linearly. For older commits it is requested from the
+    /// brokers, as `ringlog groups status` does.
+    fn fill_commit_lags(&mut self, client: &mut Client, cluster: &Cluster) {
         let now_ms = now_ms();
-        let before_ms = self.looked_ms.replace(now_ms);
+        let before_ms = self.offsets_read_ms.replace(now_ms);
         for windows in self.windows.values_mut() {
             let (mut old, mut old_ends) = (BTreeMap::new(), BTreeMap::new());
-            for (place, window) in windows.iter_mut().filter(|(_, it)| it.commits().iter().any(|it| it.lag.is_none())) {
-                let Some(ends) = ends_of(&self.logs, place) else { continue };
-                let (Some(end), Some(before)) = (ends.now(), ends.at(before_ms.unwrap_or(now_ms))) else { continue };
+            for (topic_partition, window) in
+                windows.iter_mut().filter(|(_, it)| it.commits().iter().any(|it| it.lag.is_none()))
+            {
+                let Some(ends) = ends_of(&self.logs, topic_partition) else { continue };
+                let (Some(end), Some(before)) = (ends.latest(), ends.at(before_ms.unwrap_or(now_ms))) else { continue };
                 let mut has_old = false;
                 for commit in Arc::make_mut(window).commits_mut().iter_mut().filter(|it| it.lag.is_none()) {
-                    let since_ms = before_ms.filter(|ms| commit.timestamp_ms > ms - BURROWS_INTERVAL_MS);
+                    let since_ms = before_ms.filter(|ms| commit.timestamp_ms > ms - BURROW_INTERVAL_MS);
                     let later =
                         since_ms.map_or(0.0, |ms| (now_ms - commit.timestamp_ms) as f64 / (now_ms - ms).max(1) as f64);
                     let then = end - ((end - before) as f64 * later.clamp(0.0, 1.0)) as i64;
@@ -209,8 +219,8 @@ impl Watcher {
                     has_old |= since_ms.is_none();
                 }
                 if has_old && window.commits().last().is_some_and(|it| it.offset < end) {
-                    old.insert((place.0.to_string(), place.1), Window::clone(window));
-                    old_ends.insert((place.0.to_string(), place.1), end);
+                    old.insert((topic_partition.0.to_string(), topic_partition.1), Window::clone(window));
+                    old_ends.insert((topic_partition.0.to_string(), topic_partition.1), end);
                 }
             }
             if client::lag::verdict::with_lags(client, cluster, &mut old, &old_ends).is_ok() {
@@ -222,31 +232,44 @@ impl Watcher {
 
     fn view(&mut self, cluster: Cluster, mut members: HashMap<String, Members>) -> View {
         let (now_ms, judging) = (now_ms(), self.judging);
-        let tolerance = Tolerance { allowed_lag: judging.allowed_lag, first_ms: FIRST_MS, ..Tolerance::default() };
-        let lately_ms = now_ms - BURROWS_INTERVAL_MS * (judging.intervals as i64 - 1);
+        let tolerance =
+            Tolerance { allowed_lag: judging.allowed_lag, first_ms: FIRST_COMMIT_GRACE_MS, ..Tolerance::default() };
+        let window_start_ms = now_ms - BURROW_INTERVAL_MS * (judging.intervals as i64 - 1);
         self.windows.retain(|_, windows| !windows.is_empty());
         let mut groups = BTreeMap::new();
         let sampled = self.shares.iter().map(|(name, it)| (name, &it.windows)).filter(|(_, it)| !it.is_empty());
         for (name, windows) in self.windows.iter().chain(sampled) {
             let share = self.shares.get(name);
             let own = members.remove(name).unwrap_or_default();
-            let row = |(place, window): (&TopicPartition, &Arc<Window>)| {
-                let ends = ends_of(&self.logs, place)?;
-                let (end, last) = (ends.now()?, *window.commits().last()?);
-                let reported = share.and_then(|it| it.lags.get(place).copied());
+            let row = |(topic_partition, window): (&TopicPartition, &Arc<Window>)| {
+                let ends = ends_of(&self.logs, topic_partition)?;
+                let (end, last) = (ends.latest()?, *window.commits().last()?);
+                let reported = share.and_then(|it| it.lags.get(topic_partition).copied());
                 let lag = reported.unwrap_or((end - last.offset).max(0).unsigned_abs());
-                let broker_offsets = ends.at(lately_ms).into_iter().collect();
+                let broker_offsets = ends.at(window_start_ms).into_iter().collect();
                 let verdict = judge(
                     &Partition { window: Window::clone(window), broker_offsets, current_lag: lag },
                     now_ms,
                     tolerance,
                 );
-                let (topic, owner) = (Arc::clone(&place.0), own.owners.get(place).filter(|_| share.is_none()).cloned());
-                Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms: 0, verdict, owner })
+                let (topic, owner) = (
+                    Arc::clone(&topic_partition.0),
+                    own.owners.get(topic_partition).filter(|_| share.is_none()).cloned(),
+                );
+                Some(Row {
+                    topic,
+                    partition: topic_partition.1,
+                    window: Arc::clone(window),
+                    lag,
+                    lag_ms: 0,
+                    verdict,
+                    owner,
+                })
             };
             let rows = Vec::from_iter(windows.iter().filter_map(row));
             let status = rows.iter().map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err);
-            let uncommitted = own.owners.keys().filter(|place| !windows.contains_key(*place)).count();
+            let uncommitted =
+                own.owners.keys().filter(|topic_partition| !windows.contains_key(*topic_partition)).count();
             groups.insert(
                 name.clone(),
                 Group { status, members: own.count, assigned: own.assigned(), uncommitted, rows },
@@ -265,8 +288,8 @@ impl Watcher {
                 },
             )
         }));
-        let offsets = |(_, logs): &(Uuid, Vec<(i64, Ends)>)| {
-            logs.iter().map(|(start, ends)| Some((*start, ends.now()?))).collect()
+        let offsets = |(_, logs): &(Uuid, Vec<(i64, EndOffsetHistory)>)| {
+            logs.iter().map(|(start, ends)| Some((*start, ends.latest()?))).collect()
         };
         let offsets =
             cluster.topics.iter().map(|it| self.logs.get(&it.name).map(offsets).unwrap_or_default()).collect();
@@ -274,7 +297,7 @@ impl Watcher {
     }
 }
 
-fn ends_of<'a>(logs: &'a Logs, (topic, partition): &TopicPartition) -> Option<&'a Ends> {
+fn ends_of<'a>(logs: &'a Logs, (topic, partition): &TopicPartition) -> Option<&'a EndOffsetHistory> {
     Some(&logs.get(&**topic)?.1.get(usize::try_from(*partition).ok()?)?.1)
 }
 
@@ -287,11 +310,12 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<(HashMap<String, Me
     };
     for broker in cluster.brokers.iter().map(|it| it.id) {
         let listed =
-            any::members_on(client, broker, GROUPS_AT_ONCE, |group, Member { host, client, assigned, .. }| {
+            any::members_on(client, broker, GROUPS_PER_REQUEST, |group, Member { host, client, assigned, .. }| {
                 let (members, owner) = (all.entry(group.to_owned()).or_default(), Arc::new((host, client)));
                 members.count += 1;
-                let places = assigned.into_iter().filter(exists).map(|(topic, partition)| (topic.into(), partition));
-                members.owners.extend(places.map(|place| (place, Arc::clone(&owner))));
+                let topic_partitions =
+                    assigned.into_iter().filter(exists).map(|(topic, partition)| (topic.into(), partition));
+                members.owners.extend(topic_partitions.map(|topic_partition| (topic_partition, Arc::clone(&owner))));
             })?;
         for it in listed.into_iter().filter(|it| it.kind.eq_ignore_ascii_case("share")) {
             share_groups.push(shares::Listed { id: it.id, coordinator: broker, has_members: it.state != "Empty" });

@@ -1,7 +1,7 @@
-//! The progress of share groups. They commit nothing to `__consumer_offsets`, so each round samples their start offsets, and the lag
-//! rules take a sample for a commit.
+//! The progress of share groups. They commit nothing to `__consumer_offsets`, so each round samples their start
+//! offsets, and the lag rules treat a sample as a commit.
 
-use super::round::{BURROWS_INTERVAL_MS, GROUPS_AT_ONCE, TopicPartition};
+use super::round::{BURROW_INTERVAL_MS, GROUPS_PER_REQUEST, TopicPartition};
 use client::Client;
 use client::admin::groups::share::{self, Offsets};
 use client::lag::{Commit, Window};
@@ -23,10 +23,11 @@ pub(super) struct Samples {
     pub(super) lags: HashMap<TopicPartition, u64>,
 }
 
-/// Adds a sample to each listed group, and drops the others. A failed request leaves the earlier samples, and does not fail the round.
+/// Adds a sample to each listed group, and drops the others. A failed request leaves the earlier samples, and does not
+/// fail the round.
 pub(super) fn sample(all: &mut HashMap<String, Samples>, client: &mut Client, listed: &[Listed], slots: usize) {
     let mut before = std::mem::take(all);
-    for part in listed.chunk_by(|a, b| a.coordinator == b.coordinator).flat_map(|it| it.chunks(GROUPS_AT_ONCE)) {
+    for part in listed.chunk_by(|a, b| a.coordinator == b.coordinator).flat_map(|it| it.chunks(GROUPS_PER_REQUEST)) {
         let ids = Vec::from_iter(part.iter().map(|it| it.id.as_str()));
         let mut described = share::offsets_on(client, part[0].coordinator, &ids).unwrap_or_default();
 
@@ -45,22 +46,22 @@ impl Samples {
     fn add(&mut self, group: &Listed, offsets: Offsets, slots: usize, now_ms: i64) {
         let mut before = std::mem::take(&mut self.windows);
         for ((topic, partition), start) in offsets {
-            let place: TopicPartition = (topic.into(), partition);
-            let window = before.remove(&place);
+            let topic_partition: TopicPartition = (topic.into(), partition);
+            let window = before.remove(&topic_partition);
             let Ok(Some(start)) = start else {
-                self.windows.extend(window.filter(|_| start.is_err()).map(|window| (place, window)));
+                self.windows.extend(window.filter(|_| start.is_err()).map(|window| (topic_partition, window)));
                 continue;
             };
 
             // A client can set any start offset, and the rules subtract offsets.
             let (offset, lag) = (start.offset.min(i64::MAX / 2), start.lag.map(i64::unsigned_abs));
-            let mut window = window.unwrap_or_else(|| Arc::new(Window::new(slots, BURROWS_INTERVAL_MS)));
+            let mut window = window.unwrap_or_else(|| Arc::new(Window::new(slots, BURROW_INTERVAL_MS)));
             // As with auto-commit, only a group with members repeats an offset. That distinguishes STALL from STOP.
             if group.has_members || window.commits().last().is_none_or(|last| last.offset != offset) {
                 Arc::make_mut(&mut window).push(Commit { offset, timestamp_ms: now_ms, lag });
             }
-            self.lags.extend(lag.map(|lag| (place.clone(), lag)));
-            self.windows.insert(place, window);
+            self.lags.extend(lag.map(|lag| (topic_partition.clone(), lag)));
+            self.windows.insert(topic_partition, window);
         }
     }
 }
@@ -84,11 +85,11 @@ mod tests {
                 samples.add(&group, [(("t".into(), 0), Ok(Some(start)))].into(), 10, second * 1000);
             }
 
-            let (place, window) = samples.windows.pop_first().unwrap();
+            let (topic_partition, window) = samples.windows.pop_first().unwrap();
             let partition = Partition {
                 window: Window::clone(&window),
                 broker_offsets: vec![1000],
-                current_lag: samples.lags[&place],
+                current_lag: samples.lags[&topic_partition],
             };
             assert_eq!(judge(&partition, 100_000, Tolerance::default()).status, expect);
         }

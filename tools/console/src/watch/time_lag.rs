@@ -1,13 +1,13 @@
 //! Time lag: the age of the first record that a group has not read, by that record's timestamp.
 //!
-//! A timestamp costs a fetch of one batch, so it is kept until the group commits another offset, and a round has a budget. A record
-//! that arrived moments ago is not fetched at all, which makes groups that keep up free. Where the timestamp is absent, in the
-//! future or unreadable, the time lag is the time since the record was seen to arrive.
+//! A timestamp costs a fetch of one batch, so it is kept until the group commits another offset, and a round has a
+//! budget. A record that arrived moments ago is not fetched at all, which makes groups that keep up free. Where the
+//! timestamp is absent, in the future or unreadable, the time lag is the time since the record was seen to arrive.
 //!
 //! The same fetch shows when [only markers](client::lag::markers) are left, which corrects the group's status.
 
 use super::Group;
-use super::ends::Ends;
+use super::ends::EndOffsetHistory;
 use super::round::{Logs, TopicPartition};
 use client::lag::rules::{Status, Verdict};
 use client::{FetchFrom, FetchLimits, Fetched};
@@ -16,7 +16,8 @@ use protocol::batch::{Limits, iter_batches};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// A record that was seen to arrive within this time is not fetched. It is twice the default interval of automatic commits.
+/// A record that was seen to arrive within this time is not fetched. It is twice the default interval of automatic
+/// commits.
 const RECENT_MS: i64 = 10_000;
 /// How long until a record without a known timestamp is fetched again.
 const RETRY_MS: i64 = 60_000;
@@ -49,7 +50,7 @@ struct Lagging<'a> {
     key: (String, TopicPartition),
     from: (Uuid, i64),
     lag: u64,
-    ends: &'a Ends,
+    ends: &'a EndOffsetHistory,
     sample: Option<Sample>,
     lag_ms: &'a mut i64,
     verdict: &'a mut Verdict,
@@ -59,7 +60,7 @@ struct Lagging<'a> {
 struct Budget {
     fetches: usize,
     bytes: usize,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl TimeLags {
@@ -95,9 +96,10 @@ impl TimeLags {
             }
         }
 
-        // The oldest sample first, so that every partition has its turn. Metrics show a topic's maximum, so then the largest lag.
+        // The oldest sample goes first, so that no partition starves. Ties go to the largest lag, because metrics show
+        // a topic's maximum.
         client::sort::by_key(&mut lagging, |it| (it.sample.map(|sample| sample.fetched_ms), std::cmp::Reverse(it.lag)));
-        let mut budget = Budget { fetches: 0, bytes: 0, begun: Instant::now() };
+        let mut budget = Budget { fetches: 0, bytes: 0, started_at: Instant::now() };
         self.0.clear();
         for mut it in lagging {
             if it.is_due(now_ms) && !budget.is_spent() {
@@ -129,7 +131,7 @@ impl Lagging<'_> {
     }
 
     fn is_before_end(&self, offset: i64) -> bool {
-        self.ends.now().is_some_and(|end| offset < end)
+        self.ends.latest().is_some_and(|end| offset < end)
     }
 
     fn search(
@@ -152,7 +154,7 @@ impl Lagging<'_> {
             let Some(fetched) = fetch(FetchFrom { topic, partition, offset: sample.offset }, &limits) else { break };
             budget.bytes += fetched.records.len();
             let Some(Ok(batch)) = iter_batches(&fetched.records).next() else { break };
-            // The newest timestamp of a batch that is too large to open still bounds the lag from below.
+            // If a batch is too large to decompress, its maximum timestamp still gives a lower bound for the lag.
             let Ok(records) = batch.records(&Limits { decompressed_bytes_max: DECOMPRESSED_BYTES_MAX }) else {
                 return Sample { timestamp_ms: Some(batch.max_timestamp()), ..sample };
             };
@@ -167,7 +169,7 @@ impl Lagging<'_> {
     }
 
     fn age_ms(&self, sample: Sample, now_ms: i64) -> i64 {
-        // If the group has moved on and its next sample is not due, it is taken to be as far behind as it was.
+        // If the group has advanced and has no new sample yet, its lag is assumed to be unchanged.
         let (offset, at_ms) =
             if sample.from == self.from { (sample.offset, now_ms) } else { (self.from.1, sample.fetched_ms) };
         let by_timestamp = sample.timestamp_ms.filter(|ms| *ms > 0).map_or(0, |ms| at_ms - ms);
@@ -177,11 +179,11 @@ impl Lagging<'_> {
 
 impl Budget {
     fn is_spent(&self) -> bool {
-        self.fetches >= FETCHES_MAX || self.bytes >= BYTES_MAX || self.begun.elapsed() >= DURATION_MAX
+        self.fetches >= FETCHES_MAX || self.bytes >= BYTES_MAX || self.started_at.elapsed() >= DURATION_MAX
     }
 }
 
 /// For how long the record at `offset` is known to have been there.
-fn observed_ms(ends: &Ends, offset: i64, now_ms: i64) -> i64 {
+fn observed_ms(ends: &EndOffsetHistory, offset: i64, now_ms: i64) -> i64 {
     ends.arrival_ms(offset).map_or(0, |ms| (now_ms - ms).max(0))
 }

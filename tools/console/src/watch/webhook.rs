@@ -1,4 +1,5 @@
-//! Posting changes of verdicts. A change that could not be posted stays a change, and is tried again with what is true then.
+//! Posts changes of a group's status to a webhook. A change that could not be posted is retried, with the status at
+//! that later time.
 
 use super::round::OFFSETS_TOPIC;
 use super::{Group, View};
@@ -8,21 +9,22 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-/// After a failure nothing is posted for so long, in milliseconds.
+/// The backoff after a failure, in milliseconds.
 const RETRY_MS: i64 = 5_000;
-/// Of a group's name, so many characters stand in the text.
+/// The most bytes of a group's name in the message text.
 const NAME_MAX: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Webhook {
     url: String,
     cluster: String,
-    /// What the receiver knows; a group that is not in here is OK.
-    told: BTreeMap<String, Status>,
-    /// What a thread has posted so far, so that a slow receiver holds up no round.
+    /// The last status that was posted for each group. A group that is absent is OK.
+    posted_statuses: BTreeMap<String, Status>,
+    /// The results of the thread that is posting. It is a separate thread, so that a slow receiver delays no round.
     posting: Option<Receiver<(String, Result<Status, String>)>>,
-    /// The group whose post has failed last. The others come before it, for the receiver may refuse that one alone.
-    refused: String,
+    /// The group whose post failed last. The next attempt starts after it, because the receiver may reject only that
+    /// one.
+    last_failed: String,
     retry_at_ms: i64,
 }
 
@@ -31,14 +33,15 @@ impl Webhook {
         Webhook { url, cluster: cluster.to_owned(), ..Webhook::default() }
     }
 
-    /// In its own cluster, `node` speaks for the groups that it coordinates: so one node does for each.
-    pub(super) fn tell(&mut self, view: &View, node: Option<i32>) {
+    /// Posts the changes in `view`. In its own cluster, `node` reports only the groups that it coordinates, so that
+    /// exactly one node reports each.
+    pub(super) fn notify(&mut self, view: &View, node: Option<i32>) {
         while let Some(posting) = &self.posting {
             match posting.try_recv() {
-                Ok((group, Ok(Status::Ok))) => drop(self.told.remove(&group)),
-                Ok((group, Ok(status))) => drop(self.told.insert(group, status)),
+                Ok((group, Ok(Status::Ok))) => drop(self.posted_statuses.remove(&group)),
+                Ok((group, Ok(status))) => drop(self.posted_statuses.insert(group, status)),
                 Ok((group, Err(why))) => {
-                    self.refused = group;
+                    self.last_failed = group;
                     if view.seen_ms > self.retry_at_ms + 12 * RETRY_MS {
                         tracing::warn!("burrow.webhook.url failed; will retry: {}", why.replace(&self.url, "it"));
                     }
@@ -49,23 +52,23 @@ impl Webhook {
             }
         }
         let partitions = view.cluster.topic(OFFSETS_TOPIC).map_or(&[][..], |it| &it.partitions);
-        let is_ours = |group: &str| {
+        let is_coordinated_here = |group: &str| {
             let leader = || partitions.get(partition_of(group, partitions.len().max(1) as i32) as usize)?.leader;
             node.is_none() || view.cluster.brokers.len() == 1 || leader() == node
         };
-        let gone = self.told.keys().filter(|name| !view.groups.contains_key(*name)).map(|name| (name, None));
+        let gone = self.posted_statuses.keys().filter(|name| !view.groups.contains_key(*name)).map(|name| (name, None));
         let mut changes = Vec::new();
         for (name, group) in view.groups.iter().map(|(name, group)| (name, Some(group))).chain(gone) {
-            let (status, previous) = (group.map_or(Status::Ok, status), self.told.get(name).copied());
-            // Who has raised an alarm also ends it.
-            if status != previous.unwrap_or(Status::Ok) && (is_ours(name) || previous.is_some()) {
+            let (status, previous) = (group.map_or(Status::Ok, status), self.posted_statuses.get(name).copied());
+            // The node that raised an alert also resolves it, even if the coordinator has moved.
+            if status != previous.unwrap_or(Status::Ok) && (is_coordinated_here(name) || previous.is_some()) {
                 let reason = group.map_or("the group is gone".to_owned(), Group::reason);
                 let text = format!(
                     "group {} of cluster {} is {status}: {reason}",
                     &name[..name.floor_char_boundary(NAME_MAX)],
                     self.cluster
                 );
-                // Chat services take these for markup.
+                // Chat services would interpret these characters as markup.
                 let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
                 let document = json!({
                     "cluster": self.cluster, "group": name, "status": status.to_string(), "previous": previous.unwrap_or(Status::Ok).to_string(),
@@ -78,7 +81,7 @@ impl Webhook {
         if changes.is_empty() || view.seen_ms < self.retry_at_ms {
             return;
         }
-        client::sort::by_key(&mut changes, |(group, ..)| *group <= self.refused);
+        client::sort::by_key(&mut changes, |(group, ..)| *group <= self.last_failed);
         let ((done, posting), url) = (channel(), self.url.clone());
         let post = move || {
             for (group, status, document) in changes {
@@ -92,7 +95,8 @@ impl Webhook {
     }
 }
 
-/// A lag that has grown over two or three commits is no news.
+/// The status to report. A partition's WARN is ignored until its window is full, because lag that grew over two or
+/// three commits is no trend.
 fn status(group: &Group) -> Status {
     let judged = group.rows.iter().filter(|row| row.verdict.status != Status::Warn || row.is_complete());
     judged.map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err)

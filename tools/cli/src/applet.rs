@@ -1,7 +1,8 @@
-//! The tools that go by Kafka's names: which there are, and how the program finds that it was called by one.
+//! Ringlog's versions of Kafka's tools: the list of them, and how the binary detects that it was invoked as one.
 //!
-//! `kafka-topics`, `kafka-topics.sh` and `ringlog kafka-topics` are the same. Options are parsed by clap after two habits of
-//! Kafka's parser were smoothed over: a long option may have one dash only, and prefixes of options are not options.
+//! `kafka-topics`, `kafka-topics.sh` and `ringlog kafka-topics` are equivalent. clap parses the options, with two
+//! differences from Kafka's parser: a long option with a single dash is rewritten first, and abbreviated options are
+//! not accepted.
 
 #[doc(hidden)]
 pub use crate::compat::*;
@@ -16,7 +17,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// The Kafka whose tools these behave like.
+/// The Kafka version whose tools these are compatible with.
 pub const KAFKA_VERSION: &str = "4.3.1";
 
 /// The tools.
@@ -100,7 +101,7 @@ pub enum Applet {
 }
 
 impl Applet {
-    /// Does what was asked.
+    /// Runs the tool.
     pub fn run(self, io: &mut Io<'_>) -> Outcome {
         match self {
             Applet::Topics(args) => topics::kafka::run(&args, io),
@@ -148,22 +149,23 @@ enum AnyApplet {
     Confluent(Box<ConfluentApplet>),
 }
 
-/// The tool that a program of this name is, whatever folder it lies in, with or without `.sh`.
+/// The name of the tool that `program` invokes, in any directory and with or without `.sh`.
 pub fn named(program: &OsStr) -> Option<String> {
     tool(&Called::command(), Path::new(program).file_name()?).map(|tool| tool.get_name().to_owned())
 }
 
-/// A word without the ending of Kafka's scripts.
+/// Strips the `.sh` suffix of Kafka's scripts.
 pub fn bare(word: &OsStr) -> Option<&str> {
     word.to_str().map(|word| word.strip_suffix(".sh").unwrap_or(word))
 }
 
-/// Whether a command goes by a name of Kafka's.
+/// Whether `name` has the prefix of a Kafka or ZooKeeper tool.
 pub fn is_kafkas(name: &str) -> bool {
     ["kafka-", "zookeeper-", "zk"].iter().any(|begin| name.starts_with(begin))
 }
 
-/// Whether the program's own name is one. Unlike [`as_called`] it needs no command definitions, which take milliseconds to build.
+/// Whether the binary was invoked under such a name. Unlike [`as_called`], this needs no command definitions, which
+/// take milliseconds to build.
 pub fn is_called_as_kafkas(args: &[OsString]) -> bool {
     args.first().and_then(|program| Path::new(program).file_name()?.to_str()).is_some_and(is_kafkas)
 }
@@ -173,13 +175,13 @@ pub fn tool<'p>(program: &'p clap::Command, word: &OsStr) -> Option<&'p clap::Co
     bare(word).filter(|name| is_kafkas(name)).and_then(|name| program.find_subcommand(name))
 }
 
-/// The line of a program that was called by the name of one of its tools, as clap takes it.
+/// Returns the arguments in the form that clap expects, if the binary was invoked under the name of one of its tools.
 pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsString>> {
     let tool = tool(program, Path::new(args.first()?).file_name()?)?;
     Some(std::iter::once(tool.get_name().into()).chain(with_two_dashes(tool, &args[1..])).collect())
 }
 
-/// Runs the tool whose name the program was called by, if it was.
+/// Runs the tool that the binary was invoked as. Returns `None` if its name is not a tool's.
 pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
     let line = is_called_as_kafkas(args).then(|| as_called(&Called::command(), args))??;
     Some(match Called::try_parse_from(line) {
@@ -189,27 +191,27 @@ pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
     })
 }
 
-/// What `--version` prints: the Kafka that a script may count on, and who it is really.
+/// Handles `--version`: prints the compatible Kafka version for scripts, and Ringlog's own build as a notice.
 pub fn print_version(io: &mut Io<'_>) -> Outcome {
     io.notice(format!("this is ringlog {}", protocol::build::Build::current()));
     Ok(writeln!(io.out, "{KAFKA_VERSION}")?)
 }
 
-/// Prints what clap has to say, help or a usage error, and ends with its code: 0 or 2.
+/// Prints clap's help or usage error, and returns its exit code: 0 or 2.
 fn answer(error: &clap::Error) -> ExitCode {
-    // A closed output has nobody to tell.
+    // If the output is closed, there is nowhere to report that.
     let _ = error.print();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
-/// A command line of `program` where it names a tool, as clap takes it: `ringlog kafka-topics.sh -list`.
+/// Normalizes a command line whose subcommand is a Kafka tool, such as `ringlog kafka-topics.sh -list`, for clap.
 pub fn normal(program: &clap::Command, args: Vec<OsString>) -> Vec<OsString> {
     let Some(tool) = args.get(1).and_then(|word| tool(program, word)) else { return args };
     let rest = with_two_dashes(tool, &args[2..]);
     args.into_iter().take(1).chain([tool.get_name().into()]).chain(rest).collect()
 }
 
-/// Kafka's parser takes `-topic` for `--topic`. Rewrites exactly the options that the tool has.
+/// Kafka's parser accepts `-topic` for `--topic`. This rewrites only the options that the tool has.
 pub(crate) fn with_two_dashes(tool: &clap::Command, args: &[OsString]) -> Vec<OsString> {
     let is_option = |name: &str| tool.get_arguments().any(|arg| arg.get_long() == Some(name));
     let rewrite = |arg: &OsString| match arg.to_str().and_then(|text| text.strip_prefix('-')) {

@@ -1,4 +1,4 @@
-//! `ringlog backup`: makes the cluster take a restore point now, and waits until the bucket has it.
+//! `ringlog backup`: requests a restore point now, and waits until it is in the bucket.
 
 use crate::client::{Client, Error, Topics};
 use crate::failure::{Failure, Outcome};
@@ -92,7 +92,8 @@ impl BackupArgs {
 }
 
 impl Request {
-    /// Reads one broker's report, and sends the request unless it has been accepted. Returns the report if it is served.
+    /// Reads one broker's report, and sends the request unless it has been accepted. Returns the report if it is
+    /// served.
     fn poll(&mut self, client: &mut Client) -> Result<Option<Report>, Error> {
         let brokers = client.metadata(Topics::None)?.brokers;
         self.poll_count += 1;

@@ -1,4 +1,4 @@
-//! `kafka-broker-api-versions`: whether brokers answer, and what they serve. Many health checks call it.
+//! `kafka-broker-api-versions`: prints the API versions that each broker supports. Many health checks call it.
 
 use crate::client::{Broker, Topics};
 use crate::failure::Outcome;
@@ -9,9 +9,9 @@ use protocol::ApiKey;
 use protocol::messages::ApiVersionsResponse;
 use protocol::messages::keys::supported;
 
-/// Keys of Kafka 4.4.0 that brokers and controllers speak among themselves: clients are not told of them.
+/// The API keys of Kafka 4.4.0 that only brokers and controllers use. They are not advertised to clients.
 const INTERNAL: [i16; 16] = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
-/// The last key of Kafka 4.4.0.
+/// The highest API key of Kafka 4.4.0.
 const LAST_KEY: i16 = 94;
 
 /// The options of `kafka-broker-api-versions`.
@@ -37,7 +37,7 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-/// One broker in the words of Kafka's tool, whose client speaks the versions that are known here.
+/// Formats one broker as Kafka's tool does. The usable version is the highest that both it and this build support.
 fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
     let served = &answer.api_keys;
     let known = (0..=LAST_KEY).filter(|key| !INTERNAL.contains(key));

@@ -1,4 +1,4 @@
-//! Our own commands, and the tools with Kafka's names among them. The binary's command line flattens this into its own.
+//! Ringlog's commands and Kafka's tools as one subcommand enum, which the binary flattens into its own command line.
 
 use crate::applet::Applet;
 use crate::failure::Outcome;
@@ -52,7 +52,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Does what was asked on the given outputs. `program` is the whole command line, for completions.
+    /// Runs the command on the given streams. `program` is the definition of the whole command line, for completions.
     pub fn run(self, program: clap::Command, io: &mut Io<'_>) -> Outcome {
         match self {
             Command::Topics(args) => topics::run(&args, io),
@@ -75,7 +75,7 @@ impl Command {
         }
     }
 
-    /// Does what was asked on the process's outputs.
+    /// Runs the command on the process's standard streams.
     pub fn main(self, program: clap::Command) -> ExitCode {
         io::on_process(|io| self.run(program, io))
     }

@@ -1,5 +1,5 @@
-//! The functions of release 0.1 that later releases removed from [`applet`](crate::applet), which re-exports them. The binary uses
-//! none of them.
+//! The functions of release 0.1 that later releases removed from [`applet`](crate::applet), which re-exports them. The
+//! binary uses none of them.
 
 use crate::applet::{self, Applet};
 use clap::{Command, Subcommand};

@@ -1,12 +1,12 @@
-//! What can stand at the end of a command line, for the scripts that shells ask with: commands, options and their values, and the
-//! names that a running cluster has. A cluster that does not answer at once is passed over without a word.
+//! Completion candidates for the shell scripts: subcommands, options, option values, and names from a running cluster.
+//! A cluster that does not respond quickly is skipped silently.
 //!
 //! ```text
 //! ringlog __complete -- ringlog topics describe or      orders
 //! ringlog __complete -- kafka-topics --topic or         orders
 //! ringlog __complete -- ringlog produce orders ""       :files
 //! ```
-//! A line is a word and, behind a tab, what it means; `:files` stands for the names of files, which shells know best.
+//! Each output line is a candidate and, after a tab, its description. `:files` makes the shell complete file names.
 
 use crate::client::{Client, Topics};
 use crate::configs::Named;
@@ -29,13 +29,13 @@ pub struct CompleteArgs {
     words: Vec<String>,
 }
 
-/// How long a cluster may take to be found, and to answer.
+/// The connect timeout in milliseconds, and the request timeout.
 const PATIENCE: (u64, Duration) = (300, Duration::from_millis(700));
 
-/// What stands for the names of files.
+/// The candidate that makes the shell complete file names.
 const FILES: &str = ":files";
 
-/// Prints what can stand there.
+/// Prints the candidates for the last word.
 pub fn run(args: &CompleteArgs, mut program: Command, io: &mut Io<'_>) -> Outcome {
     program.build();
     for (word, meaning) in candidates(&program, &args.words, &mut |kind| live(kind, &args.words)) {
@@ -49,24 +49,24 @@ pub fn run(args: &CompleteArgs, mut program: Command, io: &mut Io<'_>) -> Outcom
 enum Live {
     Topics,
     Groups,
-    /// Settings of an entity; those that were made on it, or all.
+    /// The config names of an entity: all of them, or only its overrides.
     Settings {
         of: Named,
         all: bool,
     },
 }
 
-/// A word, and what it means.
+/// A completion and its description.
 type Candidate = (String, String);
 
-/// A line that is taken apart as far as its last word.
+/// The parser state after all words but the last.
 struct Line<'p> {
     command: &'p Command,
-    /// Words that belong to no option, since the last sub-command.
+    /// The positional arguments since the last subcommand.
     given: Vec<&'p str>,
     /// The option whose value comes next.
     open: Option<&'p Arg>,
-    /// Behind `--` nothing is an option.
+    /// `--` was seen, so no later word is an option.
     is_plain: bool,
 }
 
@@ -96,7 +96,7 @@ fn candidates(program: &Command, words: &[String], live: &mut dyn FnMut(Live) ->
             found.extend(line.values(arg, words, live));
         }
     }
-    // Behind `retention.ms=` comes a value that only its user knows; the same again would end the word.
+    // The value after `retention.ms=` cannot be completed. Offering the same word again would make the shell end it.
     let adds = |word: &str| word.starts_with(last.as_str()) && !(word == last && word.ends_with('='));
     found.retain(|(word, _)| word == FILES || adds(word));
     found
@@ -120,13 +120,13 @@ impl<'p> Line<'p> {
         }
     }
 
-    /// Of `-abc value` only the last letter can have a value behind it.
+    /// Looks up an option. In `-abc value`, only the last letter can take the value.
     fn option(&self, word: &str) -> Option<&'p Arg> {
         let mut all = self.command.get_arguments();
         if let Some(long) = word.strip_prefix("--") {
             return all.find(|arg| arg.get_long() == Some(long));
         }
-        // Kafka's tools take their long options with one dash, too.
+        // Kafka's tools also accept long options with a single dash.
         let one_dash = word.strip_prefix('-')?;
         let is_tool = applet::is_kafkas(self.command.get_name());
         all.find(|arg| (is_tool && arg.get_long() == Some(one_dash)) || arg.get_short() == one_dash.chars().last())
@@ -149,7 +149,7 @@ impl<'p> Line<'p> {
         names.into_iter().map(|name| (name, String::new())).collect()
     }
 
-    /// What the cluster is to be asked for. The names of values say it, as they do to people.
+    /// Decides from the argument's id and value name which names to request from the cluster.
     fn live(&self, arg: &Arg, words: &[String]) -> Option<Live> {
         let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
         let follows = |option: &str| words.windows(2).find(|pair| pair[0].trim_start_matches('-') == option);
@@ -178,7 +178,7 @@ impl<'p> Line<'p> {
     }
 }
 
-/// Values that need no cluster and that clap does not know.
+/// Candidates that need no cluster, but are not in clap's definition.
 fn known(arg: &Arg) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
     match arg.get_id().as_str() {
@@ -203,9 +203,9 @@ fn brief(text: Option<&clap::builder::StyledStr>) -> String {
     text.map(|text| text.to_string().lines().next().unwrap_or_default().to_owned()).unwrap_or_default()
 }
 
-/// Asks the cluster that the line names, or the one that its command would ask.
+/// Queries the cluster that the command line names, or else the default cluster.
 fn live(kind: Live, words: &[String]) -> Vec<String> {
-    // A shell would put a name with control characters on the command line as it is.
+    // A shell would insert a name with control characters into the command line unescaped.
     let mut names = ask(kind, words).unwrap_or_default();
     names.retain(|name| !name.contains(client::text::is_control));
     names
@@ -235,7 +235,7 @@ fn ask(kind: Live, words: &[String]) -> Option<Vec<String>> {
     }
 }
 
-/// What stands behind one of these options, or in it.
+/// The value of one of these options, given as `--option value` or `--option=value`.
 fn value_of(words: &[String], options: &[&str]) -> Option<String> {
     let in_it = |word: &String| {
         let (option, value) = word.split_once('=')?;
@@ -257,7 +257,7 @@ mod tests {
         _command: crate::Command,
     }
 
-    /// What completes a line on a cluster with two topics and a group; its last word may be empty.
+    /// Completes `line` against a cluster with two topics and one group. The last word may be empty.
     fn complete(line: &str) -> Vec<String> {
         let mut program = Program::command();
         program.build();

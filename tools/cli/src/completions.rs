@@ -1,5 +1,5 @@
-//! `ringlog completions SHELL`: a script that asks the program itself what can stand at the end of a line ([`complete`](crate::complete)),
-//! for the program and for the tools by their names.
+//! `ringlog completions SHELL`: prints a completion script for `ringlog` or a Kafka tool. The script gets its
+//! candidates from the binary: see [`complete`](crate::complete).
 
 use crate::applet;
 use crate::failure::{Failure, Outcome};
@@ -31,15 +31,15 @@ enum Shell {
     Fish,
 }
 
-/// Stands in the scripts for the commands that are completed.
+/// The placeholder for the commands that a script completes.
 const COMMANDS: &str = "@COMMANDS@";
-/// Stands there for who is asked.
+/// The placeholder for the binary that supplies the candidates.
 const PROGRAM: &str = "@PROGRAM@";
-/// Stands there for a name that functions of other scripts do not have.
+/// The placeholder for the name of the shell function, which must differ between scripts.
 const FUNCTION: &str = "@FUNCTION@";
 
-/// Bash divides words at `=` and `:` as well, and replaces only what is behind: what is before stays out of the answer. Quotes, which it
-/// hands over as they were typed, are no part of a name.
+/// Bash also splits words at `=` and `:` and replaces only the last part, so the script strips the earlier parts from
+/// each candidate. It also strips quotes, which Bash passes as typed.
 const BASH: &str = r#"# Completes @COMMANDS@ with what ringlog says; source this file, or put it where bash-completion looks.
 @FUNCTION@() {
     local typed="${COMP_LINE:0:COMP_POINT}" line before
@@ -104,7 +104,7 @@ for command in @COMMANDS@
 end
 "#;
 
-/// Prints the script. `program` is the whole command line, which only the binary knows.
+/// Prints the script. `program` is the definition of the whole command line, which only the binary has.
 pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcome {
     let template = match args.shell {
         Shell::Bash => BASH,
@@ -114,7 +114,7 @@ pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcom
     let (commands, asked) = match (&args.tool, args.shell) {
         (Some(name), _) => {
             let tool = applet::tool(program, name.as_ref()).ok_or_else(|| unknown(name, program))?.get_name();
-            // The tool may be Kafka's own, which cannot be asked.
+            // The tool may be Kafka's original, which has no `__complete`.
             (format!("{tool} {tool}.sh"), "ringlog")
         }
         (None, Shell::Bash) => ("ringlog".to_owned(), "\"$1\""),

@@ -1,4 +1,4 @@
-//! What Kafka 4.3.1 has in its `bin` and Ringlog does not do itself: one sentence for each tool, whether Kafka's own works here.
+//! The tools in Kafka 4.3.1's `bin` that Ringlog does not include, each with a message on whether the original works.
 
 use crate::applet;
 use crate::exit::Exit;
@@ -8,18 +8,18 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Whether Kafka's own tool is of use.
+/// Whether Kafka's original tool works with Ringlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Theirs {
-    /// It works with a broker of ours; the word says what it is good for, or what does the same here.
+    /// It works. The text describes its purpose, or names Ringlog's equivalent.
     Works(&'static str),
-    /// It needs what is not there.
+    /// It needs this unsupported feature.
     Needs(&'static str),
 }
 
 use Theirs::{Needs, Works};
 
-/// By name, as Kafka's folder shows them.
+/// Sorted by name.
 const TOOLS: &[(&str, Theirs)] = &[
     ("connect-distributed", Works("runs Kafka Connect")),
     ("connect-mirror-maker", Works("copies topics from and to other clusters")),
@@ -51,8 +51,8 @@ fn sentence(name: &str, theirs: Theirs) -> String {
     }
 }
 
-/// Says the sentence if the line asks for one of these tools: by the program's own name, or by its first word. Nothing was done, which is an
-/// error unless help was asked for.
+/// Prints the message if the binary's name or its first argument is one of these tools. That is a usage error unless
+/// help was requested, because the tool did not run.
 pub fn answer(args: &[OsString]) -> Option<ExitCode> {
     let find = |word: &str| TOOLS.iter().find(|(name, _)| *name == word);
     let called = Path::new(args.first()?).file_name().and_then(applet::bare).and_then(find);

@@ -1,5 +1,5 @@
-//! What the bucket has of the records that a command would give up, for its dry run. The brokers read the bucket, so the
-//! command needs no bucket settings.
+//! Reports, for a dry run, which of the records that a command would discard are in the bucket. The brokers read the
+//! bucket, so the command needs no bucket settings.
 
 use crate::client::{Client, TopicPartition, Topics};
 use crate::failure::Outcome;

@@ -1,4 +1,4 @@
-//! Where commands write: standard output for what was asked, standard error for everything about it. Tests put buffers there.
+//! The output streams of a command: standard output for results, standard error for diagnostics. Tests use buffers.
 
 use crate::failure::Outcome;
 use client::text::escaped_message;
@@ -8,15 +8,15 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::fd::AsFd;
 
-/// The two outputs of a command.
+/// The two output streams of a command.
 pub struct Io<'a> {
-    /// What was asked for.
+    /// Results.
     pub out: &'a mut dyn Write,
     /// Notices, progress, errors.
     pub err: &'a mut dyn Write,
-    /// Whether a person watches standard error as it comes.
+    /// Whether standard error is a terminal.
     pub watched: bool,
-    /// Where a program that runs the command itself wants it to connect, whatever its options say.
+    /// Connection settings that override the command's options, for a program that runs the command in-process.
     pub cluster: Option<&'a crate::client::Settings>,
 }
 
@@ -32,9 +32,9 @@ impl<'a> Io<'a> {
         Io { out, err, watched: false, cluster: None }
     }
 
-    /// Says something that the user should know and that is no error.
+    /// Prints a notice: something that the user should know, but not an error.
     pub fn notice(&mut self, text: impl fmt::Display) {
-        // Who closes standard error does not want to know.
+        // If standard error is closed, the user does not want notices.
         let _ = writeln!(self.err, "notice: {}", escaped_message(text));
     }
 
@@ -50,19 +50,19 @@ impl<'a> Io<'a> {
     }
 }
 
-/// What is written to standard output at once, unless it is flushed before.
+/// The size of the buffer for standard output, in bytes.
 const OUT_BUFFER: usize = 128 << 10;
 
-/// Standard output without the buffer of the standard library, which ends at each line.
+/// Standard output without the standard library's line buffering.
 fn stdout() -> Box<dyn Write> {
     match io::stdout().as_fd().try_clone_to_owned() {
         Ok(fd) => Box::new(File::from(fd)),
-        // Without a descriptor to spare the other way does it.
+        // If the descriptor cannot be duplicated, line-buffered output still works.
         Err(_) => Box::new(io::stdout()),
     }
 }
 
-/// True when standard output is a pipe that nobody reads any more: who has nothing to write would never learn it.
+/// Whether standard output is a pipe whose reader has closed it. A command with nothing to write never gets `EPIPE`.
 pub(crate) fn nobody_reads() -> bool {
     let stdout = io::stdout();
     let mut asked = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
@@ -70,18 +70,18 @@ pub(crate) fn nobody_reads() -> bool {
     is_told && asked[0].revents().is_some_and(|revents| revents.contains(PollFlags::POLLERR))
 }
 
-/// Whether standard output goes into a file. What is behind a pipe may write to the same terminal as we do.
+/// Whether standard output is a regular file. The reader of a pipe, in contrast, may write to our terminal.
 pub(crate) fn fills_a_file() -> bool {
     std::fs::metadata("/proc/self/fd/1").is_ok_and(|file| file.is_file())
 }
 
-/// Runs a command on the process's own outputs and reports its failure.
+/// Runs a command on the process's standard streams, and reports its failure.
 pub fn on_process(run: impl FnOnce(&mut Io<'_>) -> Outcome) -> std::process::ExitCode {
     let mut out = BufWriter::with_capacity(OUT_BUFFER, stdout());
     let mut err = io::stderr();
     let watched = err.is_terminal();
     let outcome = run(&mut Io { out: &mut out, err: &mut err, watched, cluster: None });
-    // What was printed before a failure stays printed, and comes before its words.
+    // Flush even after a failure, so that partial output is kept and precedes the error message.
     let outcome = outcome.and(out.flush().map_err(Into::into));
     match outcome {
         Ok(()) => crate::exit::Exit::Done.into(),

@@ -1,15 +1,15 @@
-//! The command line: our own commands and the tools that Kafka users know by name, both built on the [`client`] crate.
+//! The command line: Ringlog's commands and its versions of Kafka's tools, both built on the [`client`] crate.
 //!
-//! Each area (`topics`, `configs`, …) has our command in `own` and Kafka's tool in `kafka`. Standard output carries the result,
-//! standard error everything about it; [`exit`] has the codes.
+//! Each area (`topics`, `configs`, …) has Ringlog's command in `own` and Kafka's tool in `kafka`. Results go to
+//! standard output and diagnostics to standard error. [`exit`] has the exit codes.
 //!
 //! ```text
 //! node's main ─► applet::run_as_called (by argv[0])  ─► Applet::run ─┐
 //!            └─► command::Command (clap, `ringlog …`) ─► run ────────┴─► topics · configs · … ─► client
 //! ```
 //!
-//! It knows the broker by its protocol only. Deliberately elsewhere: starting a broker, `dump-log` and `verify`, which look at
-//! files, are in `node`, whose binary dispatches to this crate.
+//! This crate reaches brokers only through the wire protocol. Starting a broker, and the tools that read its files,
+//! such as `dump-log` and `verify`, are in `node`, whose binary dispatches to this crate.
 
 pub mod acls;
 pub mod applet;

@@ -1,6 +1,6 @@
-//! `ringlog install-links DIR`: a link for each tool with a Kafka name, so that the program can be called by it. With Kafka's ending it
-//! is a script, because people type `sh bin/kafka-topics.sh`. Only into the folder that is named, and never over anything that is not
-//! ours already.
+//! `ringlog install-links DIR`: creates a symlink to the binary for each Kafka tool. Names with the `.sh` suffix get a
+//! wrapper script instead, because users type `sh bin/kafka-topics.sh`. The command writes only to `DIR`, and replaces
+//! only files that it created.
 
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -24,7 +24,7 @@ pub struct InstallLinksArgs {
     all: bool,
 }
 
-/// Makes the links. `whole` is the whole command line, which only the binary knows.
+/// Creates the links. `whole` is the definition of the whole command line, which only the binary has.
 pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> Outcome {
     let program =
         std::env::current_exe().map_err(|error| Failure::failed(format!("cannot locate this executable: {error}")))?;
@@ -37,14 +37,15 @@ pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> O
     install(&program, &args.dir, &names, io)
 }
 
-/// Begins each script of ours.
+/// The header that identifies a generated script.
 const HEAD: &str = "#!/bin/sh\n# Made by `ringlog install-links`.\n";
-/// By it a script tells the program where it lies: Kafka's `kafka-server-start.sh -daemon` has its log beside that folder.
+/// The environment variable in which a script passes its own path to the binary. `kafka-server-start.sh -daemon` logs
+/// beside the script's directory, as in Kafka.
 pub const SCRIPT_VARIABLE: &str = "RINGLOG_SCRIPT";
-/// The scripts that set it.
+/// The scripts that set [`SCRIPT_VARIABLE`].
 const TELLS: [&str; 3] = ["kafka-server-start", "zookeeper-server-start", "zkServer"];
 
-/// What a name with Kafka's ending is: a script that calls the program. None for a link.
+/// The wrapper script for a name that ends in `.sh`. Returns `None` for other names, which get a symlink.
 fn script(program: &Path, name: &str) -> Option<String> {
     let tool = name.strip_suffix(".sh")?;
     let program = program.display().to_string().replace('\'', r"'\''");
@@ -59,7 +60,7 @@ fn write(script: &str, path: &Path) -> std::io::Result<()> {
 
 fn install(program: &Path, dir: &Path, names: &[String], io: &mut Io<'_>) -> Outcome {
     fs::create_dir_all(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
-    // All are looked at before one is made, so that a refusal leaves nothing behind.
+    // Check every path before creating any, so that a refusal leaves no partial installation.
     let states: Vec<State> = names.iter().map(|name| state(program, dir, name)).collect();
     let in_the_way: Vec<String> = names
         .iter()
@@ -88,14 +89,14 @@ fn install(program: &Path, dir: &Path, names: &[String], io: &mut Io<'_>) -> Out
     Ok(())
 }
 
-/// What lies where a link shall be.
+/// What exists at the path of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Nothing.
     Free,
-    /// What would be made.
+    /// Exactly the link or script that would be created.
     Ours,
-    /// A link to a program of the same file name that lies elsewhere or nowhere, or a script of ours: from before.
+    /// A leftover of an earlier installation: another link to a binary with our file name, or another generated script.
     Stale,
     /// Anything else.
     Foreign,
@@ -147,7 +148,7 @@ mod tests {
         let program = dir.join("it's a program");
         write("#!/bin/sh\necho \"$@\"\n", &program).unwrap();
         let made = || install(&program, dir, &names, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new()));
-        // The first release made a link.
+        // The first release created a symlink here.
         std::os::unix::fs::symlink(&program, dir.join(&names[0])).unwrap();
         for _ in 0..2 {
             made().unwrap();

@@ -1,4 +1,4 @@
-//! `ringlog manuals DIR`: a man page for the program and for each of its commands, made from their own help. Packages ship them.
+//! `ringlog manuals DIR`: generates a man page for the binary and for each command from their help. Packages ship them.
 
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -16,7 +16,7 @@ pub struct ManualsArgs {
     dir: PathBuf,
 }
 
-/// Writes the pages. `program` is the whole command line, which only the binary knows.
+/// Writes the pages. `program` is the definition of the whole command line, which only the binary has.
 pub fn run(args: &ManualsArgs, program: Command, io: &mut Io<'_>) -> Outcome {
     let dir = args.dir.display();
     let written = std::fs::create_dir_all(&args.dir).and_then(|()| clap_mangen::generate_to(program, &args.dir));

@@ -1,4 +1,4 @@
-//! Options that several commands have: where the cluster is, and how answers are printed.
+//! Options that several commands share: the connection to the cluster, and the output format.
 
 use crate::client::{Client, Settings, read_file};
 use crate::failure::{Failure, Outcome};
@@ -12,10 +12,11 @@ use security::Protocol;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The variable that stands in for `--bootstrap-server`.
+/// The environment variable that supplies a default for `--bootstrap-server`.
 pub const BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 
-/// Under which `--help` has these options. It stands at each: at the whole struct it would also count for what a command has below them.
+/// The `--help` heading of these options. It is set on each option, because on the struct it would also apply to the
+/// options that a command declares afterwards.
 const HEADING: &str = "Cluster";
 
 /// Where the cluster is, for our own commands.
@@ -73,24 +74,24 @@ pub enum Output {
     Json,
 }
 
-/// Where a command tells how far it is.
+/// The style of progress reports that suits standard error.
 pub fn signs(io: &Io<'_>) -> Signs {
     if io.watched { Signs::Terminal } else { Signs::Lines }
 }
 
-/// Prints one JSON document, a field a line.
+/// Pretty-prints one JSON document.
 pub fn print_json(io: &mut Io<'_>, document: &serde_json::Value) -> Outcome {
     Ok(writeln!(io.out, "{}", escaped_json(&format!("{document:#}")))?)
 }
 
 impl ClusterArgs {
-    /// Connects, telling the user about settings without effect.
+    /// Connects, and prints a notice for each setting that has no effect.
     pub fn connect(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         let (settings, _) = self.settings(io, &[])?;
         Ok(Client::connect(settings)?)
     }
 
-    /// What to connect with, and the entries of the properties file whose keys are in `also_known`.
+    /// Returns the connection settings, and the entries of the properties file whose keys are in `also_known`.
     pub fn settings(&self, io: &mut Io<'_>, also_known: &[&str]) -> Result<(Settings, Vec<Entry>), Failure> {
         if let Some(lent) = io.cluster {
             return Ok((lent.clone(), Vec::new()));
@@ -117,7 +118,7 @@ impl ClusterArgs {
 }
 
 impl ControllerArgs {
-    /// Connects, telling the user about settings without effect.
+    /// Connects, and prints a notice for each setting that has no effect.
     pub fn connect(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         self.connect_with_default(None, io)
     }
@@ -139,7 +140,7 @@ impl ControllerArgs {
 }
 
 impl KafkaArgs {
-    /// The same, with an address that an older spelling of `--bootstrap-server` gave.
+    /// Returns these options with the address from a deprecated alias of `--bootstrap-server` as a fallback.
     #[must_use]
     pub fn or_older(&self, option: &str, given: Option<&str>, io: &mut Io<'_>) -> KafkaArgs {
         let Some(given) = given else { return self.clone() };
@@ -148,14 +149,14 @@ impl KafkaArgs {
         KafkaArgs { bootstrap_server, ..self.clone() }
     }
 
-    /// Connects, telling the user about settings without effect.
+    /// Connects, and prints a notice for each setting that has no effect.
     pub fn connect(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         let (settings, _) = self.settings(io, &[])?;
         Ok(Client::connect(settings)?)
     }
 
-    /// What to connect with; as [`ClusterArgs::settings`], but an address is demanded, as Kafka's tools do. An address in the
-    /// properties file does not count there either.
+    /// Like [`ClusterArgs::settings`], but requires an address. As in Kafka's tools, one in the properties file does
+    /// not count.
     pub fn settings(&self, io: &mut Io<'_>, also_known: &[&str]) -> Result<(Settings, Vec<Entry>), Failure> {
         if let (Some(connect), None) = (&self.zookeeper, &self.bootstrap_server) {
             let (mut settings, rest) = self.as_ours().settings(io, also_known)?;

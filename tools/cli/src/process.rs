@@ -4,8 +4,8 @@ use std::fs;
 
 /// Whether a process may still hold its ports and the locks of its log directories.
 ///
-/// An exiting process loses its memory first, and with it `exe` and `cmdline` in `/proc`. It closes its files after that, and only
-/// then does each thread become a zombie. The main thread can be a zombie while the others still run.
+/// An exiting process loses its memory first, and with it `exe` and `cmdline` in `/proc`. It closes its files after
+/// that, and only then does each thread become a zombie. The main thread can be a zombie while the others still run.
 pub fn is_running(pid: i32) -> bool {
     // A listing of `task` can skip threads while others exit, so they are counted instead.
     fs::read(format!("/proc/{pid}/stat")).is_ok_and(|stat| !has_exited(&stat))
@@ -16,7 +16,8 @@ pub fn is_exiting(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.is_empty()) && is_running(pid)
 }
 
-/// Reads the state and the thread count, fields 3 and 20 of `PID (NAME) STATE ...`. The name can contain any bytes, parentheses too.
+/// Reads the state and the thread count, fields 3 and 20 of `PID (NAME) STATE ...`. The name can contain any bytes,
+/// parentheses too.
 fn has_exited(stat: &[u8]) -> bool {
     let after_name = stat.rsplit(|byte| *byte == b')').next().unwrap_or_default();
     let mut fields = after_name.trim_ascii_start().split(|byte| *byte == b' ');

@@ -1,4 +1,5 @@
-//! `ringlog skip-corrupt`: gives up the batches of a partition that no replica can read, so that consumers and followers get past them.
+//! `ringlog skip-corrupt`: discards the batches of a partition that no replica can read, so that consumers and
+//! followers get past them.
 
 use crate::client::{Client, Partition, TopicPartition, Topics};
 use crate::failure::{Failure, Outcome};
@@ -118,12 +119,12 @@ fn describe(client: &mut Client, name: &TopicPartition) -> Result<Partition, Fai
     found.cloned().ok_or_else(|| Failure::not_found(format!("there is no partition {name}")))
 }
 
-/// Has these brokers take a step together, and waits until all have finished.
+/// Runs a step on all of these brokers at once, and waits until all have finished.
 fn take_step(client: &mut Client, name: &TopicPartition, brokers: &[i32], step: &Step) -> Result<Vec<Damage>, Failure> {
     take_step_with(client, name, brokers, step, || {})
 }
 
-/// The same, and calls `on_wait` between polls.
+/// Like [`take_step`], but calls `on_wait` between polls.
 fn take_step_with(
     client: &mut Client,
     name: &TopicPartition,

@@ -1,9 +1,9 @@
-//! Tables for people: upper-case heads, columns two blanks apart, numbers to the right.
+//! Human-readable tables: upper-case headers, two spaces between columns, and right-aligned numbers.
 
 use client::text::escaped;
 use std::io::{self, Write};
 
-/// Rows under heads.
+/// Column headers and rows.
 #[derive(Clone, Debug)]
 pub struct Table {
     heads: Vec<String>,
@@ -11,18 +11,18 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table without rows.
+    /// Creates a table without rows.
     pub fn new(heads: &[&str]) -> Self {
         Table { heads: heads.iter().map(|head| (*head).to_owned()).collect(), rows: Vec::new() }
     }
 
-    /// Adds a row; it has as many cells as there are heads. Control characters in them are escaped.
+    /// Adds a row, which must have one cell per column. Control characters are escaped.
     pub fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.heads.len(), "a cell for every head");
         self.rows.push(cells.into_iter().map(escaped).collect());
     }
 
-    /// Prints heads and rows.
+    /// Prints the headers and the rows.
     pub fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         let width = |column: usize| {
             let cells = self.rows.iter().chain([&self.heads]).map(|row| row[column].chars().count());
@@ -45,7 +45,7 @@ impl Table {
     }
 }
 
-/// A cell that may have no value.
+/// Formats an optional cell, with `-` for no value.
 pub fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

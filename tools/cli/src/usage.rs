@@ -1,10 +1,10 @@
-//! What to write in place of options and commands that users of other tools expect, where the parser only knows that they are not there.
+//! Tips for options and commands that users of other tools expect, where clap would only report them as unknown.
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Error, Subcommand};
 use std::ffi::OsString;
 
-/// A command, with its sub-command if it matters; the word that is not there; what to do.
+/// The command or subcommand, the unknown word, and the tip.
 type Advice = (&'static str, &'static str, &'static str);
 
 /// The command "" starts a broker.
@@ -61,7 +61,7 @@ const ADVICE: &[Advice] = &[
     ("groups", "--describe", "ringlog groups describe GROUP; kafka-consumer-groups takes --describe"),
 ];
 
-/// The command that other programs call `word`.
+/// Ringlog's equivalent of a command that other programs call `word`.
 pub fn command_for(word: &str) -> Option<&'static str> {
     match word {
         "status" | "health" => Some("cluster status"),
@@ -72,15 +72,15 @@ pub fn command_for(word: &str) -> Option<&'static str> {
     }
 }
 
-/// What is wrong with a line, in clap's words.
+/// The kinds of clap error context that hold the offending word.
 const WRONG: [ContextKind; 3] = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
 
-/// The same error with advice that fits, if there is some. `line` begins with the program's name.
+/// Adds a tip to the error, if one applies. `line` begins with the program's name.
 pub fn explain(mut error: Error, line: &[OsString]) -> Error {
     let wrong: Vec<String> = WRONG.iter().filter_map(|kind| said(&error, *kind)).collect();
     let has_near = error.get(ContextKind::SuggestedArg).is_some();
     let Some(advice) = wrong.iter().find_map(|wrong| advice(wrong, line, has_near)) else {
-        // That a word with a dash could be meant as a value is true and helps nobody who mistyped an option.
+        // clap's tip on passing the word as a value only misleads a user who mistyped an option.
         let is_misleading = matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips))
             if tips.iter().any(|tip| tip.to_string().contains("as a value")));
         if is_misleading {
@@ -96,7 +96,7 @@ pub fn explain(mut error: Error, line: &[OsString]) -> Error {
     error
 }
 
-/// What to write in place of a word. `has_near` says that the parser knows an option like it.
+/// The tip for an unknown word. `has_near` means that clap already suggests a similar option.
 fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
     if let Some(advice) = in_front(wrong, line) {
         return Some(advice);
@@ -111,7 +111,7 @@ fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
     }
     let begins = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
     let is_start = begins.starts_with('-') || begins == "start" || begins.contains('.');
-    // What is said of an action counts more than what is said of its command.
+    // A tip for the subcommand takes precedence over one for its command.
     let of = [action, command, ""].map(|place| {
         let is_meant = !place.is_empty() || is_start;
         ADVICE.iter().filter(|(known, ..)| is_meant && *known == place).collect::<Vec<_>>()
@@ -123,7 +123,7 @@ fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
     find(wrong).or_else(|| is_long.then(near).flatten())
 }
 
-/// An option of a command that stands in front of it: the line as it should be.
+/// If an option precedes its command, returns a tip with the corrected command line.
 fn in_front(wrong: &str, line: &[OsString]) -> Option<String> {
     let words: Vec<&str> = line.iter().skip(1).map(|word| word.to_str()).collect::<Option<_>>()?;
     let at = words.iter().position(|word| crate::Command::has_subcommand(word))?;

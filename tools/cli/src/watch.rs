@@ -1,5 +1,5 @@
-//! `--watch`: the same look again and again until Ctrl-C. On a terminal each picture takes the place of the one before; elsewhere
-//! they follow each other, each under its moment.
+//! `--watch`: repeats a command until Ctrl-C. On a terminal, each frame replaces the previous one. Otherwise frames are
+//! appended, each after a timestamp.
 
 use crate::console::interrupt::Interrupt;
 use crate::exit::Exit;
@@ -23,17 +23,18 @@ fn interval(text: &str) -> Result<Duration, String> {
     if allowed.contains(&interval) { Ok(interval) } else { Err("expected 100ms to 24h".to_owned()) }
 }
 
-/// Pause between two questions whether the user wants an end.
+/// How often the wait between two frames checks for Ctrl-C.
 const STEP: Duration = Duration::from_millis(50);
-/// The cursor goes to the first place.
+/// Moves the cursor to the top left corner.
 const HOME: &[u8] = b"\x1b[H";
-/// What is right of the cursor goes away.
+/// Erases from the cursor to the end of the line.
 const CLEAR_LINE: &[u8] = b"\x1b[K";
-/// What is below the cursor goes away.
+/// Erases from the cursor to the end of the screen.
 const CLEAR_BELOW: &[u8] = b"\x1b[J";
 
 impl WatchArgs {
-    /// Looks once, or until Ctrl-C. `look` writes a whole picture; `is_document` when nothing may stand between two of them.
+    /// Calls `render` once, or repeatedly until Ctrl-C. Each call writes a whole frame. With `is_document`, nothing is
+    /// printed between frames.
     pub(crate) fn run(
         &self,
         is_document: bool,
@@ -48,7 +49,7 @@ impl WatchArgs {
             let begun = Instant::now();
             match picture(io, &mut look) {
                 Ok(picture) => show(&picture, on_terminal, is_document, io)?,
-                // What was looked at may come back: a broker that starts again, a coordinator that moves.
+                // The failure may be transient, such as a broker restart or a coordinator change.
                 Err(failure) if !is_first && may_pass(&failure) => io.notice(failure),
                 Err(failure) => return Err(failure),
             }
@@ -65,7 +66,7 @@ fn may_pass(failure: &Failure) -> bool {
     matches!(failure.exit, Exit::Unreachable | Exit::TimedOut | Exit::Failed)
 }
 
-/// A whole picture, or none: half of one would stand there until the next.
+/// Renders a frame into a buffer, so that a failure does not leave half a frame on the screen.
 fn picture(io: &mut Io<'_>, look: &mut impl FnMut(&mut Io<'_>) -> Outcome) -> Result<Vec<u8>, Failure> {
     let mut picture = Vec::new();
     look(&mut Io { out: &mut picture, err: io.err, watched: io.watched, cluster: None })?;

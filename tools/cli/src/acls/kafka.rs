@@ -1,6 +1,7 @@
 //! `kafka-acls`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations: resources and their rules come in order, in Kafka as a hash table has them. Errors go to standard error, without a stack.
+//! Unlike Kafka's tool, which prints in hash order, this one sorts resources and ACLs. Errors go to standard error,
+//! without a stack trace.
 
 use super::rules::{self, ResourceArgs};
 use crate::client::Client;
@@ -116,7 +117,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 impl AclsArgs {
-    /// Those that the options name for one resource.
+    /// The ACLs that the options specify for one resource.
     fn rules(&self, about: &Filter<'_>) -> Result<Vec<Acl>, Failure> {
         let (resource, mut operations) = (about.resource, self.operation.clone());
         operations.extend(rules::of_producer(resource).iter().filter(|_| self.producer));

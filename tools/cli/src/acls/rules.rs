@@ -1,4 +1,4 @@
-//! Which rules a command line means.
+//! The options and helpers with which both ACL commands turn a command line into ACLs.
 
 use crate::failure::Failure;
 use clap::Args;
@@ -28,7 +28,7 @@ pub(super) struct ResourceArgs {
 }
 
 impl ResourceArgs {
-    /// Types and names.
+    /// The type and name of each given resource.
     pub(super) fn named(&self) -> Vec<(Resource, &str)> {
         let lists = [
             (Resource::Topic, &self.topic),
@@ -42,7 +42,7 @@ impl ResourceArgs {
     }
 }
 
-/// What a producer needs of a resource.
+/// The operations that a producer needs on a resource.
 pub(super) fn of_producer(resource: Resource) -> &'static [Operation] {
     match resource {
         Resource::Topic => &[Operation::Write, Operation::Describe, Operation::Create],
@@ -51,7 +51,7 @@ pub(super) fn of_producer(resource: Resource) -> &'static [Operation] {
     }
 }
 
-/// What a consumer needs of it.
+/// The operations that a consumer needs on a resource.
 pub(super) fn of_consumer(resource: Resource) -> &'static [Operation] {
     match resource {
         Resource::Topic => &[Operation::Read, Operation::Describe],
@@ -60,13 +60,13 @@ pub(super) fn of_consumer(resource: Resource) -> &'static [Operation] {
     }
 }
 
-/// Reads the name of an operation.
+/// Parses the name of an operation.
 pub(super) fn operation(name: &str) -> Result<Operation, String> {
     let known = || Vec::from_iter(Operation::ALL[2..].iter().map(|it| it.name())).join(", ");
     Operation::named(name).filter(|it| *it != Operation::Any).ok_or_else(|| format!("expected one of {}", known()))
 }
 
-/// Fails for a rule that could never count.
+/// Rejects an operation that does not apply to the resource type, since such an ACL would never match.
 pub(super) fn check_operation(resource: Resource, operation: Operation) -> Result<(), Failure> {
     if operation == Operation::All || resource.operations().contains(&operation) {
         return Ok(());

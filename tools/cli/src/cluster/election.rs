@@ -52,7 +52,7 @@ enum Election {
     Unclean,
 }
 
-/// Partitions, each with why it got no new leader, if it got none.
+/// Each partition, with an error if no leader was elected for it.
 type Results = Vec<(TopicPartition, Option<Error>)>;
 
 /// Runs the tool.
@@ -127,7 +127,7 @@ fn dry_run(client: &mut Client, partitions: Option<&[TopicPartition]>, io: &mut 
 }
 
 impl ElectionArgs {
-    /// The partitions that were named; none stands for all.
+    /// The selected partitions. `None` means all.
     fn partitions(&self) -> Result<Option<Vec<TopicPartition>>, Failure> {
         match (&self.topic, self.partition, &self.path_to_json_file, self.all_topic_partitions) {
             (Some(topic), Some(index), None, false) => Ok(Some(vec![TopicPartition::new(topic, index)])),
@@ -143,7 +143,7 @@ impl ElectionArgs {
     }
 }
 
-/// Lets the first replicas lead; of how many that was done.
+/// Runs a preferred leader election, and returns the number of partitions for which it succeeded.
 pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> Result<usize, Error> {
     let results = elect_leaders(client, ElectionType::Preferred, Some(partitions))?;
     Ok(results.iter().filter(|(_, error)| error.is_none()).count())

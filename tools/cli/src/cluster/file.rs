@@ -1,4 +1,4 @@
-//! The JSON files that name topics or partitions. A mistake is named with its place: `partitions[2].replicas`.
+//! Reads the JSON files that list topics or partitions. An error includes its path, such as `partitions[2].replicas`.
 
 use super::{TopicPartition, unique_keys};
 use crate::failure::Failure;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
-/// Reads a file and gives its document to `parse`.
+/// Reads a JSON file and passes the document to `parse`.
 pub(super) fn read<T>(path: &Path, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<T, Failure> {
     load(path).and_then(|document| parse(&document)).map_err(|why| Failure::failed(why).within(path))
 }
@@ -34,7 +34,7 @@ pub(crate) fn document(text: &str) -> Result<Value, String> {
     })
 }
 
-/// The rows of the array `name`, sorted by a key that no other row has.
+/// Parses the rows of the array `name`, sorted by key. A duplicate key is an error.
 pub(super) fn rows<K: Ord + Display, V>(
     document: &Value,
     name: &str,
@@ -52,7 +52,7 @@ pub(super) fn rows<K: Ord + Display, V>(
     Ok(rows)
 }
 
-/// The array `name` of a document whose version is known.
+/// Returns the array `name`, after checking the document's version.
 pub(crate) fn array<'v>(document: &'v Value, name: &str) -> Result<&'v Vec<Value>, String> {
     if let Some(version) = document.get("version").filter(|version| version.as_i64() != Some(1)) {
         return Err(format!("version {version}: only 1 is supported"));
@@ -78,7 +78,7 @@ pub(crate) fn partition(row: &Value) -> Result<TopicPartition, String> {
     Ok(TopicPartition::new(topic(row)?, field(row, "partition", "a partition's number", number)?))
 }
 
-/// The number of a partition or of a broker.
+/// Parses a partition index or a broker id.
 pub(super) fn number(value: &Value) -> Option<i32> {
     value.as_u64()?.try_into().ok()
 }

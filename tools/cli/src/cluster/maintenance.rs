@@ -1,4 +1,5 @@
-//! `ringlog cluster maintenance`: takes a broker's leaderships away and gives them back. It keeps replicating, and no replica moves.
+//! `ringlog cluster maintenance`: moves leadership off a broker, and back. The broker keeps replicating, and no replica
+//! moves.
 
 use super::jobs::estimate::Estimate;
 use super::{POLL, TopicPartition, election, joined, patiently};

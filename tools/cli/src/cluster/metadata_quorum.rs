@@ -1,6 +1,7 @@
 //! `kafka-metadata-quorum`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviation: `--human-readable` counts by the leader's clock, where Kafka's tool takes its own and fails if the two differ.
+//! `--human-readable` computes ages from the leader's clock. Kafka's tool uses the local clock, and fails if they
+//! differ.
 
 use super::{joined, nodes};
 use crate::client::{Address, read_file};
@@ -87,7 +88,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             let voter = Voter::new(&entries).map_err(|why| Failure::failed(why).within(path))?;
             let directory = voter.directory_id()?;
             if !dry_run {
-                // Most of a server's settings mean nothing to a client, and deserve no notice here.
+                // Most server settings do not apply to a client, so suppress the notices about them.
                 let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched, cluster: None };
                 // Its ssl.* and sasl.* keys are for its listeners, so Kafka's default protocol applies despite them.
                 let mut client = args.cluster.connect_with_default(Some(security::Protocol::Plaintext), quiet)?;
@@ -107,7 +108,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
                 quorum::remove_voter(&mut args.cluster.connect(io)?, id, directory)?;
             }
             let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
-            // The two blanks are Kafka's.
+            // Kafka's tool prints two spaces here.
             writeln!(io.out, "{done}  KRaft controller {id} with directory id {directory}")?;
             if !unregister {
                 return Ok(());
@@ -183,7 +184,7 @@ fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcom
 #[derive(Debug, PartialEq, Eq)]
 struct Voter {
     id: i32,
-    /// Where its metadata log is.
+    /// The directory of its metadata log.
     folder: PathBuf,
     listeners: Vec<(String, Address)>,
 }

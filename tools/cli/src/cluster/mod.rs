@@ -1,6 +1,7 @@
-//! The cluster as a whole: its status, the commands that rebalance and drain it, and Kafka's tools for its nodes, quorum, features, leaders and replicas.
+//! Cluster-wide commands: status, rebalancing and decommissioning, and Kafka's tools for nodes, the quorum, features,
+//! leader elections and reassignments.
 //!
-//! Deliberately elsewhere: `ringlog cluster start` starts processes, and is `node`'s.
+//! `ringlog cluster start` starts processes, so it is in `node`.
 
 pub mod election;
 pub mod features;
@@ -25,12 +26,12 @@ use client::text::{joined, plural};
 use client::{TopicPartition, grouped};
 use std::time::{Duration, Instant};
 
-/// The pause between two checks of a command that waits.
+/// The poll interval of a command that waits.
 const POLL: Duration = Duration::from_millis(500);
-/// For how long such a command tolerates a cluster that does not respond.
+/// How long such a command tolerates an unresponsive cluster.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
-/// Repeats a call across failovers and restarts.
+/// Retries a call after transient errors, such as those of a failover or a restart.
 fn patiently<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
     let (start, mut progress) = (Instant::now(), None);
     loop {

@@ -1,4 +1,4 @@
-//! `kafka-cluster`: the cluster's id, its nodes, and taking a node's registration away.
+//! `kafka-cluster`: prints the cluster id, lists nodes, and unregisters them.
 
 use crate::client::{Client, Endpoints, Nodes, Topics};
 use crate::failure::{Failure, Outcome};
@@ -50,7 +50,7 @@ enum Action {
     },
 }
 
-// This tool alone has letters for these options.
+// Only this tool has short forms of these options.
 #[derive(Clone, Debug, Args)]
 #[command(
     mut_arg("bootstrap_server", |arg| arg.short('b')),

@@ -1,4 +1,5 @@
-//! `ringlog cluster recover --finish`: the operator's confirmation of the recovered metadata. The recovery itself is `node`'s.
+//! `ringlog cluster recover --finish`: the operator's confirmation of the recovered metadata. The recovery itself is in
+//! `node`.
 
 use super::usable::await_partitions;
 use crate::client::Client;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 const METADATA_LAG_MAX: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How far the command may go.
+/// What the operator allows the command to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Consent {
@@ -23,7 +24,7 @@ pub enum Consent {
     DryRun,
     /// It finishes a recovery that is not known to lack anything.
     IfComplete,
-    /// It also gives up newer metadata.
+    /// It also discards newer metadata.
     Always,
 }
 
@@ -69,8 +70,8 @@ pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outco
     await_partitions(&mut client, None)
 }
 
-/// The controller rejects the finish while a restore is under way. Other errors are left to the change itself, since a dry
-/// run needs no permission for that.
+/// The controller rejects the finish while a restore is under way. Other errors are left to the change itself, since a
+/// dry run needs no permission for that.
 fn check_not_restoring(client: &mut Client) -> Outcome {
     match BROKER_DEFAULTS.change(client, &[Change::Delete(RECOVERY_KEY.to_owned())], true) {
         Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => Err(still_restoring()),
@@ -78,7 +79,8 @@ fn check_not_restoring(client: &mut Client) -> Outcome {
     }
 }
 
-/// A controller of release 0.4 rejects nothing. Its restore is under way if it is reported, but has not set the key yet.
+/// A controller of release 0.4 rejects nothing. Its restore is under way if it is reported, but has not set the key
+/// yet.
 fn await_restored(client: &mut Client) -> Outcome {
     let deadline = Instant::now() + METADATA_LAG_MAX;
     while BROKER_DEFAULTS.entry(client, RECOVERY_KEY)?.is_none()

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Reasons that the table lists. JSON has all.
+/// The most reasons that the text output lists. JSON has all.
 const SHOWN_MAX: usize = 20;
 
 /// `ringlog cluster safe-to-stop`.
@@ -87,7 +87,8 @@ impl SafeToStopArgs {
                         io.notice(format!("waiting cannot make this safe: {risk}; {}", remedy(risk)));
                     }
 
-                    // A caller that stops the node regardless, like a preStop hook, still gains from replicas that catch up.
+                    // A caller that stops the node regardless, like a preStop hook, still gains from replicas that
+                    // catch up.
                     let permanent = BTreeSet::from_iter(permanent.into_iter().map(Risk::to_string));
                     match risks.iter().find(|risk| !permanent.contains(&risk.to_string())) {
                         Some(risk) => progress.say(format!("waiting: {risk}")),

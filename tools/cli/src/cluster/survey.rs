@@ -1,4 +1,5 @@
-//! What `ringlog migrate` asks of a cluster, and the changes that it makes there. What the answers mean, and the processes, are `node`'s.
+//! The queries and changes that `ringlog migrate` sends to a cluster. `node` interprets the results and manages the
+//! processes.
 
 use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
@@ -11,9 +12,9 @@ use protocol::messages::describe_quorum::ReplicaState;
 use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node is in step with the metadata log if it had all of it so many milliseconds ago. Idle ones fetch twice a second.
+/// A node counts as caught up with the metadata log if it was at most this long ago. Idle nodes fetch twice per second.
 const IN_STEP_MS: i64 = 2_000;
-/// Partitions in one request for an election.
+/// The most partitions in one ElectLeaders request.
 const ELECTIONS_MAX: usize = 1_000;
 
 /// A broker, a controller, or both.
@@ -23,26 +24,26 @@ pub struct Node {
     pub broker: Option<Address>,
     /// The name and address of its listener as a controller, if it is one.
     pub controller: Option<(String, Address)>,
-    /// What it says of itself; nothing if it is silent.
+    /// Its description of itself. `None` if it does not respond.
     pub hello: Option<Hello>,
-    /// It may not serve.
+    /// The controller has fenced it.
     pub is_fenced: bool,
     /// It is one of the voters.
     pub votes: bool,
-    /// It follows the metadata log.
+    /// It is caught up with the metadata log.
     pub is_in_step: bool,
-    /// Of the folder with that log.
+    /// The id of the directory with its metadata log.
     pub directory: Uuid,
 }
 
 impl Node {
-    /// What it runs, if it says.
+    /// The software that it runs, if it responded.
     pub fn program(&self) -> Option<Program> {
         self.hello.as_ref().map(|hello| hello.program)
     }
 }
 
-/// A topic, with what decides whether one of its replicas may go.
+/// A topic, with the facts that decide whether one of its replicas can be stopped.
 #[derive(Clone, Debug, Default)]
 pub struct Topic {
     /// Its name.
@@ -51,13 +52,13 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// `min.insync.replicas`.
     pub min_isr: usize,
-    /// A Ringlog acknowledges its records before it has flushed them.
+    /// A Ringlog broker acknowledges its records before they are fsynced.
     pub is_lazy: bool,
-    /// Settings that were made on the topic itself.
+    /// The topic's config overrides.
     pub own: BTreeMap<String, String>,
 }
 
-/// A cluster at one moment.
+/// A snapshot of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// Its id.
@@ -66,45 +67,46 @@ pub struct Survey {
     pub nodes: BTreeMap<i32, Node>,
     /// The active controller.
     pub leader: i32,
-    /// A controller has answered this login, so one that is silent is down.
+    /// The active controller accepted a connection with these credentials, so a controller that does not respond is
+    /// down.
     pub hears_controllers: bool,
     /// By name.
     pub topics: Vec<Topic>,
 }
 
-/// What changes seldom, and costs more to ask.
+/// The facts that rarely change and are more expensive to query.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
     /// Groups that are neither classic nor of the consumer protocol, with their type.
     pub other_groups: BTreeMap<String, String>,
-    /// For each broker that answers, the settings that somebody made. Secret ones are left out.
+    /// The non-default configs of each responding broker, except sensitive ones.
     pub settings: BTreeMap<i32, BTreeMap<String, String>>,
-    /// Broker, path and free bytes of each data folder; none for one that has failed.
+    /// The broker, path and free bytes of each log directory. The free bytes are `None` if it is offline.
     pub folders: Vec<(i32, String, Option<i64>)>,
-    /// Topics that have replicas and that this login is not told of.
+    /// Topics that have replicas, but that this principal may not describe.
     pub hidden: BTreeSet<String>,
 }
 
-/// Asks a cluster.
+/// Queries a cluster.
 #[derive(Debug)]
 pub struct Surveyor {
     client: Client,
-    /// How its controllers are reached, but for their addresses.
+    /// The connection settings for controllers. Their addresses come from the quorum.
     to_controllers: Settings,
 }
 
 impl Surveyor {
-    /// With a client of its brokers.
+    /// Creates a surveyor from a client that is connected to the brokers.
     pub fn new(client: Client, to_controllers: Settings) -> Surveyor {
         Surveyor { client, to_controllers }
     }
 
-    /// Whether it has controllers of its own, not ZooKeeper.
+    /// Whether the cluster runs in KRaft mode rather than with ZooKeeper.
     pub fn has_quorum(&mut self) -> Result<bool, Error> {
         Ok(self.client.home()?.served().has(ApiKey::DescribeQuorum))
     }
 
-    /// Looks at nodes and partitions.
+    /// Describes the nodes and partitions.
     pub fn survey(&mut self) -> Result<Survey, Error> {
         let cluster = self.client.metadata(Topics::All)?;
         let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
@@ -138,7 +140,7 @@ impl Surveyor {
         })
     }
 
-    /// The voters, and controllers that follow the log without a vote. `None` if the active one cannot be asked.
+    /// Adds the voters, and the controllers that are observers. Returns `None` if the active controller is unreachable.
     fn add_controllers(&self, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) -> Option<()> {
         let is_in_step = |it: &ReplicaState| {
             *it == quorum.leader || quorum.age_ms(it.last_caught_up_timestamp).is_some_and(|ms| ms <= IN_STEP_MS)
@@ -150,7 +152,7 @@ impl Surveyor {
                 (true, is_in_step(voter), voter.replica_directory_id, listener(voter.replica_id));
         }
         let (name, active) = listener(quorum.leader.replica_id)?;
-        // Without the right to ask them, controllers are known by their votes alone.
+        // Without access to the controller listener, only the voters are known.
         let mut client = Client::connect_to_controllers(Settings {
             bootstrap: vec![active],
             quic: None,
@@ -171,7 +173,7 @@ impl Surveyor {
         Some(())
     }
 
-    /// Asks the brokers of a survey that serve.
+    /// Queries each broker in `survey` that is serving clients.
     pub fn inventory(&mut self, survey: &Survey) -> Result<Inventory, Error> {
         let mut found = Inventory::default();
         let serving = survey.nodes.iter().filter(|(_, node)| {
@@ -196,7 +198,7 @@ impl Surveyor {
         found
             .hidden
             .retain(|name| shown.topic(name).is_none() && survey.topics.iter().all(|topic| topic.name != *name));
-        // One that is being deleted is unknown, not denied.
+        // A topic that is being deleted is reported as unknown, not as unauthorized.
         let asked = self.client.metadata(Topics::Named(&Vec::from_iter(found.hidden.iter().map(String::as_str))))?;
         found.hidden.retain(|name| asked.topic(name).is_none() && !asked.is_missing(name));
         Ok(found)
@@ -208,7 +210,7 @@ impl Surveyor {
         Ok(entries.into_iter().filter(|it| it.source.name().starts_with("DYNAMIC_")).map(|it| it.name).collect())
     }
 
-    /// Lets a broker lead again where it is the first replica; how many partitions that were.
+    /// Runs a preferred leader election where broker `id` is the preferred leader. Returns how many leaderships moved.
     pub fn elect(&mut self, survey: &Survey, id: i32) -> Result<usize, Error> {
         let is_due = |it: &&Partition| it.replicas.first() == Some(&id) && it.leader != Some(id);
         let due = survey.topics.iter().flat_map(|topic| {
@@ -221,18 +223,19 @@ impl Surveyor {
         Ok(elected)
     }
 
-    /// Gives a controller a vote.
+    /// Adds a controller to the voters.
     pub fn add_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
         quorum::add_voter(&mut self.client, id, node.directory, node.controller.as_slice())
     }
 
-    /// Takes its vote away.
+    /// Removes a controller from the voters.
     pub fn remove_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
         quorum::remove_voter(&mut self.client, id, node.directory)
     }
 }
 
-/// Brokers describe the `durability` in force, and Kafka has none.
+/// Whether the topic's `durability` is weaker than `fsync`. Ringlog reports the effective value; Kafka has no such
+/// config.
 fn is_lazy(topic: &read::Described) -> bool {
     let is_weak = |it: &Entry| it.name == "durability" && it.value.as_deref() != Some("fsync");
     !topic.topic.is_internal && topic.overrides().any(is_weak)

@@ -1,4 +1,4 @@
-//! Finds a key that a JSON object has twice. `serde_json` keeps the last value, which would drop rows of a plan in silence.
+//! Detects duplicate keys in JSON objects. `serde_json` keeps the last value, which would silently drop rows of a plan.
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;

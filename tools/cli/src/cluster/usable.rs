@@ -1,4 +1,4 @@
-//! Checks that partitions work after a rescue command, by what the brokers report. It reads no log.
+//! Checks that partitions are available after a recovery command. It relies on the brokers' reports and reads no log.
 
 use crate::client::{Client, TopicPartition};
 use crate::failure::{Failure, Outcome};
@@ -10,7 +10,7 @@ use protocol::sickness::Sickness;
 use std::time::{Duration, Instant};
 
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Partitions that the failure names before it only counts.
+/// The most partitions that the error message names.
 const SHOWN_MAX: usize = 20;
 
 /// Waits until the `wanted` partitions, or else all, serve their records and accept writes with `acks=all`.
@@ -33,7 +33,7 @@ pub(super) fn await_partitions(client: &mut Client, wanted: Option<&[TopicPartit
     }
 }
 
-/// Each with its state.
+/// Returns the unusable partitions, each with its state.
 fn failing_partitions(client: &mut Client) -> Result<Vec<(TopicPartition, &'static str)>, Failure> {
     let (picture, timeout) = (health::describe(client)?, client.settings().request_timeout);
     let findings = picture.findings().into_iter().filter(|it| it.harm != Harm::UnderReplicated);

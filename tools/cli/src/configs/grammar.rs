@@ -1,15 +1,16 @@
-//! `--add-config`'s grammar: pairs with commas between them, square brackets around values that have commas of their own.
+//! The grammar of `--add-config`: comma-separated `NAME=VALUE` pairs, with square brackets around values that contain
+//! commas.
 
-/// What is wrong with a list of settings.
+/// Why a list of configs cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum GrammarError {
-    /// A part that is no pair.
+    /// An item is not of the form `NAME=VALUE`.
     #[error("`{got}` is not a valid setting; expected NAME=VALUE, or NAME=[A,B] for a value with commas")]
     Pair {
-        /// The part.
+        /// The item.
         got: String,
     },
-    /// A name with characters that no setting's name has.
+    /// A name contains invalid characters.
     #[error("`{name}` is not a valid setting name; expected letters, digits and any of $ . _ -")]
     Name {
         /// The name.
@@ -17,7 +18,7 @@ pub(super) enum GrammarError {
     },
 }
 
-/// Reads a list of pairs; of pairs with the same name the last one counts.
+/// Parses a list of pairs. For a duplicate name, the last value wins.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, GrammarError> {
     let mut pairs = Vec::new();
     for part in split(text, ',') {
@@ -30,13 +31,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, GrammarError> {
     Ok(last_of_each(pairs))
 }
 
-/// A name, if it is one.
+/// Validates the name of a config.
 pub(super) fn checked_name(name: &str) -> Result<String, GrammarError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
     if name.chars().all(fits) { Ok(name.to_owned()) } else { Err(GrammarError::Name { name: name.to_owned() }) }
 }
 
-/// Of pairs with the same name, the last, at the place of the first.
+/// Removes duplicate names, keeping the last value at the position of the first.
 pub(super) fn last_of_each(pairs: Vec<(String, String)>) -> Vec<(String, String)> {
     let mut kept: Vec<(String, String)> = Vec::new();
     for (name, value) in pairs {
@@ -48,7 +49,7 @@ pub(super) fn last_of_each(pairs: Vec<(String, String)>) -> Vec<(String, String)
     kept
 }
 
-/// Splits at `at` where the next bracket behind it is not a closing one: outside brackets, in a list that closes what it opens.
+/// Splits at each `at` outside brackets. If brackets are balanced, that is wherever the next one is not a closing one.
 fn split(text: &str, at: char) -> Vec<&str> {
     let is_outside = |place: usize| text[place..].chars().find(|c| matches!(c, '[' | ']')) != Some(']');
     let mut parts = Vec::new();

@@ -99,21 +99,21 @@ impl From<KindArg> for Kind {
     }
 }
 
-/// An entity in the words of `ringlog configs`.
+/// An entity as it is typed for `ringlog configs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Named {
     pub(crate) kind: String,
     pub(crate) name: String,
 }
 
-/// The names of the settings that an entity has, or only of those that were made on it; none if it cannot be asked.
+/// The names of all configs of an entity, or only of its overrides. Returns `None` if the request fails.
 pub(crate) fn settings_of(client: &mut Client, of: &Named, all: bool) -> Option<Vec<String>> {
     let kind = KindArg::from_str(&of.kind, true).ok()?;
     let entries = Resource::parse(kind.into(), &of.name).ok()?.read(client, all).ok()?;
     Some(entries.into_iter().map(|entry| entry.name).collect())
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         Action::Describe { cluster, kind, name: Some(name), all, output } => {
@@ -162,7 +162,8 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
     Ok(table.print(io.out)?)
 }
 
-/// With `all`, includes `durability`. A broker lists it only if it is not the default, so that its list matches Kafka's.
+/// With `all`, includes `durability`. A broker lists it only if it is not the default, so that its list matches
+/// Kafka's.
 fn read(client: &mut Client, resource: &Resource, all: bool) -> Result<Vec<Entry>, Failure> {
     let mut entries = resource.read(client, all)?;
     let has_durability = matches!(resource.kind, Kind::Topics | Kind::Brokers) && !resource.name.is_empty();
@@ -194,7 +195,7 @@ fn durability_notice(client: &mut Client, topic: &Resource, shown: &[Entry]) -> 
         .then(|| format!("durability differs between brokers; the replicas use {}", Vec::from_iter(levels).join(", ")))
 }
 
-/// All entities of a kind that have settings, each under its name.
+/// Describes every entity of a type that has configs.
 fn describe_each(client: &mut Client, kind: KindArg, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
     let kind = Kind::from(kind);
     let mut documents = Vec::new();

@@ -1,4 +1,5 @@
-//! Reads all input files once before the first record is sent, so that a corrected file can be produced again without duplicates.
+//! Reads all input files once before the first record is sent, so that a corrected file can be produced again without
+//! duplicates.
 //!
 //! The check holds one record at a time. It leaves out pipes and terminals, which cannot be read twice.
 
@@ -43,7 +44,7 @@ impl Check<'_> {
         }
     }
 
-    /// Skips a FIFO without opening it, because closing it again would end its writer.
+    /// Skips a FIFO without opening it, because closing it again would break its writer's pipe.
     fn each(&self, files: &[PathBuf], check: impl Fn(&Path) -> Outcome) -> Outcome {
         for path in files.iter().filter(|path| path.is_file()) {
             self.stop_if_interrupted().and_then(|()| check(path)).map_err(|failure| failure.within(path))?;

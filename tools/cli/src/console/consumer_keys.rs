@@ -1,4 +1,4 @@
-//! A consumer's properties, as Kafka names them, and what they mean for a [`Plan`](client::consumer::Plan).
+//! Kafka's consumer properties, and how they map to a [`Plan`](client::consumer::Plan).
 
 use super::keys::{Keys, invalid};
 use crate::client::{FetchLimits, Isolation};
@@ -28,7 +28,7 @@ pub(super) const KNOWN: &[&str] = &[
     "session.timeout.ms",
 ];
 
-/// The group, which may be named in three places that must agree.
+/// The group id. It can be set in three places, which must agree.
 pub(super) fn group_id(option: Option<String>, keys: &Keys) -> Result<Option<String>, Failure> {
     let named = [option, keys.text("group.id").map(str::to_owned), keys.file_group.clone()];
     let mut named: Vec<String> = named.into_iter().flatten().collect();
@@ -52,7 +52,7 @@ pub(super) fn reset(keys: &Keys) -> Result<Option<Reset>, Failure> {
     }
 }
 
-/// How much to fetch at once.
+/// The fetch sizes and wait time.
 pub(super) fn limits(keys: &Keys, isolation: Isolation) -> Result<FetchLimits, Failure> {
     let default = FetchLimits::default();
     let bytes = "a number of bytes";
@@ -77,7 +77,7 @@ pub(super) fn isolation(text: &str) -> Result<Isolation, Failure> {
     }
 }
 
-/// How to be a member of a group.
+/// The group membership settings.
 pub(super) fn group(keys: &Keys, group: String) -> Result<GroupSettings, Failure> {
     let is_modern = match keys.text("group.protocol").map(str::to_ascii_lowercase).as_deref() {
         None | Some("classic") => false,
@@ -97,7 +97,8 @@ pub(super) fn group(keys: &Keys, group: String) -> Result<GroupSettings, Failure
     })
 }
 
-/// `partition.assignment.strategy`; Kafka's default lets a group go over to the cooperative one.
+/// `partition.assignment.strategy`. Kafka's default lists both assignors, so that a group can migrate to the
+/// cooperative one.
 fn assignors(keys: &Keys) -> Result<Vec<Assignor>, Failure> {
     let Some(list) = keys.text("partition.assignment.strategy") else {
         return Ok(vec![Assignor::Range, Assignor::CooperativeSticky]);
@@ -111,7 +112,7 @@ fn assignors(keys: &Keys) -> Result<Vec<Assignor>, Failure> {
     list.split(',').map(one).collect()
 }
 
-/// How often to commit; never without a group.
+/// The auto-commit interval. `None` without a group, or if auto-commit is disabled.
 pub(super) fn auto_commit(keys: &Keys, in_group: bool) -> Result<Option<Duration>, Failure> {
     let every = keys.millis("auto.commit.interval.ms")?.unwrap_or(Duration::from_secs(5));
     Ok((in_group && keys.is("enable.auto.commit")?.unwrap_or(true)).then_some(every))

@@ -1,5 +1,5 @@
-//! A table as records: `ringlog produce --input csv`. The first row names the columns, each row below it is a record, and its value a
-//! JSON object of its cells, which stay text: `007` is no number.
+//! CSV input for `ringlog produce --input csv`. The first row names the columns, and each later row is a record whose
+//! value is a JSON object of its cells. Cells stay strings, so `007` keeps its zeros.
 //!
 //! ```text
 //! id;name            {"id":"7","name":"Ann"}
@@ -14,22 +14,22 @@ use client::input::Rows;
 use client::record::Typed;
 use std::borrow::Cow;
 
-/// What the user says of a table.
+/// The CSV options from the command line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
-    /// What stands between the columns; found out if it is none.
+    /// The column separator. `None` detects it.
     pub(super) separator: Option<u8>,
-    /// The column of the keys.
+    /// The key column.
     pub(super) key: Option<String>,
-    /// The column of the values; all of them as an object if it is none.
+    /// The value column. With `None`, the value is an object of all columns.
     pub(super) value: Option<String>,
     /// The cell that stands for null.
     pub(super) null: Option<String>,
-    /// Key and headers of records whose rows do not say them.
+    /// The default key and headers, for rows that do not supply them.
     pub(super) like: Typed<'static>,
 }
 
-/// A table as it is read.
+/// The parser state of one CSV input.
 pub(super) struct Table<'l> {
     layout: &'l Layout,
     rows: Rows,
@@ -40,18 +40,18 @@ pub(super) struct Table<'l> {
     json: Vec<u8>,
 }
 
-/// What the first row says.
+/// The parsed header row.
 #[derive(Debug)]
 struct Header {
     line: u64,
     names: Vec<String>,
-    /// The names as JSON has them.
+    /// The names as JSON strings.
     quoted: Vec<String>,
     key: Option<usize>,
     value: Option<usize>,
 }
 
-/// What to do where the first row is none of names.
+/// The hint for a first row that is not a header.
 const ABOVE: &str = "the first row must name the columns: remove the lines above it";
 
 impl<'l> Table<'l> {
@@ -82,7 +82,7 @@ impl<'l> Table<'l> {
         self.rows.end()
     }
 
-    /// Takes a line without its end; a record if one ends here.
+    /// Takes a line without its terminator. Returns a record if the line completes one.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Result<Option<Line<'_>>, Failure> {
         let Some(line) = self.rows.take(line, number)? else { return Ok(None) };
         let cells = self.rows.cells().map_err(|column| not_utf_8(&place(line, column, self.header.as_ref())))?;
@@ -144,7 +144,7 @@ impl Header {
         };
         let (mut key, mut value) =
             (layout.key.as_ref().map(find).transpose()?, layout.value.as_ref().map(find).transpose()?);
-        // Who calls the only two columns so means a record's.
+        // If the only two columns are `key` and `value`, they are the record's key and value.
         if names.len() == 2 && key.is_none() && value.is_none() && layout.like.key.is_none() {
             let both = ["key", "value"].map(position);
             if let [Some(_), Some(_)] = both {
@@ -178,7 +178,7 @@ impl Header {
         })
     }
 
-    /// Writes the cells under their names.
+    /// Writes the row as a JSON object, keyed by column name.
     fn object<'c>(&self, cell: impl Fn(usize) -> Option<&'c str>, json: &mut Vec<u8>) {
         for (at, name) in self.quoted.iter().enumerate() {
             json.push(if at == 0 { b'{' } else { b',' });
@@ -205,7 +205,7 @@ mod tests {
         bytes.as_ref().map_or("~".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned())
     }
 
-    /// Each record as `key value`, with `~` for null; at the end what is wrong.
+    /// Returns each record as `key value`, with `~` for null, followed by any error or notices.
     fn read(layout: &Layout, table: &str) -> Vec<String> {
         let mut reader = Table::new(layout, 100);
         let mut all = Vec::new();
@@ -320,7 +320,7 @@ mod tests {
         assert!(table.take(b"id,name", 1).expect("a header").is_none());
         let failure = table.take(b"7,J\xfcrgen", 2).expect_err("no UTF-8");
         assert_eq!(failure.message, "line 2, column 2 (`name`): this is not UTF-8");
-        // Together they would be a letter.
+        // Without the separator, these two bytes would be valid UTF-8.
         let mut table = Table::new(&layout, 100);
         let failure = table.take(b"\xc3,\xbc", 1).expect_err("no UTF-8");
         assert_eq!(failure.message, "line 1, column 1: this is not UTF-8");

@@ -18,7 +18,8 @@ use std::io::Write;
 const FORMATTERS: [&str; 3] = ["AvroMessageFormatter", "ProtobufMessageFormatter", "JsonSchemaMessageFormatter"];
 const DESERIALIZERS: [&str; 3] = ["KafkaAvroDeserializer", "KafkaProtobufDeserializer", "KafkaJsonSchemaDeserializer"];
 
-/// How many reasons are reported for keys, and for values. Binary data can look like ever new schema ids.
+/// The most distinct reasons that are reported for keys, and for values. Binary data can look like endless new schema
+/// ids.
 const REASONS_MAX: usize = 10;
 
 /// Decodes the records of one command.
@@ -40,7 +41,8 @@ struct Part {
     header: &'static str,
     style: Style,
     reported: BTreeSet<String>,
-    /// The ids that have been checked for a second meaning, by subject. The registry has a schema for each, which bounds their number.
+    /// The ids already checked for a conflict in another context, by subject. Each is registered, which bounds their
+    /// number.
     checked: BTreeMap<String, BTreeSet<i32>>,
 }
 
@@ -60,7 +62,8 @@ impl Decoder {
         Decoder::new(registry, [with_keys.then_some(Style::Readable), Some(Style::Readable)])
     }
 
-    /// For Kafka's consumers, if the formatter or a deserializer is Confluent's. Removes the properties that it has used.
+    /// For Kafka's consumers, if the formatter or a deserializer is Confluent's. Removes the properties that it has
+    /// used.
     pub(super) fn from_properties(
         has_schema_formatter: bool,
         properties: &mut BTreeMap<String, String>,
@@ -105,7 +108,7 @@ impl Decoder {
         Decoder { codec: Codec::new(registry.client.clone()), registry, parts, is_strict: false, ids: None }
     }
 
-    /// The record with its key and value as JSON. `log` gets the reasons why they are not.
+    /// Returns the record with its key and value as JSON. If one cannot be decoded, `log` gets the reason.
     pub(super) fn decode<'a>(
         &mut self,
         record: &Consumed<'a>,
@@ -143,7 +146,8 @@ impl Decoder {
 }
 
 impl Part {
-    /// Reports once that another context has `id` under the same subject. The wrong schema can decode a record without an error.
+    /// Reports once that another context has `id` under the same subject. The wrong schema can decode a record without
+    /// an error.
     fn report_conflict(&mut self, subject: &str, id: i32, registry: &Registry, log: &mut dyn Write) {
         if self.checked.get(subject).is_some_and(|ids| ids.contains(&id)) {
             return;

@@ -1,4 +1,4 @@
-//! Bytes of keys, values and headers as text, by the names of Kafka's deserializer classes.
+//! Converts keys, values and headers to text, as Kafka's deserializer classes do.
 
 use super::numbers;
 use crate::failure::Failure;
@@ -17,7 +17,7 @@ pub(crate) enum Deserializer {
     Float,
     Boolean,
     Uuid,
-    /// The bytes as they are. Java prints the identity of the array, which tells nobody anything.
+    /// The raw bytes. Java prints the array's identity hash instead, which is useless.
     Bytes,
     /// Printable characters as they are, others as `\xNN`.
     Escaped,
@@ -40,16 +40,16 @@ const NAMES: &[(&str, Deserializer)] = &[
     ("Void", Deserializer::Void),
 ];
 
-/// The package of Kafka's own.
+/// The package of Kafka's built-in deserializers.
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
 
-/// Why there is no text.
+/// Why bytes cannot be deserialized.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum DeserializeError {
-    /// Another number of bytes than the type has.
+    /// The length is wrong for the type.
     #[error("{class}Deserializer: expected {expected} bytes, got {got}")]
     Size { class: &'static str, expected: usize, got: usize },
-    /// Bytes that the type does not have.
+    /// The bytes are not a valid value of the type.
     #[error("{class}Deserializer: {text} is not {expected}")]
     Content { class: &'static str, text: String, expected: &'static str },
     /// Why a schema did not decode the bytes.
@@ -58,7 +58,7 @@ pub(crate) enum DeserializeError {
 }
 
 impl Deserializer {
-    /// By the name of its class, with or without its package.
+    /// Looks up a deserializer by class name, with or without its package.
     pub(crate) fn by_name(name: &str) -> Result<Self, Failure> {
         let class = name.strip_prefix(PACKAGE).unwrap_or(name);
         let short = class.strip_suffix("Deserializer").unwrap_or(class);
@@ -71,7 +71,7 @@ impl Deserializer {
         })
     }
 
-    /// The text of `bytes`, as Java's `toString` has it.
+    /// Deserializes `bytes`, and formats the result as Java's `toString` does.
     pub(crate) fn text<'a>(self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, DeserializeError> {
         let text = match self {
             Deserializer::Bytes => return Ok(Cow::Borrowed(bytes)),
@@ -105,7 +105,7 @@ fn boolean(bytes: &[u8]) -> Result<bool, DeserializeError> {
     }
 }
 
-/// Kafka writes UUIDs as text; Java's reads them leniently and prints them in full.
+/// Kafka serializes UUIDs as text. Java accepts groups without leading zeros, and prints the canonical form.
 fn uuid(bytes: &[u8]) -> Result<String, DeserializeError> {
     let text = String::from_utf8_lossy(bytes);
     let wrong = || DeserializeError::Content {

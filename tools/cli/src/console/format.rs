@@ -1,4 +1,4 @@
-//! Records as text: Kafka's message formatters, chosen by the names of their classes.
+//! Kafka's message formatters, which print records as text. A formatter is selected by its Java class name.
 
 use super::decode::{Decoder, is_schema_formatter};
 use super::deserialize::{DeserializeError, Deserializer};
@@ -12,13 +12,13 @@ use std::fmt;
 use std::io::{self, Write};
 use thiserror::Error;
 
-/// What a record is printed as.
+/// Prints records in one format.
 #[derive(Debug)]
 pub(crate) struct Formatter {
     decoder: Option<Box<Decoder>>,
     kind: Kind,
     columns: Columns,
-    /// The line that is being put together: one that cannot be finished is not begun on the output.
+    /// The line being built. It is buffered so that an error leaves no partial line in the output.
     line: Vec<u8>,
 }
 
@@ -30,9 +30,9 @@ enum Kind {
     Logging,
     /// Nothing: records are only counted.
     NoOp,
-    /// Commits out of `__consumer_offsets`, as JSON.
+    /// Offset commits from `__consumer_offsets`, as JSON.
     Offsets,
-    /// Groups out of `__consumer_offsets`, as JSON.
+    /// Group metadata from `__consumer_offsets`, as JSON.
     GroupMetadata,
     /// Any record as a line of JSON. Kafka has no such class.
     Json,
@@ -47,7 +47,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("GroupMetadataMessageFormatter", Kind::GroupMetadata),
 ];
 
-/// Packages that these classes have or had.
+/// The current and former packages of these classes.
 const PACKAGES: &[&str] = &[
     "org.apache.kafka.tools.consumer.",
     "kafka.tools.",
@@ -55,7 +55,7 @@ const PACKAGES: &[&str] = &[
     "kafka.coordinator.group.GroupMetadataManager\\$",
 ];
 
-/// Properties with a value of their own; `key.deserializer.x` and the like belong to the deserializers and are passed over.
+/// The formatter's own properties. Those like `key.deserializer.x` configure a deserializer, and are ignored.
 const PROPERTIES: &[&str] = &[
     "print.timestamp",
     "print.key",
@@ -100,7 +100,7 @@ pub(crate) enum WriteError {
     /// The output is closed or full.
     #[error("standard output: {0}")]
     Output(#[from] io::Error),
-    /// The record is not what its deserializer reads.
+    /// The record cannot be deserialized.
     #[error("{topic}-{partition}, offset {offset}, {part}: {cause}")]
     Record { topic: String, partition: i32, offset: i64, part: &'static str, cause: DeserializeError },
 }
@@ -126,7 +126,7 @@ impl Formatter {
         Formatter { kind: Kind::Json, ..self }
     }
 
-    /// Writes a record, with the delivery count that a share consumer knows; `log` gets what is not part of the output.
+    /// Writes a record to `out`, and diagnostics to `log`. Only a share consumer has a `delivery_count`.
     pub(crate) fn write(
         &mut self,
         record: &Consumed<'_>,
@@ -200,7 +200,7 @@ impl Columns {
         })
     }
 
-    /// Appends the columns with separators between them, and the end of the line.
+    /// Appends the columns, their separators and the line separator.
     fn put(&self, record: &Consumed<'_>, delivery_count: Option<i16>, line: &mut Vec<u8>) -> Result<(), WriteError> {
         if self.timestamp && record.timestamp_ms >= 0 {
             self.say(line, format_args!("{}:{}", record.timestamp_type(), record.timestamp_ms))?;
@@ -235,7 +235,7 @@ impl Columns {
             line.extend_from_slice(self.separator.as_bytes());
         }
         if self.has_columns() {
-            // Each column brought the separator behind it; behind the last one the line ends.
+            // Every column appended a separator. Replace the last one with the line separator.
             line.truncate(line.len() - self.separator.len());
             line.extend_from_slice(self.line_separator.as_bytes());
         }
@@ -267,7 +267,8 @@ impl Columns {
         Ok(())
     }
 
-    /// Null is the null literal, also where the deserializer could not read that, at which Kafka stops.
+    /// Null is always printed as the null literal. Kafka passes the literal to the deserializer, and stops if that
+    /// fails.
     fn text<'a>(
         &'a self,
         record: &Consumed<'_>,

@@ -1,5 +1,5 @@
-//! Turns the input of a console producer into records. The [check](super::check) of a file and the [sending](super::typing) both
-//! read through this module, so they cannot disagree about what a line means.
+//! Turns the input of a console producer into records. The [check](super::check) of a file and the
+//! [sending](super::typing) both read through this module, so they cannot disagree about what a line means.
 
 use super::csv::{self, Table};
 use super::encode::Serializers;
@@ -30,30 +30,30 @@ pub(super) enum Input {
     Whole { files: Vec<PathBuf>, like: Typed<'static> },
 }
 
-/// What lines are.
+/// The format of the input lines.
 #[derive(Clone, Debug)]
 pub(super) enum Form {
-    /// Text, taken apart by this reader.
+    /// Text, which this reader splits.
     Typed(LineReader),
-    /// The same, byte for byte, as Kafka's tool has it: what an editor put in front of a text belongs to the first record.
+    /// Like `Typed`, but byte for byte, as in Kafka's tool: a byte order mark is part of the first record.
     Exact(LineReader),
-    /// JSON, a record each.
+    /// One JSON record per line.
     Json,
-    /// JSON that is the record's value, with the key in this field of it.
+    /// One JSON object per line, which is the record's value. This field of it is the key.
     Events(String),
-    /// Rows of a table.
+    /// CSV.
     Table(csv::Layout),
 }
 
-/// What a line says.
+/// The record parsed from a line.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
     pub(super) typed: Typed<'a>,
-    /// The timestamp that the record shall have; now if there is none.
+    /// The record's timestamp. `None` means the current time.
     pub(super) timestamp_ms: Option<i64>,
 }
 
-/// A line, or why it is none.
+/// A parsed line, or the parse error.
 pub(super) type Parsed<'a> = Result<Line<'a>, Failure>;
 
 /// What a line of the input completes.
@@ -71,7 +71,8 @@ pub(super) struct Records<'f> {
     encoder: Encoder<'f>,
     /// At a prompt, a blank line is an error at once.
     pub(super) is_interactive: bool,
-    /// The error of a blank line. Editors leave such lines at the end of a file, so it counts only if another line follows.
+    /// The error of a blank line. Editors leave such lines at the end of a file, so it counts only if another line
+    /// follows.
     blank: Option<Failure>,
 }
 
@@ -83,7 +84,7 @@ pub(super) struct Encoder<'s> {
     pub(super) record_bytes_max: usize,
 }
 
-/// What takes the lines of one input apart.
+/// The line parser for one input.
 enum Parser<'f> {
     Text(&'f LineReader),
     Json,
@@ -192,7 +193,7 @@ impl Parser<'_> {
         let line = if matches!(self, Parser::Json | Parser::Events(_)) { without_mark(line) } else { line };
 
         match self {
-            // Between records of JSON a line of blanks says nothing.
+            // Blank lines between JSON records are ignored.
             Parser::Json | Parser::Events(_) if line.trim_ascii().is_empty() => Ok(None),
             Parser::Json => json::parse(line, number).map(Some),
             Parser::Events(key) => json::event(line, number, key).map(Some),
@@ -207,7 +208,7 @@ pub(super) fn stdin() -> Result<File, Failure> {
     std::io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(|error| failed(error).within(STDIN.as_ref()))
 }
 
-/// The same failure, with a line number in front.
+/// Prefixes a failure with its line number.
 pub(super) fn on_line(number: u64, failure: Failure) -> Failure {
     Failure { message: format!("line {number}: {}", failure.message), ..failure }
 }

@@ -1,5 +1,5 @@
-//! Records of `__consumer_offsets` as the JSON that Kafka's `OffsetsMessageFormatter` and `GroupMetadataMessageFormatter`
-//! print. Neither ends a record with a new line.
+//! Formats `__consumer_offsets` records as the JSON that Kafka's `OffsetsMessageFormatter` and
+//! `GroupMetadataMessageFormatter` print. Neither appends a newline.
 
 use super::shape_json::render;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -8,17 +8,17 @@ use protocol::messages::shapes::{GROUP_METADATA_RECORD, OFFSET_COMMIT_RECORD};
 use protocol::shape::{Shape, Value};
 use protocol::{Reader, Uuid};
 
-/// A commit, or nothing if the record is none.
+/// Formats an offset commit. Returns an empty string for other records.
 pub(crate) fn commit_json(record: &Consumed<'_>) -> String {
     document(record, OFFSET_COMMIT_RECORD, "OffsetCommitValue").unwrap_or_default()
 }
 
-/// A group, or nothing if the record is none.
+/// Formats group metadata. Returns an empty string for other records.
 pub(crate) fn group_json(record: &Consumed<'_>) -> String {
     document(record, GROUP_METADATA_RECORD, "GroupMetadataValue").unwrap_or_default()
 }
 
-/// The number that every key and value begins with, and what follows it.
+/// Splits off the 16-bit type or version that every key and value begins with.
 fn versioned(bytes: &[u8]) -> Option<(i16, Reader<'_>)> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16().ok()?;

@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM as a question that loops ask: shall I stop? One that follows later ends the process at once.
+//! Turns SIGINT and SIGTERM into a flag that loops poll. A later second signal exits the process at once.
 
 use crate::client::Client;
 use crate::io::Io;
@@ -8,29 +8,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// What shells expect of a program that a signal ended, for SIGINT.
+/// The exit code that shells expect after SIGINT.
 const EXIT_BY_SIGINT: i32 = 130;
 
-/// Signals within this time are one: `timeout` sends its signal to the process and to its group, and a group member that was ended
-/// in between would not have left its group.
+/// Signals within this window count as one. `timeout` signals both the process and its process group, and exiting on
+/// the second signal would keep a consumer from leaving its group.
 const ONE_WISH: Duration = Duration::from_millis(500);
 
-/// Whether the user wants an end.
+/// Whether the user has asked the command to stop.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt {
     asked: Arc<AtomicBool>,
 }
 
 impl Interrupt {
-    /// Watches from now on. Threads that are started later inherit that they do not take these signals; hence this is called
-    /// before any is.
+    /// Starts watching for the signals. Call this before spawning any thread, because only later threads inherit the
+    /// mask that blocks them.
     pub(crate) fn watch() -> Self {
         let interrupt = Interrupt::default();
         let mut signals = SigSet::empty();
         signals.add(Signal::SIGINT);
         signals.add(Signal::SIGTERM);
         if signals.thread_block().is_err() {
-            // Then the signals end the process as they always do.
+            // The signals keep their default action, which ends the process.
             return interrupt;
         }
         let asked = Arc::clone(&interrupt.asked);
@@ -46,7 +46,7 @@ impl Interrupt {
         interrupt
     }
 
-    /// Begins a line behind the `^C` that a terminal shows, for what comes next there.
+    /// Ends the line on which the terminal echoed `^C`, so that further output starts on a new one.
     pub(crate) fn end_line(&self, io: &mut Io<'_>) {
         if self.is_asked() && io.watched {
             let _ = writeln!(io.err);
@@ -63,7 +63,7 @@ impl Interrupt {
         &self.asked
     }
 
-    /// Whether it was asked for.
+    /// Whether a signal has arrived.
     pub(crate) fn is_asked(&self) -> bool {
         self.asked.load(Ordering::Relaxed)
     }

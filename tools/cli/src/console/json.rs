@@ -1,10 +1,11 @@
-//! A record as one line of JSON, as `ringlog consume --output json` prints it and `ringlog produce --input json` reads it.
+//! A record as one line of JSON, as `ringlog consume --output json` prints it and `ringlog produce --input json` reads
+//! it.
 //!
 //! ```text
 //! {"topic":"t","partition":0,"offset":7,"timestamp":1795658834902,"timestamp_type":"CreateTime",
 //!  "key":"k","value":null,"headers":[{"key":"h","value":"v"}]}
 //! ```
-//! Bytes that are no UTF-8 have a name of their own: `"value_base64":"/w=="`.
+//! Bytes that are not UTF-8 go into a separate field, in base64: `"value_base64":"/w=="`.
 
 use super::input::{Line, Parsed, not_utf_8};
 use super::internal::base64;
@@ -19,7 +20,7 @@ use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// The line, without its end.
+/// Formats a record, without a newline.
 pub(super) fn line(record: &Consumed<'_>) -> String {
     let mut object = json!({
         "topic": record.topic, "partition": record.partition, "offset": record.offset,
@@ -44,7 +45,7 @@ fn put(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
     }
 }
 
-/// What a line may hold: what [`line`] prints.
+/// The fields that a line may have: those that [`line`] prints.
 const FIELDS: [&str; 10] = [
     "topic",
     "partition",
@@ -83,10 +84,10 @@ fn unparsable(line: &[u8], number: u64, what: &str, error: &serde_json::Error) -
     multi_line_hint(line).into_iter().fold(Failure::failed(format!("line {number}: {what}: {why}")), Failure::hint)
 }
 
-/// A record of a line; `topic`, `partition` and `offset` are passed over.
+/// Parses a line into a record. `topic`, `partition` and `offset` are ignored.
 ///
-/// Only a value that is there and null makes a tombstone. A line without one is an error: it is somebody's event, or has a
-/// mistyped name, and a null record in its place would delete what has its key.
+/// Only an explicit null value makes a tombstone. A line without a value is an error: it is an application's event or
+/// has a mistyped field, and a tombstone in its place would delete the key's data.
 pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
     let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
     if number == 1 && line.trim_ascii_start().starts_with(b"[") {
@@ -132,7 +133,7 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
     let headers = match object.get("headers") {
         None | Some(Value::Null) => &none,
         Some(Value::Array(list)) => list,
-        // As other tools write them: names and their values.
+        // Other tools write headers as an object of names and values.
         Some(Value::Object(pairs)) => {
             for name in pairs.keys() {
                 typed.headers.push((Cow::Owned(name.clone()), take(pairs, name).map_err(wrong)?));
@@ -171,7 +172,7 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
     Ok(Line { typed: Typed { key, value, headers: vec![] }, timestamp_ms: None })
 }
 
-/// Whether it has no fields but a header's: a mistyped `value` would become a null.
+/// Whether `header` has only known fields. Otherwise a mistyped `value` would become null.
 fn is_header(header: &Value) -> bool {
     let is_known = |name: &String| matches!(name.as_str(), "key" | "value" | "value_base64");
     header.as_object().is_some_and(|fields| fields.keys().all(is_known))

@@ -1,8 +1,8 @@
 //! `kafka-console-consumer`: Kafka 4.3.1's options and output.
 //!
-//! Deviations: without `--group` it does not wait for its generated group to rebalance, and also reads if it may not join it;
-//! notices about old options go to standard error, where Kafka's tool puts them into the output; a partition that does not
-//! exist, an output that cannot be decoded and the like end with another code than 0.
+//! Differences from Kafka's tool: without `--group`, it does not wait for its generated group to rebalance, and reads
+//! even if it may not join it. Deprecation notices go to standard error instead of standard output. Errors, such as a
+//! missing partition or a record that cannot be deserialized, set the exit code.
 
 use super::consumer_keys as keys;
 use super::format::{Formatter, WriteError};
@@ -23,7 +23,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a terminal stays empty before the consumer says that it waits.
+/// How long a terminal stays empty before the consumer prints a notice that it is waiting.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The options of `kafka-console-consumer`.
@@ -119,7 +119,7 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     outcome
 }
 
-/// The group of a consumer that names none, in the form of Kafka's.
+/// Generates a group for a consumer without `--group`, named as by Kafka's tool.
 fn generated_group() -> Result<GroupSettings, Failure> {
     let number = RandomState::new().hash_one(std::process::id()) % 100_000;
     keys::group(&Keys::default(), format!("console-consumer-{number}"))
@@ -224,18 +224,18 @@ impl ConsumerArgs {
     }
 }
 
-/// Puts records on the outputs.
+/// Prints consumed records.
 pub(super) struct Printer<'p, 'io> {
     pub(super) formatter: Formatter,
     pub(super) io: &'p mut Io<'io>,
-    /// Whether a record that cannot be printed is passed over.
+    /// Whether a record that cannot be printed is skipped.
     pub(super) skips: bool,
     pub(super) count: u64,
-    /// Nobody reads the output any more, and that was said.
+    /// The closed output has been reported, or needs no report.
     pub(super) is_closed: bool,
-    /// Tells a person how far it is whose records go into a file.
+    /// Shows a record count on the terminal while the records go to a file.
     pub(super) counter: Option<Progress>,
-    /// When it started, until a person at the terminal has seen a record or a notice.
+    /// The start time, until the terminal has shown a record or a notice.
     pub(super) silent_since: Option<Instant>,
 }
 

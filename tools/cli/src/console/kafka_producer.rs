@@ -1,7 +1,8 @@
 //! `kafka-console-producer`: Kafka 4.3.1's options.
 //!
-//! Deviations: a record that was not written, for which Kafka's tool leaves a line in its log and ends with 0, ends with
-//! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
+//! Differences from Kafka's tool: a record that fails sets the exit code and prints the reason, where Kafka's logs it
+//! and exits with 0. An unreachable broker is reported after 3 s instead of 60 s. Deprecation notices go to standard
+//! error.
 
 use super::encode::SchemaReader;
 use super::input::{Form, Input};
@@ -111,7 +112,7 @@ pub(super) const KNOWN: &[&str] = &[
     "retry.backoff.ms",
 ];
 
-/// Requests on their way to one broker; an idempotent producer may not have more, because brokers remember so many batches.
+/// The most in-flight requests per broker for an idempotent producer, because brokers cache that many batches for it.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
 
 /// The only reader without a schema.
@@ -133,7 +134,7 @@ pub fn run(args: &ProducerArgs, io: &mut Io<'_>) -> Outcome {
     let settings = args.settings(topic, &keys)?;
     let client = Client::connect(client)?;
     let serializers = schema_reader.map(|it| it.serializers(&settings.topic)).transpose()?;
-    // As Kafka's tool: a person at a terminal gets a prompt, a pipe does not.
+    // As in Kafka's tool, only a terminal gets a prompt.
     let prompts = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     // Documents to encode are text, in whatever encoding their editor chose.
     let form = if serializers.is_some() { Form::Typed(reader) } else { Form::Exact(reader) };
@@ -175,7 +176,7 @@ impl ProducerArgs {
         Ok((LineReader::new(&properties)?, schema_reader))
     }
 
-    /// An option counts more than a property, a property more than the option's default.
+    /// An option overrides a property, which overrides the option's default.
     pub(super) fn settings(&self, topic: String, keys: &Keys) -> Result<ProducerSettings, Failure> {
         let ms = |option: Option<u64>, key: &str, default: u64| -> Result<Duration, Failure> {
             let option = option.map(Duration::from_millis);
@@ -215,7 +216,7 @@ impl ProducerArgs {
     }
 }
 
-/// Idempotent unless acknowledgements or retries rule it out; asked for in so many words, that is an error.
+/// Idempotence is on unless `acks` or `retries` rule it out. If it was enabled explicitly, that conflict is an error.
 fn is_idempotent(asked: Option<bool>, acks: i16, retries: u32) -> Result<bool, Failure> {
     let can = acks == -1 && retries > 0;
     if asked == Some(true) && !can {

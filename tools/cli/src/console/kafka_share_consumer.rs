@@ -1,7 +1,8 @@
 //! `kafka-console-share-consumer`: Kafka 4.3.1's options and output.
 //!
-//! Deviations: a record is acknowledged only after it was written; `--max-messages` requests only the records it needs, so it does
-//! not raise the delivery count of others; deprecation notices go to standard error; errors and failed acknowledgements set the exit code.
+//! Deviations: a record is acknowledged only after it was written; `--max-messages` requests only the records it needs,
+//! so it does not raise the delivery count of others; deprecation notices go to standard error; errors and failed
+//! acknowledgements set the exit code.
 
 use super::consumer_keys;
 use super::format::{Formatter, WriteError};

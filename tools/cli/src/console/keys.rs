@@ -1,4 +1,4 @@
-//! Properties of a client, out of a file and out of options, with types.
+//! Typed access to client properties from a file and from options.
 
 use crate::client::Settings;
 use crate::failure::Failure;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Values by key; what was said last counts.
+/// Property values by key. The last value for a key wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     values: BTreeMap<String, String>,
@@ -20,7 +20,8 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// The entries of a file, then options of the form `key=value` over them. Keys that every client has go to `settings`.
+    /// Merges the entries of a file with `key=value` options, which override them. Keys common to all clients go to
+    /// `settings`.
     pub(super) fn new(
         file: Vec<Entry>,
         options: &[String],
@@ -52,7 +53,7 @@ impl Keys {
         Ok((settings, keys))
     }
 
-    /// The same with values for keys that have none.
+    /// Returns a copy with defaults for the keys that are not set.
     pub(super) fn with_defaults(&self, defaults: &[(&str, &str)]) -> Keys {
         let mut values = self.values.clone();
         for (key, value) in defaults.iter().filter(|(key, _)| self.text(key).is_none()) {
@@ -70,10 +71,10 @@ impl Keys {
         self.values.get(key).map(String::as_str)
     }
 
-    /// A value of some type.
+    /// Parses the value of `key`, if it is set.
     ///
     /// # Errors
-    /// A value that is not `expected`.
+    /// The value does not parse. `expected` describes valid ones.
     pub(super) fn parsed<T: FromStr>(&self, key: &str, expected: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.text(key) else { return Ok(None) };
         value.trim().parse().map(Some).map_err(|_| invalid(key, value, expected))
@@ -98,7 +99,7 @@ pub(super) fn invalid(key: &str, value: &str, expected: &str) -> Failure {
     Failure::usage(format!("{key}={value} is invalid: expected {expected}"))
 }
 
-/// `key=value`, where the value may be missing and may hold further equals signs.
+/// Parses `key=value` options. The value may be missing, or contain more equals signs.
 pub(super) fn pairs(options: &[String]) -> BTreeMap<String, String> {
     let pair = |option: &String| match option.split_once('=') {
         Some((key, value)) => (key.to_owned(), value.to_owned()),
@@ -107,7 +108,7 @@ pub(super) fn pairs(options: &[String]) -> BTreeMap<String, String> {
     options.iter().map(pair).collect_map()
 }
 
-/// The properties of a reader or formatter: a file, then options over it.
+/// The properties of a reader or formatter. Options override the file.
 pub(super) fn from_file_and_options(
     file: Option<&std::path::Path>,
     options: &[&[String]],
@@ -120,7 +121,7 @@ pub(super) fn from_file_and_options(
     Ok(all)
 }
 
-/// A notice for each (is given, old name, new name).
+/// Prints a notice for each deprecated alias in use. An entry is (is given, old name, new name).
 pub(super) fn note_aliases(aliases: &[(bool, &str, &str)], io: &mut Io<'_>) {
     for (_, old, new) in aliases.iter().filter(|(is_given, ..)| *is_given) {
         io.notice(format!("{old} is a deprecated alias of {new}"));

@@ -1,42 +1,42 @@
-//! Lines of an input as bytes: they end with `\n`, `\r\n` or `\r`, as Java's readers have it. They are lent from the buffer that
-//! they were read into, so that a line costs nothing but its bytes.
+//! Splits an input into lines of bytes. As in Java's readers, a line ends with `\n`, `\r\n` or `\r`. Lines are borrowed
+//! from the read buffer, so they need no allocation.
 
 use memchr::memchr2;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// What is read at once.
+/// The size of one read, in bytes.
 const CHUNK: usize = 256 << 10;
 
-/// See the module.
+/// A buffered line reader that discards overlong lines.
 #[derive(Debug)]
 pub(super) struct Lines<R> {
     input: R,
     buffer: Vec<u8>,
-    /// What was read and not handed out: `buffer[from..to]`; the part before `scanned` has no end of a line.
+    /// `buffer[from..to]` was read but not yet returned. The part before `scanned` has no line terminator.
     from: usize,
     scanned: usize,
     to: usize,
-    /// Whether a line ended with `\r`: a `\n` right behind it belongs to it.
+    /// The last line ended with `\r`, so a `\n` right after it is part of the same terminator.
     after_return: bool,
     is_ended: bool,
     /// The longest line that is kept.
     line_bytes_max: usize,
-    /// Bytes of a longer line that were passed over.
+    /// The bytes of an overlong line that were discarded so far.
     passed: u64,
 }
 
 /// A line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Line<'a> {
-    /// Without its end.
+    /// The line without its terminator.
     Whole(&'a [u8]),
-    /// So many bytes were more than is kept of a line.
+    /// The length in bytes of a line that exceeds the limit.
     TooLong(u64),
 }
 
 impl<R: AsFd> Lines<R> {
-    /// What to wait for before [`read`](Self::read).
+    /// The descriptor to poll before [`read`](Self::read).
     pub(super) fn fd(&self) -> BorrowedFd<'_> {
         self.input.as_fd()
     }
@@ -61,12 +61,12 @@ impl<R: Read> Lines<R> {
         &self.input
     }
 
-    /// Whether everything was read and handed out.
+    /// Whether the input has ended and all lines were returned.
     pub(super) fn is_done(&self) -> bool {
         self.is_ended && self.from == self.to && self.passed == 0
     }
 
-    /// Reads what is there, once.
+    /// Reads from the input once.
     pub(super) fn read(&mut self) -> io::Result<()> {
         self.buffer.copy_within(self.from..self.to, 0);
         (self.from, self.scanned, self.to) = (0, self.scanned - self.from, self.to - self.from);
@@ -84,7 +84,7 @@ impl<R: Read> Lines<R> {
         Ok(())
     }
 
-    /// The next line of what was read; none if that needs more, or nothing is left.
+    /// Returns the next buffered line. `None` means that another read is needed, or that the input has ended.
     pub(super) fn next(&mut self) -> Option<Line<'_>> {
         if self.after_return && self.from < self.to {
             self.after_return = false;
@@ -117,7 +117,7 @@ impl<R: Read> Lines<R> {
         Some(if is_too_long { Line::TooLong(whole) } else { Line::Whole(bytes) })
     }
 
-    /// Keeps nothing of a line that is too long already.
+    /// Discards the buffered part of a line that is already too long.
     fn pass_over(&mut self) {
         if self.passed > 0 || self.to - self.from > self.line_bytes_max {
             self.passed += (self.to - self.from) as u64;
@@ -130,7 +130,7 @@ impl<R: Read> Lines<R> {
 mod tests {
     use super::*;
 
-    /// Gives so many bytes at once.
+    /// Returns at most this many bytes per read.
     struct Slow<'a>(&'a [u8], usize);
 
     impl Read for Slow<'_> {

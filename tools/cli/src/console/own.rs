@@ -89,9 +89,9 @@ pub struct ProduceArgs {
     registry: RegistryArgs,
 }
 
-/// Under which `--help` has what is said of tables only.
+/// The `--help` heading of the options for CSV and JSON input.
 const TABLES: &str = "With --input csv or json";
-/// What rows become.
+/// The paragraph of `--help` that explains how CSV rows become records.
 const OF_TABLES: &str =
     "CSV: the first row names the columns. Each row below it is a record, and its value an object of
 its cells as text: {\"id\":\"7\",\"name\":\"Ann\"}. Two columns called key and value are the record's own.";
@@ -178,7 +178,7 @@ impl ProduceArgs {
     }
 
     fn input(&self) -> Result<Input, Failure> {
-        // Before anybody is asked for the topic, which that may create.
+        // Check the files before any metadata request, which may auto-create the topic.
         self.files.iter().try_for_each(|file| readable(file))?;
         self.refuse_nonsense()?;
         let form = match self.input {
@@ -197,7 +197,7 @@ impl ProduceArgs {
         Ok(Input::LinesOf { form, encoding, files: self.files.clone() })
     }
 
-    /// What does not go with the form of the input.
+    /// Rejects options that do not apply to the input format.
     fn refuse_nonsense(&self) -> Result<(), Failure> {
         let is_fixed = self.key.is_some() || !self.header.is_empty();
         let is_typed = self.key_separator.is_some() || self.whole;
@@ -248,7 +248,7 @@ impl ProduceArgs {
         let mut properties = BTreeMap::new();
         if let Some(separator) = &self.key_separator {
             properties.insert("parse.key".to_owned(), "true".to_owned());
-            // Shells hand over what is typed: \t, and not a tab.
+            // A shell passes `\t` as two characters, not as a tab.
             properties.insert("key.separator".to_owned(), separator.replace("\\t", "\t"));
         }
         if let Some(null) = &self.null {
@@ -270,7 +270,7 @@ fn readable(path: &Path) -> Result<(), Failure> {
     if kind.is_dir() {
         return Err(wrong(&"a directory; expected a file"));
     }
-    // Opening a pipe and closing it again would end who writes to it.
+    // Opening a FIFO and closing it again would break its writer's pipe.
     if kind.is_file() { File::open(path).map(drop).map_err(|error| wrong(&error)) } else { Ok(()) }
 }
 
@@ -342,7 +342,7 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     interrupt.attach(&mut client);
     let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
     let silent_since = (io.watched && counter.is_none()).then(Instant::now);
-    // Who pipes into `head` knows that it closes early.
+    // A user who pipes into `head` expects the output to close early, so that is not reported.
     let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter, silent_since };
     let outcome = consumer::run(client, plan, interrupt.flag(), &mut printer);
     drop(printer);
@@ -410,7 +410,7 @@ impl ConsumeArgs {
     }
 }
 
-/// `FROM:TO`. Moments hold colons, so that the one between the two is the first that is not a moment's.
+/// Parses `FROM:TO`. Timestamps contain colons too, so it splits at the first colon where both sides parse.
 fn range(text: &str) -> Result<(Option<Bound>, Option<Bound>), Failure> {
     let one = |text: &str| if text.is_empty() { Ok(None) } else { bound(text).map(Some) };
     if let Ok(from) = one(text) {

@@ -5,10 +5,10 @@ use client::record::{Headers, Typed, TypedHeader};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// What is before and behind a separator.
+/// The bytes before and after a separator.
 type Cut<'a> = (&'a [u8], &'a [u8]);
 
-/// How a line is taken apart.
+/// How a line is split into headers, key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LineReader {
     parse_key: bool,
@@ -19,7 +19,7 @@ pub(crate) struct LineReader {
     headers_key_separator: String,
     ignore_error: bool,
     null_marker: Option<String>,
-    /// Key and headers of records whose line does not say them.
+    /// The default key and headers, for lines that do not supply them.
     like: Typed<'static>,
 }
 
@@ -36,7 +36,7 @@ const KNOWN: &[&str] = &[
 ];
 
 impl LineReader {
-    /// Takes the properties; those that are missing have Kafka's defaults.
+    /// Creates a reader. Missing properties get Kafka's defaults.
     pub(crate) fn new(properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
         if let Some(name) = properties.keys().find(|name| !KNOWN.contains(&name.as_str()) && *name != "topic") {
             return Err(Failure::usage(format!("the reader has no property '{name}'; it knows {}", KNOWN.join(", "))));
@@ -58,7 +58,7 @@ impl LineReader {
         Ok(reader)
     }
 
-    /// Records whose lines have no key, or no headers, get these.
+    /// Sets the default key and headers.
     pub(crate) fn like(self, like: Typed<'static>) -> Self {
         LineReader { like, ..self }
     }
@@ -82,7 +82,7 @@ impl LineReader {
         }
     }
 
-    /// Takes line number `line`, without its end, apart.
+    /// Parses a line without its terminator. `line` is its number, for error messages.
     pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, Failure> {
         let headers = self.cut(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
         let rest = headers.map_or(text, |(_, rest)| rest);
@@ -96,7 +96,8 @@ impl LineReader {
         Ok(Typed { key, value: self.bytes(value), headers })
     }
 
-    /// `(before, after)` the separator; none when it is not looked for, or is missing and that is to be ignored.
+    /// Splits `text` at the separator. Returns `None` unless `wanted`, or if the separator is missing and
+    /// `ignore.error` is set.
     fn cut<'a>(
         &self,
         wanted: bool,
@@ -118,7 +119,7 @@ impl LineReader {
 
     fn headers<'a>(&self, text: &'a [u8], line: u64) -> Result<Headers<'a>, Failure> {
         let mut pairs = split(text, &self.headers_separator);
-        // As Java's split does: what is empty at the end is no header.
+        // Drop trailing empty items, as Java's `split` does.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
             pairs.pop();
         }
@@ -149,13 +150,12 @@ impl LineReader {
     }
 }
 
-/// Names of headers and pieces of error messages are text.
+/// Converts bytes to text for an error message.
 fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What is before and behind the first separator. A line is bytes: what is no UTF-8 stays what it is, where Kafka's tool
-/// replaces it.
+/// Splits at the first separator. Invalid UTF-8 is preserved, where Kafka's tool replaces it.
 fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8])> {
     if separator.is_empty() {
         return Some((&[], text));

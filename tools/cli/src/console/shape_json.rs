@@ -4,7 +4,8 @@ use super::{base64, numbers};
 use client::text::joined;
 use protocol::shape::Value;
 
-/// A value as JSON without blanks. `quote` turns a text into a JSON string; the tools differ in how they escape control characters.
+/// Renders a value as compact JSON. `quote` turns text into a JSON string, because the tools escape control characters
+/// differently.
 pub fn render(value: &Value<'_>, quote: fn(&str) -> String) -> String {
     match value {
         Value::Null => "null".to_owned(),

@@ -1,6 +1,7 @@
 //! Predicts from a topic's settings which records a broker would reject.
 //!
-//! The broker has the last word. A setting that cannot be read, as without the DESCRIBE_CONFIGS permission, rejects nothing here.
+//! The broker has the final say. A setting that cannot be read, as without the DESCRIBE_CONFIGS permission, is not
+//! checked here.
 
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};

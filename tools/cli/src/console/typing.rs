@@ -1,4 +1,5 @@
-//! From an input to a topic: takes lines or files as they come, sends what has waited, says what was not written.
+//! The send loop of the console producers: reads lines or files as they arrive, produces them, and reports failed
+//! records.
 
 use super::check::Check;
 use super::encode::Serializers;
@@ -18,15 +19,15 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a user who wants an end waits for it.
+/// The longest wait before an interrupt is noticed.
 const STEP: Duration = Duration::from_millis(100);
 /// How long records that cannot be written are still retried after an interrupt.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
-/// Writes everything the input has; how many records were written. With `rules`, its files are checked first.
+/// Produces the whole input, and returns the number of records written. With `rules`, its files are checked first.
 ///
 /// # Errors
-/// What keeps the input from being read, or the last reason for which records were not written.
+/// The input cannot be read, or records failed. In that case the error is based on the last failure.
 pub(super) fn run(
     mut client: Client,
     settings: ProducerSettings,
@@ -46,7 +47,7 @@ pub(super) fn run(
         Check { encoder, rules, interrupt }.run(input).map_err(|failure| failure.hint("nothing was written"))?;
     }
 
-    // A prompt is on the same line, and a person who types knows how far he is.
+    // A counter would overwrite the prompt, and a user who types the records does not need one.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
     let mut typing = Typing {
@@ -62,18 +63,18 @@ pub(super) fn run(
     };
     typing.report(io);
     let read = typing.read(input, io);
-    // An input that ends without a record leaves an empty topic, as one that was asked for.
+    // Even an input without records creates the topic.
     let read = read.and_then(|()| if interrupt.is_asked() { Ok(()) } else { typing.prepare() });
-    // What was read before a line that cannot be read is written all the same.
+    // Records that precede an unreadable line are still written.
     typing.finish(io);
     let written = typing.producer.written();
     match read {
         Ok(()) => {}
         Err(Halt::Topic(failure)) => return Err(no_topic(failure)),
-        // Without words it is no failure of the input.
+        // A failure without a message is not an error in the input.
         Err(Halt::Input(failure)) if failure.message.is_empty() => return Err(failure),
         Err(Halt::Input(failure)) if written == 0 => return Err(failure.hint("nothing was written")),
-        // Who begins anew from the first line would write these twice.
+        // Report the count, because a rerun from the first line would duplicate these records.
         Err(Halt::Input(failure)) => {
             return Err(failure.hint(format!("{} written before that, nothing after it", records_were(written))));
         }
@@ -89,12 +90,12 @@ pub(super) fn run(
     }
 }
 
-/// What was not written, in the words of the last failure.
+/// The records that failed, and the last failure.
 #[derive(Debug, Default)]
 struct Lost {
     records: u64,
     last: Option<Failure>,
-    /// Records that were lost for the reason that was said last, and are not told yet.
+    /// Records that failed for the last reported reason, and are not reported yet.
     untold: u64,
 }
 
@@ -103,7 +104,7 @@ struct Typing<'i> {
     encoder: Encoder<'i>,
     topic: String,
     signs: Signs,
-    /// Tells a person how far it is, whatever is waited for.
+    /// Shows the record count on a terminal, during any wait.
     counter: Option<Progress>,
     interrupt: &'i Interrupt,
     /// When a wait for the producer first saw the interrupt.
@@ -119,7 +120,7 @@ fn records_were(count: u64) -> String {
 
 /// Why the input was not read to its end.
 enum Halt {
-    /// The input itself, or the user's outputs.
+    /// Reading the input or writing the output failed.
     Input(Failure),
     /// There is no topic to write to.
     Topic(Failure),
@@ -151,12 +152,12 @@ impl Typing<'_> {
         }
     }
 
-    /// Makes the topic if it is missing.
+    /// Creates the topic if it is missing.
     fn prepare(&mut self) -> Result<(), Halt> {
         self.producer.prepare().map_err(Halt::Topic)
     }
 
-    /// Takes lines until the end of the input or until the user wants one.
+    /// Sends lines until the end of the input or an interrupt.
     fn lines(
         &mut self,
         mut lines: Lines<Decoded>,
@@ -201,7 +202,7 @@ impl Typing<'_> {
         Ok(())
     }
 
-    /// A record that is too large is lost alone: a stream cannot be read again, so the rest of it is still written.
+    /// An oversized record fails on its own: a stream cannot be read again, so the rest of it is still written.
     fn send(&mut self, item: Item<'_>, line: Option<u64>, io: &mut Io<'_>) -> Result<(), Halt> {
         match item {
             Item::TooLarge(bytes) => self.producer.too_large(bytes, line),
@@ -214,7 +215,7 @@ impl Typing<'_> {
         Ok(())
     }
 
-    /// Waits until another record may be given: what waits is bounded, and with `--sync` nothing may.
+    /// Applies backpressure: waits until the producer's buffer has room or, with `--sync`, is empty.
     fn make_room(&mut self, io: &mut Io<'_>) {
         if self.producer.has_room() || self.stuck.is_some() {
             return;
@@ -226,11 +227,11 @@ impl Typing<'_> {
         }
     }
 
-    /// Waits until everything was written or given up.
+    /// Waits until every record is acknowledged or has failed.
     fn finish(&mut self, io: &mut Io<'_>) {
         self.producer.complete();
         if !self.producer.is_idle() {
-            // One that has ended the input is no wish to lose what was typed.
+            // An interrupt that ended the input does not discard the records already read. Only a further one does.
             let was_asked = self.interrupt.is_asked();
             let again = if was_asked { " again" } else { "" };
             let text = |typing: &Self| {
@@ -271,7 +272,7 @@ impl Typing<'_> {
         self.producer.wait(None, STEP);
     }
 
-    /// Says what was lost since the last time, and what else there is to know. What was lost for the same reason again is told at the end.
+    /// Reports new failures and notices. Repeats of the same failure are counted, and summarized later.
     fn report(&mut self, io: &mut Io<'_>) {
         if let Some(counter) = &self.counter {
             counter.say(format!("{} written to `{}`", counted(self.producer.written(), "record"), self.topic));

@@ -20,7 +20,7 @@ pub(crate) fn exception(code: ErrorCode, message: Option<&str>) -> String {
     format!("{}: {}", java::exception_class(code), self::message(code, message))
 }
 
-/// The broker's words, or what Kafka's clients say by themselves.
+/// The broker's error message, or else the default message of Kafka's Java client.
 pub(crate) fn message(code: ErrorCode, message: Option<&str>) -> String {
     message.map(escaped).unwrap_or_else(|| match code {
         ErrorCode::GroupIdNotFound => "The group id does not exist.".to_owned(),
@@ -61,7 +61,7 @@ pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &m
     table::print(&columns, rows.collect(), out)
 }
 
-/// Says on standard error what the state means for what follows. False if nothing follows.
+/// Warns on standard error if the group is empty or rebalancing.
 fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
     io.out.flush()?;
     match group.state.as_str() {
@@ -213,7 +213,7 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
     writeln!(out, "\nThese consumer groups were deleted successfully: '{}'", escaped(deleted.join("', '")))
 }
 
-/// `--delete-offsets`; the failure that the command ends with, if anything failed.
+/// Prints the result of `--delete-offsets`. Returns the failure to exit with, if any.
 pub(crate) fn deleted_offsets(
     group: &str,
     places: &[Place],
@@ -257,13 +257,13 @@ fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<Strin
     vec![topic.clone(), partition, status]
 }
 
-/// What a reset does.
+/// Prints the new offsets of `--reset-offsets`.
 pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write) -> io::Result<()> {
     writeln!(out)?;
     if groups.is_empty() {
         return Ok(());
     }
-    // Also of groups without a row.
+    // Groups without rows also count toward the width.
     let width = groups.iter().map(|(group, _)| length(&escaped(group))).fold(15, usize::max);
     let columns = [("GROUP", Fixed(width)), ("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("NEW-OFFSET", Unpadded)];
     table::print(&columns, reset_rows(groups), out)
@@ -277,7 +277,8 @@ pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<Stri
     groups.iter().flat_map(|(group, offsets)| offsets.iter().map(move |offset| row(group, offset))).collect()
 }
 
-/// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must keep them.
+/// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must
+/// keep them.
 pub(crate) fn export(groups: &[(String, Vec<(Place, i64)>)], is_single: bool, out: &mut dyn Write) -> io::Result<()> {
     let is_terminal = io::stdout().is_terminal();
     for (group, offsets) in groups {

@@ -1,4 +1,4 @@
-//! `ringlog groups --status`: prints the verdict over groups.
+//! `ringlog groups --status`: evaluates the consumer lag of groups, and prints the result.
 
 use crate::client::Client;
 use crate::exit::Exit;
@@ -51,12 +51,12 @@ pub(super) struct StatusArgs {
 }
 
 impl StatusArgs {
-    /// A check has one exit code for all that keeps it from a verdict.
+    /// With `--check`, every failure that prevents an evaluation exits with 3, which is Nagios's UNKNOWN.
     fn untold(&self, failure: Failure) -> Failure {
         if self.check { Failure { exit: Exit::Unreachable, ..failure } } else { failure }
     }
 
-    /// Looks at these groups, too.
+    /// Returns a copy that also selects these groups.
     pub(super) fn and(&self, groups: &[String]) -> StatusArgs {
         StatusArgs { group: [self.group.as_slice(), groups].concat(), ..self.clone() }
     }
@@ -67,17 +67,17 @@ fn span(text: &str) -> Result<Duration, String> {
     if span <= Duration::from_secs(1_000_000) { Ok(span) } else { Err("expected 0 to 1000000 seconds".to_owned()) }
 }
 
-/// So many intervals after its first commit a group is judged.
+/// A group is evaluated this many intervals after its first commit.
 const FIRST_INTERVALS: i64 = 6;
 
 const SHARE_GROUPS: &str = "`ringlog groups describe` shows a share group's lag; the console and metrics evaluate it";
 
-/// A group with its verdict.
+/// A group with its evaluation.
 struct Judged {
     group: Group,
     partitions: Vec<(String, i32, Partition)>,
     verdict: GroupVerdict,
-    /// Partitions that are left out, because they do not tell their end.
+    /// Partitions that are omitted because their log end offset is unavailable.
     silent: Vec<(String, i32)>,
 }
 
@@ -116,9 +116,9 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
     let (mut judged, mut failed) = (Vec::new(), Vec::new());
     for name in &names {
         match judge_one(args, client, name) {
-            // It may go while all are looked at.
+            // The group was deleted after it was listed.
             Err(failure) if is_all && failure.exit == Exit::NotFound => {}
-            // What is wrong with one group is no reason to say nothing of the others.
+            // One group's failure must not hide the status of the others.
             Err(failure) if is_all => {
                 failed.push(Failure { message: format!("group `{}`: {failure}", escaped(name)), ..failure })
             }
@@ -245,7 +245,7 @@ fn document(judged: &Judged) -> Value {
     })
 }
 
-/// A share with four digits: what is left of it is noise of 32 bits.
+/// Rounds a fraction to four decimal places, which drops the noise of widening an `f32`.
 fn share(share: f32) -> f64 {
     (f64::from(share) * 1e4).round() / 1e4
 }

@@ -1,5 +1,4 @@
-//! Columns as Kafka's `printf` lays them out: each as wide as its widest cell, at least as wide as the format says, one
-//! space between.
+//! Tables in the layout of the `printf` formats of Kafka's tools, with one space between columns.
 
 use client::text::{escaped, joined};
 use std::io::{self, Write};
@@ -40,7 +39,8 @@ pub(crate) fn print(columns: &[(&str, Width)], rows: Vec<Vec<String>>, out: &mut
     Ok(())
 }
 
-/// The layout of the tools for transactions and the quorum: every cell, the last too, fills its column and ends with a tab.
+/// The layout of the tools for transactions and the quorum: every cell, the last too, fills its column and ends with a
+/// tab.
 pub(crate) fn print_tabbed(titles: &[&str], rows: Vec<Vec<String>>, out: &mut dyn Write) -> io::Result<()> {
     let rows = escaped_cells(rows);
     let width = |at: usize| rows.iter().map(|row| length(&row[at])).fold(length(titles[at]), usize::max);
@@ -63,7 +63,7 @@ pub(crate) fn padded(cell: &str, width: usize) -> String {
     format!("{cell}{}", " ".repeat(width.saturating_sub(length(cell))))
 }
 
-/// What Java calls the length of a string.
+/// The length in UTF-16 code units, as Java's `String.length` counts it.
 pub(crate) fn length(text: &str) -> usize {
     text.encode_utf16().count()
 }

@@ -1,7 +1,7 @@
-//! `kafka-log-dirs`: Kafka 4.3.1's options and standard output, two lines and a line of JSON.
+//! `kafka-log-dirs`: Kafka 4.3.1's options and standard output, which is two status lines and one line of JSON.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, a broker that is not there
-//! with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and an unknown broker
+//! with 5, and there are no stack traces.
 
 use crate::client::Topics;
 use crate::failure::{Failure, Outcome};

@@ -1,4 +1,4 @@
-//! Where brokers keep logs and how much they take: `ringlog log-dirs`, and in [`kafka`] `kafka-log-dirs`.
+//! The disk usage of log directories: `ringlog log-dirs`, and in [`kafka`] `kafka-log-dirs`.
 
 pub mod kafka;
 mod own;

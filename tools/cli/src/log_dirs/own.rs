@@ -1,4 +1,4 @@
-//! `ringlog log-dirs`: what each folder of each broker holds.
+//! `ringlog log-dirs`: the replicas and sizes in each broker's log directories.
 
 use crate::client::{Client, Cluster, Program, Topics};
 use crate::failure::{Failure, Outcome};
@@ -44,12 +44,12 @@ pub struct LogDirsArgs {
 #[derive(Debug, Default)]
 struct TopicUsage {
     partitions: BTreeSet<i32>,
-    /// Without future replicas, whose bytes do count.
+    /// Excludes future replicas, although `size_bytes` includes them.
     replica_count: usize,
     size_bytes: i64,
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
@@ -91,7 +91,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     crate::failure::all(broken.collect())
 }
 
-/// They take disk space that belongs to no replica.
+/// Prints a notice for stray directories, which use disk space that belongs to no replica.
 fn mention_strays(client: &mut Client, cluster: &Cluster, brokers: &[i32], io: &mut Io<'_>) {
     for broker in cluster.brokers.iter().filter(|broker| brokers.contains(&broker.id)) {
         if !client.hello(&broker.address).is_ok_and(|hello| hello.program == Program::Ringlog) {
@@ -106,7 +106,7 @@ fn mention_strays(client: &mut Client, cluster: &Cluster, brokers: &[i32], io: &
     }
 }
 
-/// With `units` as people read them, else in bytes.
+/// Formats a size: human-readable with `units`, and otherwise in bytes.
 fn size(bytes: i64, units: bool) -> String {
     match u64::try_from(bytes) {
         Ok(bytes) if units => progress::bytes(bytes),

@@ -1,22 +1,24 @@
-//! What becomes of a source's batches: the same bytes, but for the leader epoch and the producer id.
+//! Rewrites the source's batches for the target. The bytes stay the same, except for the leader epoch and the producer
+//! id.
 
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, Limits, Marker, NO_TIMESTAMP, patch, set_producer_id};
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Set in every copied producer id. The target counts its own from 0, and a producer there must not meet the sequence numbers and
-/// transactions of a stranger.
+/// This bit is set in every mirrored producer id. The target allocates its own ids from 0, and its producers must not
+/// collide with the sequence numbers and transactions of a mirrored one.
 const FOREIGN: i64 = 1 << 62;
 
-/// A record, as far as it shows that two logs are the same one.
+/// A record's offset and content hash, which are compared to check that two logs have not diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Witness {
     offset: i64,
     hash: u64,
 }
 
-/// What was fetched of a partition, as whole batches of the present format. None joins old messages from both sides of `cut`.
+/// Converts fetched bytes to complete batches in the current format. No converted batch has legacy messages from both
+/// sides of the offset `cut`.
 pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
     let upgraded = match upgrade_fetched(&records, cut).map_err(|error| error.to_string())? {
         Cow::Owned(upgraded) => Some(upgraded),
@@ -35,7 +37,7 @@ pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
     Ok(records)
 }
 
-/// The record at an offset of [`whole`] batches, unless compaction has taken it.
+/// Fingerprints the record at `offset` in the first of the [`complete`] batches, unless compaction has removed it.
 pub(super) fn witness(batches: &[u8], offset: i64) -> Option<Witness> {
     let (batch, _) = BatchView::parse(batches).ok().filter(|(batch, _)| batch.base_offset() <= offset)?;
     let records = batch.records(&Limits::default()).ok()?;
@@ -45,7 +47,8 @@ pub(super) fn witness(batches: &[u8], offset: i64) -> Option<Witness> {
     Some(Witness { offset, hash: hasher.finish() })
 }
 
-/// Makes [`whole`] batches what a copy that ends at `end` takes in `leader_epoch`; where it ends then.
+/// Prepares [`complete`] batches for a copy that ends at `end`: drops those that it already has, and sets
+/// `leader_epoch` and the producer ids. Returns the new log end offset.
 pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32) -> Result<i64, String> {
     let (mut at, mut known) = (0, 0);
     while let Ok((batch, _)) = BatchView::parse(&batches[at..]) {
@@ -57,7 +60,8 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
         } else if base < end {
             return Err(format!("a batch of the source begins at offset {base}, and the copy ends at {end}"));
         } else if producer_id >= 0 {
-            // A new checksum would hide it. The target proves the others.
+            // Recomputing the checksum would hide corruption, so verify it first. The target verifies the other
+            // batches.
             batch.check_crc().map_err(|error| format!("the source's batch at offset {base} is damaged: {error}"))?;
             set_producer_id(&mut batches[at..at + size], producer_id | FOREIGN);
         }
@@ -68,12 +72,12 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
     Ok(end)
 }
 
-/// The offset at which [`whole`] batches begin.
+/// The base offset of the first of the [`complete`] batches.
 pub(super) fn base_offset(batches: &[u8]) -> Option<i64> {
     BatchView::parse(batches).ok().map(|(batch, _)| batch.base_offset())
 }
 
-/// A [marker](Marker::GAP_PRODUCER_ID) that lets a log go on at `next`.
+/// A [marker](Marker::GAP_PRODUCER_ID) that advances the log end offset to `next`.
 pub(super) fn gap(next: i64) -> Vec<u8> {
     let mut marker =
         Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(Marker::GAP_PRODUCER_ID, 0, NO_TIMESTAMP);

@@ -1,4 +1,4 @@
-//! `ringlog mirror cutover`: says when the copies have everything, and makes them topics like any other.
+//! `ringlog mirror cutover`: waits until the copies have caught up, and turns them into regular, writable topics.
 
 use super::progress::{self, DIVERGED, Row};
 use super::topics::{self, Look, Standing};
@@ -87,7 +87,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
     crate::failure::all(late.map(failure).collect())
 }
 
-/// Waits until nothing is in the way; the last look, and where the partitions end.
+/// Waits until nothing blocks the cutover. Returns the last snapshot, and the source's log end offsets.
 fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<(Look, BTreeMap<Place, i64>), Failure> {
     let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
     let (mut ends, mut since, mut has_advised) = (BTreeMap::new(), begun, false);
@@ -128,7 +128,7 @@ fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<
     }
 }
 
-/// What no wait will mend.
+/// Fails on the problems that waiting cannot fix.
 fn refuse_hopeless(look: &Look, rows: &[Row], stuck: &[(String, String)]) -> Outcome {
     let leave_out = "--exclude leaves a topic out";
     if let Some(Row { place: (topic, index), .. }) = rows.iter().find(|row| row.has_diverged) {

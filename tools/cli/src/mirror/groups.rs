@@ -1,4 +1,4 @@
-//! Committed offsets, and share groups' start offsets. Since records keep their offsets, these need no translation.
+//! Mirrors committed offsets and share groups' start offsets. Records keep their offsets, so these need no translation.
 
 use super::{Place, Sides};
 use crate::client::Error;
@@ -10,19 +10,20 @@ use protocol::ErrorCode;
 use security::acl::{Filter, Pattern};
 use std::collections::BTreeMap;
 
-/// What came of it.
+/// The result of copying group offsets.
 #[derive(Debug, Default)]
 pub(super) struct Copied {
     /// Groups that have offsets in the mirrored partitions.
     pub(super) count: u64,
     /// Those of them that have members at the source.
     pub(super) active: Vec<String>,
-    /// Those that have moved on at the target.
+    /// Those that keep their offsets at the target, because they have consumed further there.
     pub(super) kept: Vec<String>,
     pub(super) failed: Vec<Error>,
 }
 
-/// A warning if the source lists only some of its groups. DescribeAcls needs the right that shows all.
+/// Returns a warning if the source may hide some groups. DescribeAcls is the probe, because it needs DESCRIBE on the
+/// cluster, the permission that lists all groups.
 pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
     let listed =
         acls::list(&mut sides.source, Filter { principal: Some("User:"), pattern: Pattern::Literal, ..acls::ALL });
@@ -30,7 +31,8 @@ pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
     is_denied.then_some("without DESCRIBE on the source's cluster, groups that this user may not describe are not seen, and their offsets are not copied")
 }
 
-/// Commits at the target what groups have at the source, up to the `ends` of the copies. Without `writes` it only looks.
+/// Commits the source's group offsets at the target, capped at the `ends` of the copies. Without `writes`, it is a dry
+/// run.
 pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<Place, i64>, writes: bool) -> Result<Copied, Error> {
     let mut copied = Copied::default();
     for group in any::list(&mut sides.source)? {
@@ -55,7 +57,7 @@ fn copy_one(
         return Ok(());
     }
     copied.count += 1;
-    // Before 2.6 the list has no states.
+    // Before Kafka 2.6, ListGroups returns no states.
     let state = if group.state.is_empty() { read::describe(&mut sides.source, id)?.state } else { group.state.clone() };
     if !["Empty", "Dead"].contains(&state.as_str()) {
         copied.active.push(id.clone());
@@ -64,8 +66,8 @@ fn copy_one(
         return Ok(());
     }
     let here = any::offsets(&mut sides.target, kind, id)?;
-    // The source's leader epochs mean nothing here and are left out, so an offset that has one is a consumer's own.
-    // A share group's offset does not show who set it, and is never moved back.
+    // Mirrored commits omit the source's leader epochs, so an offset with an epoch was committed by a consumer at the
+    // target. A share group's offset does not show who set it, and is never moved back.
     let is_ahead = |place: &Place, it: &Committed| {
         here.get(place).is_some_and(|own| own.offset > it.offset && (own.leader_epoch.is_some() || kind == Kind::Share))
     };

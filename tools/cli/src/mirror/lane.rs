@@ -1,5 +1,6 @@
-//! One thread that copies some partitions of one broker of the source. After any trouble a partition finds its place anew: where the
-//! copy ends, and that the source has the same record there.
+//! A lane is a thread that mirrors some of the partitions that one source broker leads. After any error, a partition's
+//! position is resolved again: the lane reads the copy's log end offset, and checks that the source has the same last
+//! record.
 
 use super::progress::{DIVERGED, witnesses};
 use super::tiering::Backlog;
@@ -16,19 +17,19 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Between two attempts to find places.
+/// The backoff between attempts to resolve positions.
 const PAUSE: Duration = Duration::from_millis(500);
-/// After so long without a fetch the source may be another log, and all places are found anew.
+/// If a fetch and its append take longer, the source's log may have been replaced, so all positions are resolved again.
 const ABSENCE: Duration = Duration::from_secs(3);
-/// Bytes of one fetch, and of one partition in it.
+/// The most bytes per fetch, and per partition in a fetch.
 const FETCH_BYTES: (i32, i32) = (4 << 20, 1 << 20);
 
-/// What all lanes have in common.
+/// The state that all lanes share.
 #[derive(Clone, Debug)]
 pub(super) struct Shared {
     pub(super) source: Settings,
     pub(super) target: Settings,
-    /// Lines for the operator.
+    /// Notices for the operator.
     pub(super) troubles: Sender<String>,
     pub(super) copied_bytes: Arc<AtomicU64>,
     /// For each tiered copy, the bytes of a partition that may await their upload.
@@ -41,11 +42,11 @@ impl Shared {
     }
 }
 
-/// Where a partition's copy goes on.
+/// Where the mirroring of a partition continues.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     end: i64,
-    /// The source's first offset.
+    /// The source's log start offset.
     start: i64,
     /// The target's leader, and its epoch.
     leader: (i32, i32),
@@ -53,18 +54,18 @@ struct Position {
 
 struct Lane<'a> {
     shared: &'a Shared,
-    /// The source's broker.
+    /// The source broker that it fetches from.
     broker: i32,
     places: &'a [Place],
     positions: BTreeMap<Place, Position>,
-    /// Of the partitions whose copy is tiered.
+    /// The upload backlog of each partition whose copy is tiered.
     backlogs: BTreeMap<Place, Backlog>,
     /// The partitions that wait for the target's uploads. They have no position.
     paused: BTreeSet<Place>,
     turns: usize,
 }
 
-/// Copies until it is told to stop.
+/// Mirrors until `stops` is set.
 pub(super) fn run(shared: &Shared, broker: i32, places: &[Place], stops: &AtomicBool) {
     let mut lane = Lane {
         shared,
@@ -94,7 +95,7 @@ impl Lane<'_> {
             if self.positions.len() + self.paused.len() < self.places.len() && looks_at <= Instant::now() {
                 let begun = Instant::now();
                 self.find_places(&mut source, &mut target)?;
-                // A partition that is stuck takes little time from the others.
+                // Back off in proportion to the time spent, so that a stuck partition does not slow the others down.
                 looks_at = Instant::now() + PAUSE.max(4 * begun.elapsed());
             }
             let begun = Instant::now();
@@ -176,7 +177,7 @@ impl Lane<'_> {
         Ok(())
     }
 
-    /// One fetch, and what it brings.
+    /// Fetches once from the source, and appends the result to the target.
     fn turn(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
         let from = self.positions.iter().map(|((topic, partition), at)| FetchFrom {
             topic,
@@ -184,7 +185,8 @@ impl Lane<'_> {
             offset: at.end.max(at.start),
         });
         let mut from: Vec<_> = from.collect();
-        // An answer is filled from the front, and only the first batch may exceed the limits.
+        // Rotate the partitions so that none starves: a response is filled in order, and only its first batch may
+        // exceed the limits.
         self.turns += 1;
         let first = self.turns % from.len();
         from.rotate_left(first);
@@ -215,7 +217,8 @@ impl Lane<'_> {
         by_leader.into_iter().try_for_each(|(leader, sets)| self.append(target, leader, &sets))
     }
 
-    /// The source has deleted these offsets, and all that the copy has.
+    /// Handles offsets that the source deleted before they were mirrored. It has also deleted all that the copy holds,
+    /// so the copy's records are deleted too.
     fn give_up(&self, target: &mut Client, (topic, partition): &Place, missed: Range<i64>) -> Result<(), String> {
         if missed.start > 0 {
             let purged = purge(target, &[Until { topic: topic.clone(), partition: *partition, offset: missed.start }]);
@@ -231,7 +234,8 @@ impl Lane<'_> {
         Ok(())
     }
 
-    /// Sends batches, each set with the offset behind it, and waits until all replicas in sync have them.
+    /// Produces the batches with `acks=all`, and waits for the response. Each set comes with the log end offset after
+    /// it.
     fn append(
         &mut self,
         target: &mut Client,

@@ -1,4 +1,5 @@
-//! `ringlog mirror`: copies topics from any Kafka into a Ringlog, batch by batch, with their offsets. To the source it is a consumer.
+//! `ringlog mirror`: copies topics from any Kafka cluster into Ringlog batch by batch, preserving their offsets. The
+//! source sees only a consumer.
 //!
 //! ```text
 //! start   ─► topics::reconcile · groups::copy, every few seconds
@@ -6,7 +7,7 @@
 //! status, cutover ─► progress ─► topics::release
 //! ```
 //!
-//! It keeps no state: a copy goes on where it ends, and its topic's `mirror.source` says whose it is.
+//! The mirror is stateless: a copy resumes at its log end offset, and its `mirror.source` config identifies its source.
 
 mod batches;
 mod cutover;
@@ -76,7 +77,7 @@ struct SidesArgs {
     cluster: ClusterArgs,
 }
 
-/// Both clusters.
+/// Clients for the source and the target.
 struct Sides {
     source: Client,
     target: Client,
@@ -93,7 +94,7 @@ impl Filter {
     }
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &MirrorArgs, io: &mut Io<'_>) -> Outcome {
     match &args.command {
         MirrorCommand::Start(args) => start::run(args, io),
@@ -138,7 +139,7 @@ impl SidesArgs {
             return Err(Failure::failed("both addresses belong to the same cluster, or to clusters with the same id")
                 .hint("-b names the Ringlog to copy into, --from the source"));
         }
-        // Any other would take the batches for a producer's, and give them offsets of its own.
+        // Any other broker would treat the batches as a producer's, and assign new offsets.
         if let Some(other) =
             here.brokers.iter().find(|it| target.hello(&it.address).is_ok_and(|it| it.program != Program::Ringlog))
         {

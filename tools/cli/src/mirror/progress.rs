@@ -1,4 +1,4 @@
-//! How far the copies are, and whether they are still copies: `ringlog mirror status`.
+//! Measures the lag of the copies and detects divergence. This implements `ringlog mirror status`.
 
 use super::batches::{self, Witness};
 use super::topics::{Look, Standing};
@@ -18,10 +18,10 @@ use std::time::Duration;
 /// How long a comparison waits for a record from tiered storage.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is said of a partition whose source is not the log that was copied.
+/// The message for a partition whose source has diverged from the copy.
 pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
 
-/// The record before each of these ends, where there is one. A partition that cannot be read now is left out.
+/// Fingerprints the record before each end offset, if there is one. A partition that cannot be read now is omitted.
 pub(super) fn witnesses(
     client: &mut Client,
     cluster: &Cluster,
@@ -49,14 +49,14 @@ pub(super) fn witnesses(
     Ok(found)
 }
 
-/// One partition of a mirrored topic. An end is missing while no leader tells it.
+/// One partition of a mirrored topic. An end offset is `None` while no leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) place: Place,
     pub(super) source_end: Option<i64>,
     pub(super) copy_end: Option<i64>,
     pub(super) has_diverged: bool,
-    /// Both sides have shown their record before the copy's end.
+    /// The record before the copy's end offset could be fetched on both sides.
     pub(super) is_compared: bool,
 }
 
@@ -69,7 +69,7 @@ impl Row {
 /// All partitions of the mirrored topics.
 pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
     let places = look.places();
-    // In this order a copy is never ahead of a sound source.
+    // Read the target first, so that a copy never appears to be ahead of a source that has not diverged.
     let copy_ends = sides.target.offsets(&look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
     let source_ends = sides.source.offsets(&look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
     let here = witnesses(&mut sides.target, &look.target, &copy_ends)?;
@@ -88,7 +88,7 @@ pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
         .collect())
 }
 
-/// Topics of which the target will not get all that the source has, however long it waits; and why.
+/// The topics that waiting will never mirror completely, each with the reason.
 pub(super) fn stuck(sides: &mut Sides, look: &Look) -> Result<Vec<(String, String)>, Error> {
     let of = |standing| look.pairs.iter().filter(move |pair| pair.standing() == standing);
     let own = of(Standing::Own).flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));

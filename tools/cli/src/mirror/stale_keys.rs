@@ -1,7 +1,7 @@
 //! Finds keys that the source of a compacted topic has deleted, and that its copy still has.
 //!
-//! The source removes a tombstone or an abort marker after `delete.retention.ms`. A mirror that pauses for longer never sees it, and
-//! nothing in the offsets shows that, because compaction leaves gaps anyway. So both logs are read.
+//! The source removes a tombstone or an abort marker after `delete.retention.ms`. A mirror that pauses for longer never
+//! sees it, and nothing in the offsets shows that, because compaction leaves gaps anyway. So both logs are read.
 
 use super::topics::{Look, Pair};
 use super::{Place, Sides};

@@ -1,4 +1,5 @@
-//! `ringlog mirror start`: looks at both clusters every few seconds, and keeps lanes running for what there is.
+//! `ringlog mirror start`: compares both clusters every few seconds, and keeps lanes running for the mirrored
+//! partitions.
 
 use super::lane::{self, Shared};
 use super::topics::{self, Look, Standing};
@@ -18,11 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-/// Between two looks, and between two while lanes have trouble.
+/// The interval between two rounds: normally, and after a new notice.
 const LOOKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(500));
-/// Between two lines that say how it goes.
+/// The shortest interval between two progress lines.
 const REPORTS: Duration = Duration::from_secs(10);
-/// The same trouble is told once in this time.
+/// A notice is not repeated within this time.
 const REPEATS: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Args)]
@@ -37,9 +38,10 @@ pub(super) struct StartArgs {
     connections: u8,
 }
 
-/// A lane, which ends some time after this is dropped. It may overlap with its successor: the target takes no batch twice.
+/// A running lane, which stops some time after this is dropped. It may overlap with its successor, because the target
+/// never accepts a batch twice.
 struct Running {
-    /// Each with the id of its copy, which may be deleted and made again.
+    /// Each partition with the topic id of its copy, which changes if the copy is deleted and created again.
     places: Vec<(Place, Uuid)>,
     stops: Arc<AtomicBool>,
 }
@@ -54,9 +56,9 @@ struct Mirror<'a> {
     args: &'a StartArgs,
     sides: Sides,
     shared: Shared,
-    /// By the source's broker and a number.
+    /// Keyed by source broker and connection index.
     lanes: HashMap<(i32, usize), Running>,
-    /// When the last report was made, the bytes that were copied then, and its words.
+    /// The time of the last progress line, the bytes copied by then, and its text.
     reported: (Instant, u64, String),
 }
 
@@ -78,7 +80,7 @@ pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     let mut told: HashMap<String, Instant> = HashMap::new();
     while !interrupt.is_asked() {
         match mirror.round(io).map_err(Failure::from) {
-            // What is refused from the beginning is a mistake; later it may pass.
+            // An authorization failure before the first report is a misconfiguration. A later one may be transient.
             Err(failure) if mirror.reported.2.is_empty() && failure.exit == Exit::Denied => return Err(failure),
             Err(failure) => mirror.tell(failure.message),
             Ok(()) => {}
@@ -121,7 +123,7 @@ impl Mirror<'_> {
         Ok(())
     }
 
-    /// Whether the target has new partitions.
+    /// Creates and updates the copies. Returns whether the target has new partitions.
     fn follow_topics(&mut self, look: &Look) -> Result<bool, Error> {
         let mut has_new = false;
         look.unseen.iter().for_each(|(name, why)| self.tell(format!("{name} is not mirrored: {why}")));
@@ -149,7 +151,7 @@ impl Mirror<'_> {
         Ok(has_new)
     }
 
-    /// Leaves lanes alone whose partitions are the same.
+    /// Distributes the partitions over lanes. A lane whose partitions are unchanged keeps running.
     fn assign(&mut self, look: &Look) {
         let by_broker = client::grouped(look.places().into_iter().filter_map(|(topic, index)| {
             Some((look.source.leader(topic, index).ok()?, ((topic.to_owned(), index), look.target.topic(topic)?.id)))
@@ -175,7 +177,7 @@ impl Mirror<'_> {
         }
     }
 
-    /// What the source has deleted goes here too.
+    /// Advances the copies' log start offsets to those of the source.
     fn follow_starts(&mut self, look: &Look, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
         let places = look.places();
         let here = self.sides.target.offsets(&look.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
@@ -189,7 +191,7 @@ impl Mirror<'_> {
         Ok(())
     }
 
-    /// A line whenever something has changed, but not too often.
+    /// Prints a progress line if something has changed, at most once per [`REPORT_INTERVAL`].
     fn report(&mut self, look: &Look, lag: i64, io: &mut Io<'_>) {
         let (then, before, said) = &self.reported;
         let copied = self.shared.copied_bytes.load(Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Which topics are mirrored, and making their copies like them: partitions and settings.
+//! Selects the topics to mirror, and keeps the partition count and configs of their copies in line with the source.
 
 use super::{Sides, tiering};
 use crate::client::{Client, Cluster, Error, Topics};
@@ -10,36 +10,37 @@ use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
-/// The setting of a copy: `CLUSTER-ID/TOPIC-ID` of its source.
+/// The config that marks a copy. Its value is `CLUSTER-ID/TOPIC-ID` of the source.
 const SOURCE: &str = "mirror.source";
-/// Settings that say what a topic holds. They are copied even where they are defaults, because the target may have others.
+/// The configs that decide which records a topic holds. Even default values are copied, because the target's defaults
+/// may differ.
 const ALWAYS: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
-/// Prefixes of the settings that do not follow the source's, because they depend on its machines. See also [`tiering`].
+/// Prefixes of the configs that are not copied, because they depend on the source's machines. See also [`tiering`].
 const NEVER: [&str; 8] =
     ["compression.validate", "durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
 
-/// A topic of the source, and what the target has of it.
+/// A source topic, and the target's topic of the same name.
 pub(super) struct Pair {
     pub(super) source: Described,
     pub(super) copy: Option<Described>,
     mark: String,
 }
 
-/// How a topic stands.
+/// Whether a topic is being mirrored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     /// The target does not have it yet.
     Missing,
     Mirrored,
-    /// The target has one of that name which is no copy, or was cut over.
+    /// The target has a regular topic of that name: it was never a copy, or was cut over.
     Own,
     /// The target has a copy of another topic of that name.
     OfAnother,
 }
 
 impl Standing {
-    /// Why nothing is copied.
+    /// Why the topic is not being mirrored.
     pub(super) fn trouble(self) -> Option<&'static str> {
         match self {
             Standing::Mirrored => None,
@@ -66,12 +67,12 @@ impl Pair {
         }
     }
 
-    /// The settings in which the copy is to follow.
+    /// The source's configs that have yet to be set on the copy.
     fn differences(&self) -> Vec<(String, String)> {
         let of_copy = |name: &str| self.copy.as_ref()?.configs.iter().find(|it| it.name == name);
         let is_wanted = |it: &&Entry| {
             let name = it.name.as_str();
-            // That of the brokers goes with their number.
+            // A broker-level `min.insync.replicas` depends on the source's broker count, so it is not copied.
             let is_chosen = it.source == Source::TOPIC || it.source != Source::DEFAULT && name != "min.insync.replicas";
             names::TOPIC.contains(&name)
                 && !NEVER.iter().any(|front| name.starts_with(front))
@@ -89,17 +90,17 @@ impl Pair {
     }
 }
 
-/// A Kafka before 2.8 has no ids of topics, and gets some when it is upgraded.
+/// Compares two `mirror.source` values. Kafka before 2.8 has no topic ids, and assigns them when it is upgraded.
 fn is_same(mark: &str, now: &str) -> bool {
     mark == now || mark.strip_suffix(&protocol::Uuid::ZERO.to_string()).is_some_and(|cluster| now.starts_with(cluster))
 }
 
-/// Both clusters at one moment.
+/// The topics of both clusters at one moment.
 pub(super) struct Look {
     pub(super) source: Cluster,
     pub(super) target: Cluster,
     pub(super) pairs: Vec<Pair>,
-    /// Topics that the source does not describe, or not any more, and why.
+    /// Topics that cannot be described, or that the source no longer has, each with the reason.
     pub(super) unseen: Vec<(String, String)>,
 }
 
@@ -155,12 +156,12 @@ impl Look {
     }
 }
 
-/// Topics, each with why it is left out.
+/// Skipped topics, each with the reason.
 type Left = Vec<(String, String)>;
 
-/// A topic that is refused fails alone.
+/// Describes topics. It bisects a rejected request, so that one topic does not fail the others.
 fn described(client: &mut Client, names: &[&str]) -> Result<(Vec<Described>, Left), Error> {
-    // To no name, brokers answer with all topics.
+    // Brokers treat an empty list as all topics.
     let outcome = if names.is_empty() { Ok(Vec::new()) } else { read::without_controller(client, names) };
     match (outcome, names) {
         (Err(error @ Error::Refused { .. }), [name]) => Ok((Vec::new(), vec![((*name).to_owned(), error.to_string())])),
@@ -173,7 +174,8 @@ fn described(client: &mut Client, names: &[&str]) -> Result<(Vec<Described>, Lef
     }
 }
 
-/// Makes the copy of a topic, or brings it up to date; whether it has more partitions now. `refused` hears of settings that are left out.
+/// Creates or updates the copy of a topic. Returns whether it gained partitions. `refused` is called for each config
+/// that the target rejects.
 pub(super) fn reconcile(
     target: &mut Client,
     pair: &Pair,
@@ -190,7 +192,7 @@ pub(super) fn reconcile(
             assignment: Vec::new(),
             configs: pair.differences(),
         };
-        // Kafka 4 has narrowed what some settings take.
+        // Kafka 4 accepts fewer values for some configs, so drop those that the target rejects.
         if change::create(target, &topic, true).is_err_and(|error| is_invalid(&error)) {
             let bare = topic.clone();
             topic.configs.retain(|setting| {
@@ -202,7 +204,7 @@ pub(super) fn reconcile(
         let tiered = tiering::settings_to_copy(&pair.source.configs, &[]);
         if !tiered.is_empty() {
             let tiered = NewTopic { configs: [topic.configs.clone(), tiered].concat(), ..topic.clone() };
-            // If the target refuses it, the next round says why.
+            // If the target rejects tiering, the next round reports why.
             if !change::create(target, &tiered, true).is_err_and(|error| is_invalid(&error)) {
                 topic = tiered;
             }
@@ -241,7 +243,7 @@ pub(super) fn copies(target: &mut Client) -> Result<Vec<String>, Error> {
     Ok(described(target, &names)?.0.into_iter().filter(is_copy).map(|it| it.topic.name).collect())
 }
 
-/// Makes a copy a topic like any other.
+/// Turns a copy into a regular, writable topic.
 pub(super) fn release(target: &mut Client, name: &str) -> Result<(), Error> {
     Resource::new(Kind::Topics, name).change(target, &[Change::Delete(SOURCE.to_owned())], false)
 }

@@ -1,7 +1,7 @@
 //! `kafka-get-offsets`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations, all of them outside standard output: a partition that fails makes the exit code 1, where Kafka's tool ends with 0;
-//! `--help` ends with 0, a wrong command line with 2, a topic that is not there with 5.
+//! Only standard error and the exit codes differ: a failed partition exits with 1, where Kafka's tool exits with 0.
+//! `--help` exits with 0, a usage error with 2 and a missing topic with 5.
 
 use super::which::{self, Rule};
 use crate::client::{FoundOffset, Isolation, Topics};
@@ -62,13 +62,13 @@ pub fn run(args: &GetOffsetsArgs, io: &mut Io<'_>) -> Outcome {
     print(client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?, io)
 }
 
-/// By topic and partition as text, as Kafka's tool sorts them: `a-10` before `a-2`.
+/// Prints the offsets sorted as text, as Kafka's tool does: `a-10` comes before `a-2`.
 fn print(mut found: Vec<FoundOffset>, io: &mut Io<'_>) -> Outcome {
     client::sort::by_key(&mut found, |found| format!("{}-{}", found.topic, found.partition));
     let mut failures = Vec::new();
     for found in found {
         match found.result {
-            // No record answers the question.
+            // No record matches the query.
             Ok((-1, _)) => {}
             Ok((offset, _)) => writeln!(io.out, "{}:{}:{offset}", found.topic, found.partition)?,
             Err(error) => failures.push(Failure::from(error)),

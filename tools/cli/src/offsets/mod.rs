@@ -1,4 +1,4 @@
-//! Where partitions begin and end: `ringlog offsets`, and in [`kafka`] `kafka-get-offsets`.
+//! Offset lookups: `ringlog offsets`, and in [`kafka`] `kafka-get-offsets`.
 
 pub mod kafka;
 mod own;

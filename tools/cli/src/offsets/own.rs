@@ -1,4 +1,4 @@
-//! `ringlog offsets`: first and last offsets, or where a point in time lies.
+//! `ringlog offsets`: prints the log start and end offsets, or the offset for a timestamp.
 
 use super::which::{self, Rule};
 use crate::client::{At, Client, Cluster, FoundOffset, Isolation, Topics};
@@ -30,7 +30,7 @@ pub struct OffsetsArgs {
     output: Output,
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &OffsetsArgs, io: &mut Io<'_>) -> Outcome {
     let point = args.time.as_deref().map(which::point).transpose()?;
     let mut client = args.cluster.connect(io)?;
@@ -102,11 +102,11 @@ fn both_ends(
     let end = ask(client, cluster, partitions, At::Latest)?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "FIRST", "END", "RECORDS"]);
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
-    // Both lists are sorted the same way and have every partition that was asked.
+    // Both lists have the same order, and contain every requested partition.
     for (FoundOffset { topic, partition, result }, end) in first.into_iter().zip(end) {
         match (result, end.result) {
             (Ok((first, _)), Ok((end, _))) => {
-                // Compaction leaves gaps: offsets, not records, where it is on; hence at most.
+                // This is only an upper bound on the record count, because compaction leaves gaps.
                 let between = (end - first).max(0);
                 rows.push(json!({ "topic": topic, "partition": partition, "first": first, "end": end, "records_max": between }));
                 table.row(vec![topic, partition.to_string(), first.to_string(), end.to_string(), between.to_string()]);

@@ -1,10 +1,10 @@
-//! Which partitions are meant, and which point of them: the grammars of `--topic-partitions`, `--partitions` and `--time`.
+//! Parses `--topic-partitions`, `--partitions` and `--time`, which select partitions and the offset to look up.
 
 use crate::client::{At, Cluster};
 use crate::failure::Failure;
 use crate::topic_filter::TopicFilter;
 
-/// The names of points, as `--time` takes them.
+/// The named offset specs that `--time` accepts.
 const NAMES: [(&str, At); 6] = [
     ("latest", At::Latest),
     ("earliest", At::Earliest),
@@ -14,7 +14,7 @@ const NAMES: [(&str, At); 6] = [
     ("earliest-pending-upload", At::EarliestPendingUpload),
 ];
 
-/// A point by its name, its number on the wire, or a time in milliseconds.
+/// Parses an offset spec: its name, its ListOffsets sentinel, or a timestamp in milliseconds.
 pub(super) fn point(text: &str) -> Result<At, Failure> {
     if let Some((_, at)) = NAMES.iter().find(|(name, _)| *name == text) {
         return Ok(*at);
@@ -31,7 +31,7 @@ pub(super) fn point(text: &str) -> Result<At, Failure> {
     At::from_code(number).ok_or_else(wrong)
 }
 
-/// A rule that takes partitions of topics.
+/// A pattern that selects partitions of topics.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     topic: TopicFilter,
@@ -40,9 +40,9 @@ pub(super) struct Rule {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Partitions {
-    /// These; all if there is none.
+    /// These partitions, or all if the list is empty.
     Listed(Vec<i32>),
-    /// From the first to before the second.
+    /// A half-open range.
     Range(i32, i32),
 }
 
@@ -94,7 +94,7 @@ impl Rule {
     }
 }
 
-/// The partitions of the cluster that any of the rules takes.
+/// The partitions of the cluster that match any of the rules.
 pub(super) fn partitions<'a>(cluster: &'a Cluster, rules: &[Rule], internal: bool) -> Vec<(&'a str, i32)> {
     let topics = cluster.topics.iter().filter(|topic| internal || !topic.is_internal);
     let all = topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.index)));

@@ -1,7 +1,7 @@
 //! `kafka-delete-records`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations: a partition that fails makes the exit code tell, where Kafka's tool ends with 0; a partition that does not exist is
-//! reported at once, where Kafka's tool waits a minute; the words behind an exception's name are ours.
+//! Differences from Kafka's tool: a failed partition sets the exit code, where Kafka's exits with 0. A missing
+//! partition is reported at once instead of after a minute. The text after an exception's class name is Ringlog's.
 
 use super::plan;
 use crate::client::Error;
@@ -34,7 +34,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let plan = plan::read(path).map_err(|error| Failure::failed(format!("--offset-json-file: {error}")))?;
     writeln!(io.out, "Executing records delete operation")?;
-    // Kafka's tool prints them in an order of chance, anew each time; here it is the file's.
+    // Kafka's tool prints the results in an arbitrary order. This one keeps the order of the file.
     let done = purge(&mut client, &plan)?;
     writeln!(io.out, "Records delete operation completed:")?;
     let mut failures = Vec::new();

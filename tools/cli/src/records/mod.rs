@@ -1,4 +1,4 @@
-//! Deleting records from the front of partitions: `ringlog delete-records`, and in [`kafka`] `kafka-delete-records`.
+//! Deletes records from the start of partitions: `ringlog delete-records`, and in [`kafka`] `kafka-delete-records`.
 
 pub mod kafka;
 mod own;
@@ -12,7 +12,8 @@ use client::admin::configs::resource::{Kind, Resource};
 use client::conditional::MARKER_SETTING;
 use protocol::ErrorCode;
 
-/// The failure of one partition of `topic`. A DeleteRecords response has no error message, so the cause is looked up here.
+/// The failure of one partition of `topic`. A DeleteRecords response has no error message, so the cause is looked up
+/// here.
 fn partition_failure(client: &mut Client, topic: &str, error: Error) -> Failure {
     let Error::Refused { what, code: ErrorCode::PolicyViolation, .. } = &error else {
         return Failure::from(error);
@@ -44,7 +45,8 @@ fn is_registry(client: &mut Client, topic: &str) -> bool {
     marker.ok().flatten().and_then(|entry| entry.value).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Whether `cleanup.policy` has `compact` without `delete`. `None` if it cannot be read, as without the DESCRIBE_CONFIGS permission.
+/// Whether `cleanup.policy` has `compact` without `delete`. `None` if it cannot be read, as without the
+/// DESCRIBE_CONFIGS permission.
 fn is_compact_only(client: &mut Client, topic: &str) -> Option<bool> {
     let entries = Resource::new(Kind::Topics, topic).read(client, true).ok()?;
     let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy")?.value?;

@@ -50,7 +50,7 @@ fn until(text: &str) -> Result<Until, String> {
     Ok(Until { topic: topic.to_owned(), partition, offset })
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
     let plan = match &args.file {
         Some(path) => plan::read(path).map_err(|error| Failure::usage(format!("--file: {error}")))?,

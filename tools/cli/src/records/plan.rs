@@ -1,4 +1,4 @@
-//! The file that says up to where: JSON in Kafka's form.
+//! The JSON file of `kafka-delete-records`, which gives the new log start offset of each partition.
 //!
 //! ```json
 //! {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 42}]}

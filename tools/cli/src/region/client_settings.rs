@@ -1,4 +1,5 @@
-//! Compares what clients depend on besides topics: group settings, ACLs, users, quotas, broker defaults and feature levels.
+//! Compares what clients depend on besides topics: group settings, ACLs, users, quotas, broker defaults and feature
+//! levels.
 //!
 //! A difference may be intended, so it does not stop a switchover.
 
@@ -12,18 +13,18 @@ use protocol::messages::{DescribeClientQuotasRequest, DescribeConfigsRequest, Li
 use security::printable;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Differences of each kind that are named.
+/// The most differences of each kind that are listed.
 const SHOWN_MAX: usize = 20;
 /// Groups per request.
 const BATCH: usize = 200;
-/// Kafka's number for the source of a group's own setting.
+/// Kafka's `ConfigSource` id for a dynamic group config.
 const GROUP_SOURCE: i8 = 8;
 /// Broker defaults that hold one cluster's own state.
 const STATE_PREFIXES: [&str; 6] = ["region.", "balancer.", "ringlog.", "zookeeper.", "maintenance.", "decommissioned."];
 /// The features that decide which APIs clients can use.
 const FEATURES: [&str; 4] = ["group.version", "share.version", "streams.version", "transaction.version"];
 
-/// Values by a name that says what they are. An ACL has an empty value.
+/// Values by a descriptive name. An ACL has an empty value.
 type Items = BTreeMap<String, String>;
 type Read = fn(&mut Client) -> Result<Items, Error>;
 
@@ -34,13 +35,14 @@ pub(super) fn compare_replicable(follower: &mut Client, primary: &mut Client) ->
     kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
 }
 
-/// The differences among those that never are.
+/// The differences among the kinds that are never replicated.
 pub(super) fn compare_local(follower: &mut Client, primary: &mut Client) -> Vec<String> {
     let kinds: [(&str, Read); 2] = [("broker defaults", read_defaults), ("features", read_features)];
     kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
 }
 
-/// Names the users whose credentials are not copies of each other. With different salts, equal passwords cannot be recognized.
+/// Names the users whose credentials are not copies of each other. With different salts, equal passwords cannot be
+/// recognized.
 pub(super) fn compare_passwords(follower: &mut Client, primary: &mut Client) -> Option<String> {
     let (own, theirs) = match (region::salts(follower), region::salts(primary)) {
         (Ok(own), Ok(theirs)) => (own, theirs),

@@ -9,7 +9,7 @@ use client::text::escaped;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::collections::BTreeSet;
 
-/// A forced failover skips the cut after so many failed attempts, which are at least a second apart.
+/// A forced failover skips the cut after this many failed attempts, which are at least a second apart.
 const FAILURES_MAX: usize = 20;
 
 /// What to do if the controller cannot make the cut.
@@ -19,7 +19,7 @@ pub(super) enum IfStuck {
     Promote,
 }
 
-/// Begins a failover without asking the primary.
+/// Begins a failover without contacting the primary.
 pub(super) fn force(client: &mut Client) -> Outcome {
     let shadow = client.metadata(Topics::Named(&[SHADOW_TRANSACTIONS]))?;
     if shadow.topics.iter().any(|topic| !topic.partitions.is_empty()) {
@@ -70,7 +70,7 @@ pub(super) fn await_promotion(client: &mut Client, if_stuck: IfStuck, io: &mut I
     await_promotion(client, IfStuck::Fail, io)
 }
 
-/// A region without shadow topics has no outcome.
+/// Prints the outcome of the cut. A region without shadow topics has none.
 pub(super) fn print_outcome(client: &mut Client, promoted: &State, io: &mut Io<'_>) -> Outcome {
     match promoted.value(CUT) {
         None => {

@@ -1,4 +1,4 @@
-//! `ringlog region failover`: promotes a follower without its primary, and states the loss.
+//! `ringlog region failover`: promotes a follower without its primary, and reports the data loss.
 
 use super::cut::{self, IfStuck};
 use super::primary::{HOW_TO_REACH, Primary};
@@ -10,7 +10,7 @@ use crate::io::Io;
 use client::admin::region::inherited_ends;
 use std::time::{Duration, Instant};
 
-/// By then a healthy broker knows of a changed role.
+/// The time within which a healthy broker learns of a role change.
 const PROPAGATION: Duration = Duration::from_secs(3);
 
 pub(super) const FORCE: &str = "`ringlog region failover --force` promotes it as it is, and loses unreplicated records";
@@ -62,7 +62,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
     finish(client, last, if_stuck, io)
 }
 
-/// Fails unless the loss can be stated.
+/// Fails unless the data loss can be determined.
 pub(super) fn check_known(state: &State) -> Outcome {
     if !state.has_begun() {
         return Err(Failure::failed(
@@ -77,7 +77,7 @@ pub(super) fn check_known(state: &State) -> Outcome {
     Err(Failure::failed(text).hint("bring its node back, or promote with --force"))
 }
 
-/// Waits for a failover that is granted, and states the loss.
+/// Waits for a granted failover to complete, and reports the data loss.
 pub(super) fn finish(client: &mut Client, mut last: State, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
     let promoted = cut::await_promotion(client, if_stuck, io)?;
     writeln!(io.out, "promoted: this region takes records")?;

@@ -1,5 +1,5 @@
-//! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
-//! and its partitions' leaders make of them.
+//! `ringlog region`: manages a cluster that replicates another one. The commands set the cluster's `region.*` configs,
+//! and poll how its controller and partition leaders act on them.
 
 mod client_settings;
 mod cut;
@@ -25,9 +25,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use verify::Tolerance;
 
-/// Pause between two looks at a region that is expected to change.
+/// The poll interval while a region is expected to change.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long that is waited for.
+/// How long to wait for such a change.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// `ringlog region`.
@@ -104,7 +104,7 @@ enum RegionCommand {
     },
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
     match &args.command {
         RegionCommand::Add { cluster, from, from_config, cut_tail } => {
@@ -161,7 +161,7 @@ fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mu
             Err(Failure::failed("this region waits for its follower's promotion")
                 .hint("--force makes it writable again"))
         }
-        // If the follower has been promoted meanwhile, both regions would take records.
+        // If the follower has been promoted meanwhile, both regions would accept writes.
         Promotion::Switchover(_) | Promotion::Either if state.yields() => {
             match primary.reach(cluster, &state, io)? {
                 Primary::Silent(_) if how == Promotion::Either => {
@@ -217,7 +217,7 @@ fn alive(primary: Primary) -> Result<Box<Client>, Failure> {
     }
 }
 
-/// Looks at the region until it `is_there`; the last look, and whether it was.
+/// Polls the region until `is_done` holds or the wait times out. Returns the last state, and whether it held.
 fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Result<(State, bool), Failure> {
     let end = Instant::now() + PATIENCE;
     let _progress = Progress::begin(client.settings().signs, "waiting for the region's controller to apply the change");
@@ -291,7 +291,7 @@ fn add(client: &mut Client, primary: &ClusterArgs, from: &str, io: &mut Io<'_>) 
 fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     let before = following(client)?;
     state::set(client, &[(ROLE, "cutting")])?;
-    // A new leader knows of no tail until its first fetch.
+    // A new leader does not know of a divergent tail until its first fetch.
     let had_tail = |copy: &state::Copy| before.copy(&copy.topic, copy.partition).is_some_and(|it| it.tail.is_some());
     let is_cut =
         |copy: &state::Copy| copy.tail.is_none() && !copy.is_offline && (copy.peer_end.is_some() || !had_tail(copy));

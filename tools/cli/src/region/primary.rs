@@ -1,4 +1,4 @@
-//! Reaching the primary from the command, and telling a dead one from one that rejects the command.
+//! Connects to the primary, and distinguishes one that is down from one that rejects the command.
 
 use super::state::{PEER_ID, State};
 use crate::client::{Cause, Client, Error, Topics};
@@ -11,7 +11,7 @@ use client::admin::quorum;
 use protocol::ErrorCode;
 use std::path::PathBuf;
 
-/// Brokers that are tried if they respond without a quorum.
+/// The most brokers to try that accept a connection but cannot reach their quorum.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) const HOW_TO_REACH: &str =

@@ -9,7 +9,7 @@ use client::text::escaped;
 use protocol::region::Report;
 use serde_json::{Value, json};
 
-/// A follower as its primary shows it.
+/// Prints a follower's report, as seen from its primary.
 pub(super) fn print_follower(report: &Report, io: &mut Io<'_>) -> Outcome {
     let (partitions, behind) = (counted(report.partitions, "partition"), counted(report.lag_records, "offset"));
     writeln!(io.out, "\nfollower {}: {partitions}, {} stalled, {behind} behind", report.follower, report.stalled)?;

@@ -1,5 +1,5 @@
-//! `ringlog region set-aside`: the records that a failover has aborted. They are still in their partitions, and the revocations that
-//! follow the old primary's last records say where.
+//! `ringlog region set-aside`: prints the records that a failover has aborted. They are still in their partitions, and
+//! are located through the revocation markers that follow the old primary's last records.
 
 use crate::client::{Client, FetchFrom, FetchLimits, Fetched, Topics};
 use crate::console::json_lines;
@@ -11,7 +11,7 @@ use protocol::batch::{Marker, iter_batches};
 use protocol::region::{SET_ASIDE_MS, revoked_from};
 use std::collections::BTreeMap;
 
-/// So many partitions fit one response with the default limits.
+/// This many partitions fit into one fetch response with the default limits.
 const FETCH_PARTITIONS_MAX: usize = 40;
 
 /// A partition with revoked records.
@@ -62,7 +62,7 @@ pub(super) fn print_records(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-/// Prints where they are.
+/// Prints the partitions that have such records.
 pub(super) fn print_summary(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     let all = find(client, io)?;
     if all.is_empty() {

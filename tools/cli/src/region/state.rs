@@ -1,4 +1,4 @@
-//! How a region stands: its keys, and what the leader of each partition knows of the other region.
+//! The state of a region: its `region.*` configs, and what each partition leader knows of the other region.
 
 use super::report;
 use crate::client::{Client, Topics};
@@ -23,7 +23,7 @@ pub(super) const CUT: &str = "region.cut";
 const PEER_BROKERS: &str = "region.peer.brokers";
 const GENERATION: &str = "region.generation";
 
-/// A peer that has been silent for so many milliseconds is taken for cut off.
+/// A peer that has not responded for this many milliseconds counts as unreachable.
 pub(super) const SILENT_MS: i64 = 10_000;
 
 /// One partition of a follower.
@@ -31,12 +31,12 @@ pub(super) const SILENT_MS: i64 = 10_000;
 pub(super) struct Copy {
     pub(super) topic: String,
     pub(super) partition: i32,
-    /// No leader has said how it stands.
+    /// No leader has reported its state.
     pub(super) is_offline: bool,
     pub(super) end: i64,
-    /// The high watermark in the other region, as it was last told.
+    /// The last high watermark received from the other region.
     pub(super) peer_end: Option<i64>,
-    /// From this offset on it has what the other region lacks.
+    /// The start of its divergent tail: the records that the other region lacks.
     pub(super) tail: Option<i64>,
     silent_ms: Option<i64>,
     /// The high watermark there, as the controller measured it. On a saturated link this is far newer than `peer_end`.
@@ -46,22 +46,22 @@ pub(super) struct Copy {
     is_extra: bool,
 }
 
-/// One look.
+/// A snapshot of a region.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     values: BTreeMap<String, String>,
-    /// In order; none unless it follows.
+    /// Sorted by topic and partition. Empty unless the region is a follower.
     pub(super) copies: Vec<Copy>,
     /// A follower's own, or those of a primary's followers.
     reports: Vec<Report>,
 }
 
-/// Sets keys of all brokers.
+/// Sets cluster-wide broker configs.
 pub(super) fn set(client: &mut Client, values: &[(&str, &str)]) -> Outcome {
     Ok(region::set(client, values)?)
 }
 
-/// Whether this broker knows that its region yields.
+/// Whether this broker knows that its region is read-only for a switchover.
 pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
     let timeout = client.settings().request_timeout;
     BROKER_DEFAULTS.value_on(client, broker, ROLE, timeout).is_some_and(|role| role == "yielding")
@@ -80,12 +80,13 @@ impl Copy {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
-    /// Whether it has records that the other region lacks. A tail that was cut or has expired is reported until a fetch succeeds.
+    /// Whether it has records that the other region lacks. A tail that was truncated or has expired is reported until a
+    /// fetch succeeds.
     pub(super) fn has_tail(&self) -> bool {
         self.tail.is_some_and(|tail| tail < self.end)
     }
 
-    /// What keeps it from copying.
+    /// Why it is not replicating.
     fn trouble(&self) -> Option<String> {
         Some(match (self.tail, self.peer_end) {
             _ if self.is_offline => "no leader answers".to_owned(),
@@ -121,7 +122,7 @@ impl State {
             }
         }
         for broker in &cluster.brokers {
-            // What a broker that does not answer leads is shown as such.
+            // The partitions that an unresponsive broker leads stay marked as offline.
             let Ok(answer) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
             for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
                 for told in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
@@ -188,7 +189,7 @@ impl State {
         self.value(CUT).filter(|status| status.starts_with(CUT_PENDING) && self.value(ROLE) == Some("promoting"))
     }
 
-    /// Its controller has heard from the other region.
+    /// Whether it is a follower whose controller has reached the other region.
     pub(super) fn has_begun(&self) -> bool {
         self.follows() && self.value(GENERATION).is_some()
     }
@@ -205,7 +206,7 @@ impl State {
         self.value(ROLE) == Some("yielding")
     }
 
-    /// What its controller says is wrong with the other region.
+    /// The problem with the other region that its controller reports.
     pub(super) fn trouble(&self) -> Option<&str> {
         self.value(TROUBLE).filter(|text| !text.is_empty() && self.value(ROLE).is_some() && !self.yields())
     }
@@ -222,7 +223,8 @@ impl State {
         self.copies.binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition)).ok()
     }
 
-    /// The offsets that are known to be missing, including those of divergent partitions and of topics that were never created.
+    /// The offsets that are known to be missing, including those of divergent partitions and of topics that were never
+    /// created.
     fn missing(&self) -> String {
         let is_counted = |topic, partition| self.copy(topic, partition).and_then(Copy::lag).is_some();
         let lagging = self.report().into_iter().flat_map(|report| &report.lagging);
@@ -231,7 +233,7 @@ impl State {
         counted(lags.fold(0, u64::saturating_add), "offset")
     }
 
-    /// When the other region was last heard from.
+    /// Describes the last contact with the other region.
     fn heard(&self) -> String {
         let silent_ms = self.copies.iter().filter_map(|copy| copy.silent_ms).min();
         silent_ms.map_or_else(
@@ -314,7 +316,7 @@ impl State {
         Ok(())
     }
 
-    /// What a promotion from this state loses.
+    /// Prints the data loss of a promotion from this state.
     pub(super) fn print_loss(&self, io: &mut Io<'_>) -> Outcome {
         let known = self.missing();
         writeln!(

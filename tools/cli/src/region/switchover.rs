@@ -1,4 +1,5 @@
-//! `ringlog region switchover`: swaps the roles of two live regions. Either nothing is lost, or the primary stays the primary.
+//! `ringlog region switchover`: swaps the roles of two live regions. Either nothing is lost, or the primary stays the
+//! primary.
 
 use super::failover::FORCE;
 use super::state::{self, PEER, PEER_ID, ROLE, State};
@@ -13,9 +14,9 @@ use std::time::{Duration, Instant};
 const CONFIRM: Duration = Duration::from_secs(1);
 /// The follower may report an obstacle for this long after the operator has removed it.
 const STALE: Duration = Duration::from_secs(2);
-/// How long a recent change of group settings, ACLs, users or quotas gets to follow.
+/// How long to wait for a recent change of group settings, ACLs, users or quotas to replicate.
 const FOLLOW: Duration = Duration::from_secs(2);
-/// Differences that are printed.
+/// The most differences that are printed.
 const SHOWN_MAX: usize = 10;
 
 pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Tolerance, io: &mut Io<'_>) -> Outcome {
@@ -75,14 +76,14 @@ pub(super) fn check_still_follows(client: &mut Client, follower: &mut Client) ->
     check_no_third(&other, client.metadata(Topics::None)?.id.as_deref())
 }
 
-/// Makes a primary writable again after an interrupted switchover. Its controller then finds its follower where it was.
+/// Makes a primary writable again after an interrupted switchover. Its controller then resumes with the same follower.
 pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     state::set(client, &[(ROLE, "promoted")])?;
     watch(client, |state| !state.yields())?;
     Ok(writeln!(io.out, "this region takes records again")?)
 }
 
-/// Finds what waiting cannot fix, before the primary stops taking records.
+/// Finds the obstacles that waiting cannot fix, before the primary stops accepting writes.
 fn preflight(client: &mut Client, primary: &mut Client, tolerance: Tolerance) -> Outcome {
     let begun = Instant::now();
     loop {
@@ -96,7 +97,8 @@ fn preflight(client: &mut Client, primary: &mut Client, tolerance: Tolerance) ->
     }
 }
 
-/// Runs while the primary still takes records. Differences may be permanent, so it waits only briefly for them to go.
+/// Runs while the primary still accepts writes. Differences may be permanent, so it waits only briefly for them to
+/// clear.
 fn compare_client_settings(client: &mut Client, primary: &mut Client) -> Vec<String> {
     let begun = Instant::now();
     loop {
@@ -139,7 +141,7 @@ fn await_equal(client: &mut Client, primary: &mut Client, tolerance: Tolerance) 
     }
 }
 
-/// Lets the primary take records again after a `failure`.
+/// Makes the primary writable again after a `failure`.
 fn give_back(primary: &mut Client, failure: &Failure) -> Failure {
     let outcome = match state::set(primary, &[(ROLE, "promoted")]) {
         Ok(()) => "accepts writes again",

@@ -1,5 +1,5 @@
-//! Compares two regions for a switchover: topics, end and start offsets, settings and group offsets. It reads both sides itself, so
-//! that a fault in replication cannot hide from it. Whatever cannot be read counts as a difference.
+//! Compares two regions for a switchover: topics, end and start offsets, settings and group offsets. It reads both
+//! sides itself, so that a fault in replication cannot hide from it. Whatever cannot be read counts as a difference.
 
 use super::state::{self, State};
 use crate::client::{At, Client, Cluster, Error, Isolation, Topic, Topics};
@@ -50,7 +50,7 @@ struct Group {
     offsets: Offsets,
 }
 
-/// Fails while a broker of the primary may still take records.
+/// Fails while a broker of the primary may still accept writes.
 pub(super) fn check_read_only(primary: &mut Client) -> Outcome {
     match primary.metadata(Topics::None)?.brokers.iter().find(|broker| !state::yields_at(primary, broker.id)) {
         Some(broker) => Err(Failure::failed(format!("broker {} of the other region is not read-only", broker.id))),

@@ -61,7 +61,8 @@ pub(crate) struct Registry {
 impl RegistryArgs {
     /// The registry for a client with these settings, and these values of [`KEYS`].
     ///
-    /// It shares the client's TLS settings. It never gets the SASL password, because the registry can be someone else's server.
+    /// It shares the client's TLS settings. It never gets the SASL password, because the registry can be someone else's
+    /// server.
     pub(crate) fn open(
         &self,
         settings: &Settings,
@@ -79,7 +80,8 @@ fn url_variable() -> Option<String> {
 }
 
 impl Registry {
-    /// The registry that the properties of a formatter or reader name. They are options, and so override the environment.
+    /// The registry that the properties of a formatter or reader name. They are options, and so override the
+    /// environment.
     pub(crate) fn of_tool(properties: BTreeMap<String, String>) -> Result<Registry, Failure> {
         Registry::at(properties.get(URL_KEY).cloned().or_else(url_variable), properties, Signs::Lines)
     }
@@ -106,7 +108,8 @@ impl Registry {
         calls(&self.client).map_err(|error| self.failure(&error))
     }
 
-    /// Exit code 1 is kept for a registry that works and refuses, so that CI can distinguish a bad schema from an outage.
+    /// Exit code 1 is kept for a registry that works and refuses, so that CI can distinguish a bad schema from an
+    /// outage.
     pub(crate) fn failure(&self, error: &Error) -> Failure {
         let exit = match error {
             _ if error.is_not_found() => Exit::NotFound,
@@ -141,7 +144,7 @@ impl Registry {
     }
 }
 
-/// `None` if the registry has no such thing.
+/// Maps a not-found error to `None`.
 pub(super) fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if error.is_not_found() => Ok(None),

@@ -61,7 +61,8 @@ impl DefinitionArgs {
     }
 }
 
-/// The text of a schema's file. An unreadable one is a usage error, since exit code 1 of `check` is a verdict on the schema.
+/// The text of a schema's file. An unreadable one is a usage error, since exit code 1 of `check` is a verdict on the
+/// schema.
 pub(crate) fn read_schema(path: &Path) -> Result<String, Failure> {
     let text = client::input::read(path).map_err(|error| Failure::usage(error.to_string()).within(path))?;
     // Only `\n` ends a Protobuf comment.

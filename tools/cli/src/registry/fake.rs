@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// Responds by `METHOD PATH`, with the query if such a route exists. A response with `error_code` is an error, and null is an outage.
+/// Responds by `METHOD PATH`, with the query if such a route exists. A response with `error_code` is an error, and null
+/// is an outage.
 #[derive(Clone, Default)]
 pub(crate) struct Fake(Arc<Mutex<State>>);
 

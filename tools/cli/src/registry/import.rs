@@ -1,6 +1,7 @@
 //! `ringlog schemas import`: copies another registry with its ids, so that existing records stay readable.
 //!
-//! The plan is the difference between the two registries. So it needs no state to resume, and finds conflicts before any write.
+//! The plan is the difference between the two registries. So it needs no state to resume, and finds conflicts before
+//! any write.
 
 use super::Registry;
 use super::connection::setting_path;
@@ -203,7 +204,8 @@ fn reference_order(versions: &BTreeMap<Key, Stored>) -> Result<Vec<Key>, Failure
     Ok(order)
 }
 
-/// Sends the requests in `IMPORT` mode, which also keeps clients from taking the ids. Then it restores the mode, whatever happened.
+/// Sends the requests in `IMPORT` mode, which also keeps clients from taking the ids. Then it restores the mode,
+/// whatever happened.
 pub(super) fn apply(target: &Registry, steps: &[Step], is_interrupted: &dyn Fn() -> bool) -> Outcome {
     let previous = mode(target)?;
     let set_mode = |mode: &str| {

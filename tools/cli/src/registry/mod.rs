@@ -1,6 +1,7 @@
 //! The commands that use a schema registry: `ringlog schemas`, and Confluent's console tools.
 //!
-//! They are defined apart from [`Command`](crate::Command) and [`Applet`](crate::applet::Applet), which are exhaustive and released.
+//! They are defined apart from [`Command`](crate::Command) and [`Applet`](crate::applet::Applet), which are exhaustive
+//! and released.
 
 mod connection;
 mod definition;

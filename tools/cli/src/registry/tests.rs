@@ -1,4 +1,4 @@
-//! `ringlog schemas` against registries in the process.
+//! Tests `ringlog schemas` against in-process registries.
 
 use super::fake::Fake;
 use super::{RegistryCommand, import, own};

@@ -1,4 +1,5 @@
-//! `ringlog strays`: lists, reads and deletes the directories in which brokers keep what they have set aside.
+//! `ringlog strays`: lists, reads and deletes stray directories, in which brokers keep the data that they have set
+//! aside.
 
 mod read;
 

@@ -1,4 +1,5 @@
-//! `ringlog strays read`: prints the records of a directory's segments. It needs no broker, and continues past corrupt batches.
+//! `ringlog strays read`: prints the records of a directory's segments. It needs no broker, and continues past corrupt
+//! batches.
 
 use crate::console::json_lines;
 use crate::failure::{Failure, Outcome};
@@ -77,7 +78,7 @@ pub(super) fn run(args: &ReadArgs, io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-/// By base offset.
+/// The segment files of a directory, by base offset.
 fn segments(dir: &Path) -> std::io::Result<BTreeMap<i64, PathBuf>> {
     let mut segments = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
@@ -108,10 +109,11 @@ impl Transactions {
     }
 }
 
-/// Visits the intact batches of the segment that begins at offset `base`. Returns the offsets at which corrupt data begins.
+/// Visits the intact batches of the segment that begins at offset `base`. Returns the offsets at which corrupt data
+/// begins.
 ///
-/// After its last batch, a file may have zeros, or batches below `base` from before it was recycled. Any other intact batch counts,
-/// even if its offset goes back: no checksum covers base offsets.
+/// After its last batch, a file may have zeros, or batches below `base` from before it was recycled. Any other intact
+/// batch counts, even if its offset goes back: no checksum covers base offsets.
 fn each_batch(path: &Path, base: i64, mut visit: impl FnMut(&BatchView<'_>) -> Outcome) -> Result<Vec<i64>, Failure> {
     let failed = |error: std::io::Error| Failure::failed(format!("{}: {error}", path.display()));
     let file = File::open(path).map_err(failed)?;

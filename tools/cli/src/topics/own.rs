@@ -97,7 +97,7 @@ enum Action {
     },
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         Action::List { cluster, pattern, internal, output } => {

@@ -23,7 +23,8 @@ pub(super) fn is_tiered(topic: &Described) -> bool {
 }
 
 impl Tiers {
-    /// Queries the leaders of the tiered ones among `topics`. A failure is only a notice: the rest of the description holds.
+    /// Queries the leaders of the tiered topics. A failure is only a notice, because the rest of the description is
+    /// still valid.
     pub(super) fn read(client: &mut Client, topics: &[Described], io: &mut Io<'_>) -> Tiers {
         let tiered = Vec::from_iter(topics.iter().filter(|topic| is_tiered(topic)).map(|described| &described.topic));
         let scope = if let [only] = tiered[..] { Scope::Topic(&only.name) } else { Scope::AllTopics };

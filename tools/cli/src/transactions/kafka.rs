@@ -1,8 +1,8 @@
 //! `kafka-transactions`: Kafka 4.3.1's sub-commands, options, standard output and exit codes.
 //!
-//! Deviations: a command line that the parser refuses ends with 2; the words of errors are ours; a topic or partition that does
-//! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging;
-//! `abort` warns if the transaction does not hang, and at a terminal waits for confirmation.
+//! Differences from Kafka's tool: a parse error exits with 2, and error messages are Ringlog's. A missing topic or
+//! partition is reported at once. `find-hanging` fails while a coordinator is down, where Kafka's reports that
+//! coordinator's transactions as hanging. `abort` warns if the transaction is not hanging.
 
 use crate::client::{Client, TopicPartition};
 use crate::exit::Exit;
@@ -270,7 +270,7 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
     };
     let mut found = hanging::find(&mut cluster.connect(io)?, scope)?;
     crate::failure::all(found.unsearched)?;
-    // Kafka's tool keeps them in a map by producer id; Java's hash code of a long folds its halves.
+    // Kafka's tool keeps them in a hash map by producer id, and `Long.hashCode` XORs the two halves.
     java::hash_order(&mut found.hanging, 16, |open| {
         (open.producer.producer_id ^ (open.producer.producer_id >> 32)) as i32
     });

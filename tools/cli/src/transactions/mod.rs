@@ -1,4 +1,5 @@
-//! `ringlog transactions`, and in [`kafka`] `kafka-transactions`. The operations are in [`client::admin::transactions`].
+//! `ringlog transactions`, and in [`kafka`] `kafka-transactions`. The operations are in
+//! [`client::admin::transactions`].
 
 pub mod kafka;
 mod own;

@@ -107,7 +107,7 @@ struct AbortArgs {
     force: bool,
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         Action::List(args) => list(args, io),
@@ -124,7 +124,7 @@ pub fn run(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 fn list(args: &ListArgs, io: &mut Io<'_>) -> Outcome {
-    // A coordinator measures the age of transactions that have ended, too.
+    // The duration filter also matches transactions that have ended, so filter by state too.
     let states = if args.open || args.older_than.is_some() { &OPEN_STATES[..] } else { &[] };
     let filters = ListTransactionsRequest {
         state_filters: states.iter().map(|&state| state.into()).collect(),
@@ -179,7 +179,7 @@ fn describe(args: &DescribeArgs, io: &mut Io<'_>) -> Outcome {
     crate::failure::all(failures)
 }
 
-/// With its partitions in order. An id that is not there gets the nearest one that is.
+/// Describes a transaction, with its partitions sorted. For an unknown id, the error suggests the closest one.
 fn described(client: &mut Client, id: &str) -> Result<Transaction, Failure> {
     let mut transaction = coordinators::describe(client, id).map_err(|error: Error| {
         if error.code() != Some(ErrorCode::TransactionalIdNotFound) {
@@ -194,7 +194,7 @@ fn described(client: &mut Client, id: &str) -> Result<Transaction, Failure> {
     Ok(transaction)
 }
 
-/// For how long it has been open, if it is.
+/// How long the transaction has been open, if it is.
 fn open_ms(transaction: &Transaction, now_ms: i64) -> Option<i64> {
     transaction.start_ms.filter(|_| transaction.is_open()).map(|start| (now_ms - start).max(0))
 }
@@ -284,7 +284,7 @@ fn hanging_document(open: &Open, command: &str) -> Value {
     })
 }
 
-/// Leaves a producer alone that has nothing to abort: fencing ends it.
+/// Aborts by fencing the producer. That is fatal to it, so a producer without an ongoing transaction is left alone.
 fn abort_by_id(cluster: &ClusterArgs, id: &str, io: &mut Io<'_>) -> Outcome {
     let mut client = cluster.connect(io)?;
     let (transaction, shown) = (described(&mut client, id)?, escaped(id));
@@ -301,10 +301,10 @@ fn abort_by_id(cluster: &ClusterArgs, id: &str, io: &mut Io<'_>) -> Outcome {
         }
         state => return Ok(writeln!(io.out, "`{shown}` has no open transaction ({state}); nothing was done.")?),
     }
-    // The coordinator has taken the producer's timeout before, so it is not above transaction.max.timeout.ms.
+    // The coordinator has already accepted the producer's timeout, so it does not exceed `transaction.max.timeout.ms`.
     let timeout_ms = transaction.timeout_ms.min(client.settings().request_timeout_ms());
     coordinators::fence(&mut client, id, timeout_ms)?;
-    // The answer does not tell whether the producer's own commit came first.
+    // The response does not say whether the producer's own commit came first.
     Ok(writeln!(io.out, "The transaction of `{shown}` has ended, and its producer is fenced.")?)
 }
 
@@ -328,7 +328,7 @@ fn abort_hanging(args: &AbortArgs, place: &TopicPartition, start_offset: i64, io
     Ok(writeln!(io.out, "Aborted {which} (producer {}).", open.producer.producer_id)?)
 }
 
-/// A line for a shell that reaches the same cluster as this command did.
+/// A shell command that aborts the transaction `which`, on the same cluster as this command.
 fn abort_command(cluster: &ClusterArgs, which: &str) -> String {
     let mut line = "ringlog transactions abort".to_owned();
     if let Some(list) = &cluster.bootstrap_server {
@@ -340,7 +340,7 @@ fn abort_command(cluster: &ClusterArgs, which: &str) -> String {
     format!("{line} {which}")
 }
 
-/// One word for a shell. Producers choose their ids, so an id may hold anything.
+/// Quotes a word for a shell. Producers choose their ids, so an id may contain anything.
 fn quoted(word: &str) -> String {
     let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:,/@+".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

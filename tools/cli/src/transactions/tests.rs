@@ -1,4 +1,5 @@
-//! Both faces against a broker that is a few fields. Its partition `t-0` has a transaction of producer 7 open from offset 42.
+//! Tests both transaction commands against a mock broker. In its partition `t-0`, producer 7 has a transaction open
+//! from offset 42.
 
 use crate::Command;
 use crate::client::fake::{self, Asked, Peer};
@@ -10,11 +11,12 @@ use std::sync::{Arc, Mutex};
 
 #[derive(Debug, Default)]
 struct Model {
-    /// The state of the id `pay day`, whose producer is 7, and its partitions of `t`; none if the coordinator does not know it.
+    /// The state of the id `pay day`, whose producer is 7, and its partitions of `t`. `None` if the coordinator does
+    /// not know it.
     known: Option<(&'static str, Vec<i32>)>,
     list_error: Option<ErrorCode>,
     describe_error: Option<ErrorCode>,
-    /// The transaction ends when the coordinator is asked.
+    /// The transaction ends when the coordinator receives ListTransactions.
     ends_meanwhile: bool,
     has_ended: bool,
     /// Producer id, producer epoch, coordinator epoch, and whether it commits.
@@ -118,7 +120,7 @@ struct Ran {
 
 /// Runs a line, in which `ID` stands for `pay day`.
 fn run(model: Model, line: &str) -> Ran {
-    // A coordinator that loads for ever is waited for until the time is up.
+    // The command retries a coordinator that never finishes loading until the timeout, so keep that short.
     let timeout_ms = if model.list_error == Some(ErrorCode::CoordinatorLoadInProgress) { 2000 } else { 30_000 };
     let model = Arc::new(Mutex::new(model));
     let shared = Arc::clone(&model);

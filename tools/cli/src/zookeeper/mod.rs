@@ -68,7 +68,7 @@ impl ConnectString {
             .hint("zookeeper-server-start opens one, and so does a broker with zookeeper.listener"))
     }
 
-    /// The server's path for a client's.
+    /// Prefixes a client's path with the chroot.
     fn absolute(&self, path: &str) -> String {
         if path == "/" && !self.chroot.is_empty() { self.chroot.clone() } else { format!("{}{path}", self.chroot) }
     }

@@ -18,7 +18,7 @@ pub(super) struct Feature {
     pub name: &'static str,
     /// For each level from 1 on, the level of [`METADATA`] from which a release has it.
     pub since: &'static [i16],
-    /// The level of [`METADATA`] below which it cannot be switched on.
+    /// The lowest level of [`METADATA`] at which it can be enabled.
     pub needs: Option<i16>,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn name(level: i16) -> Option<&'static str> {
     (FIRST..).zip(NAMES).find(|(known, _)| *known == level).map(|(_, name)| name)
 }
 
-/// A level for people.
+/// Formats a level for display.
 pub(super) fn shown(feature: &str, level: i16) -> String {
     match feature {
         METADATA => name(level).map_or_else(|| format!("UNKNOWN {level}"), str::to_owned),
@@ -52,7 +52,7 @@ pub(super) fn shown(feature: &str, level: i16) -> String {
     }
 }
 
-/// The level of [`METADATA`] for `3.7-IV2`; for `3.7` and `3.7.1` the last of that release.
+/// Parses a release into its level of [`METADATA`]. Unlike `3.7-IV2`, `3.7` and `3.7.1` mean that release's last level.
 pub(super) fn of_release(release: &str) -> Result<i16, String> {
     let short = release.match_indices('.').nth(1).map_or(release, |(at, _)| &release[..at]);
     let is_meant = |name: &str| name == short || name.split('-').next() == Some(short);

@@ -129,7 +129,7 @@ fn level(text: &str) -> Result<Level, &'static str> {
 impl TargetLevels {
     fn update(&self, verb: &'static str, direction: Direction) -> Update {
         let metadata = self.release_version.or(self.metadata).map(|level| (METADATA, level));
-        // An upgrade leaves alone what the release does not have.
+        // An upgrade skips the features that the release does not have.
         let others = self.release_version.into_iter().flat_map(levels::defaults);
         let others = others.filter(|(_, level)| direction != Direction::Up || *level > 0);
         let implied = others.chain(metadata).map(|(name, level)| (name.to_owned(), level));

@@ -1,4 +1,4 @@
-//! The time left, from how fast the remaining bytes have shrunk lately. That accounts for the records that producers add meanwhile.
+//! Estimates the time left from the recent decrease in remaining bytes, which accounts for ongoing produce traffic.
 
 use client::text::duration;
 use std::collections::VecDeque;

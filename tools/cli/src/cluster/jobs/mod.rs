@@ -140,7 +140,7 @@ impl JobArgs {
             balancing::preview(client, &mut picture, &status, &job).map(|plan| (picture, plan))
         })?;
         let report = Report::new(&job, &plan, self.output).of_cluster(&picture);
-        // A job that runs already waits for its obstacles to pass.
+        // A job that is already running is not checked again: it waits for its obstacles to clear.
         if running.is_none()
             && let Err(failure) = check(client, &job, &status, &picture, &plan)
         {
@@ -207,7 +207,7 @@ fn check(client: &mut Client, job: &Job, status: &Status, picture: &Picture, pla
         _ => {}
     }
 
-    // A rebalance that the disks allow in part goes ahead.
+    // A rebalance that disk space limits to some of its moves still goes ahead.
     let is_futile = |it: &&Obstacle| {
         matches!(it, Obstacle::StaysFull { .. } | Obstacle::Underfilled { .. }) && plan.moves.is_empty()
     };

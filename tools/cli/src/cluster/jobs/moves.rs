@@ -14,7 +14,7 @@ use client::admin::balancing::{self, Job, Reassignment, Status, Task};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Between the two samples from which a single report takes its rate.
+/// The interval between the two samples from which a one-off report computes its rate.
 const SAMPLE_GAP: Duration = Duration::from_secs(2);
 
 /// `ringlog cluster moves`.
@@ -127,7 +127,7 @@ impl Tracker {
         self.status.job.is_none() && self.running.is_empty()
     }
 
-    /// Partitions and bytes; `None` while the controller plans.
+    /// The partitions and bytes left to move. `None` while the controller is planning.
     fn left(&self) -> Option<(usize, u64)> {
         let (count, queued_bytes) = if self.status.job.is_some() { self.status.queued? } else { (0, 0) };
         let bytes_left = self.running.iter().map(|it| it.bytes_left).fold(queued_bytes, u64::saturating_add);

@@ -12,7 +12,7 @@ use client::text::duration;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// How far a job is when its command ends.
+/// The state of a job when its command exits.
 #[derive(Clone, Copy)]
 pub(super) enum Phase<'a> {
     Refused(&'a str),
@@ -45,7 +45,7 @@ impl<'a> Report<'a> {
         Report { job, plan, output, loads: BTreeMap::new(), voters: None }
     }
 
-    /// Adds what the plan does to each node.
+    /// Adds the plan's effect on each node.
     pub(super) fn of_cluster(mut self, picture: &Picture) -> Self {
         self.loads
             .extend(picture.nodes.iter().filter(|(_, node)| node.is_broker).map(|(id, _)| (*id, Load::default())));

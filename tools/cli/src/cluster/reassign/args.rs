@@ -1,4 +1,4 @@
-//! The options of `kafka-reassign-partitions`, and which go with which action.
+//! The options of `kafka-reassign-partitions`, and the actions that each is valid with.
 
 use crate::options::ControllerArgs;
 use clap::{ArgGroup, Args};

@@ -1,7 +1,7 @@
 //! `kafka-reassign-partitions`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations: what stops the whole command goes to standard error; `--generate` refuses a broker that does not run, which Kafka's
-//! tool leaves out without a word; the throttle of such a broker is passed over with a notice, where Kafka's tool waits and fails.
+//! Differences from Kafka's tool: fatal errors go to standard error. `--generate` rejects a broker that is down, which
+//! Kafka's omits silently. Changing the throttle of such a broker is skipped with a notice, where Kafka's times out.
 
 mod args;
 mod moves;
@@ -26,7 +26,7 @@ use protocol::btree::CollectBTree;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Pause before a broker is asked again for a replica that it does not have yet.
+/// The backoff before retrying a log directory move on a broker that does not have the replica yet.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the tool.
@@ -152,14 +152,14 @@ fn verify(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
         joined(plan.folders.iter().map(|(replica, wanted)| progress(replica, wanted, &found)), "\n")
     )?;
     let rests = |replica| found.present.contains_key(replica) && !found.future.contains_key(replica);
-    // The rates are the brokers', so the moves of other files need them too.
+    // Throttle rates are per broker, so they must stay while any reassignment is active, even one from another file.
     if ongoing.is_empty() && plan.folders.keys().all(rests) && !args.preserve_throttles {
         clear_throttles(client, plan, io)?;
     }
     Ok(())
 }
 
-/// How far a replica is on its way to a folder.
+/// Describes the state of a replica's move to the log directory `wanted`.
 fn progress(replica: &Replica, wanted: &str, found: &Whereabouts) -> String {
     let Replica { broker, partition } = replica;
     let subject = format!("Partition {partition} on broker {broker}");
@@ -191,12 +191,12 @@ fn cancel(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
         let (s, partitions) = (plural(active.len()), joined(active.keys(), ","));
         writeln!(io.out, "Successfully cancelled partition reassignment{s} for: {partitions}")?;
     }
-    // A move to the folder that a replica is in ends the one that is under way.
+    // Moving a replica to its current log directory cancels the move in progress.
     let Whereabouts { mut present, future } =
         moves::whereabouts(client, plan.folders.keys().map(|replica| replica.broker))?;
     present.retain(|replica, _| plan.folders.contains_key(replica) && future.contains_key(replica));
     if present.is_empty() {
-        // Kafka's tool does not end this line.
+        // Kafka's tool prints no newline here.
         write!(io.out, "None of the specified partition moves are active.")?;
     }
     move_to_folders(client, present, Duration::from_millis(args.timeout), io)?;
@@ -257,7 +257,7 @@ fn assignment(cluster: &Cluster) -> Assignment {
     partitions.map(|(topic, row)| (TopicPartition::new(&topic.name, row.index), row.replicas.clone())).collect_map()
 }
 
-/// An assignment with the folders that its replicas are in, as far as their brokers run.
+/// Adds to an assignment the log directory of each replica whose broker is running.
 fn with_folders(client: &mut Client, cluster: &Cluster, replicas: Assignment) -> Result<Plan, Error> {
     let brokers = replicas.values().flatten().copied().filter(|id| live(cluster, *id).is_ok());
     Ok(Plan { folders: moves::whereabouts(client, brokers)?.present, replicas })

@@ -1,4 +1,4 @@
-//! Replica moves in the terms of a plan: between brokers (KIP-455), and between the folders of one broker (KIP-113).
+//! Reads the replica moves in progress: between brokers (KIP-455), and between one broker's log directories (KIP-113).
 
 use super::plan::{Folders, Replica};
 use crate::client::{Client, Error};
@@ -8,10 +8,10 @@ use client::admin::{log_dirs, reassignments};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
-/// The partitions that move between brokers.
+/// The partition reassignments in progress.
 pub(super) type Ongoing = BTreeMap<TopicPartition, Moving>;
 
-/// The folders that replicas are in, and those that they are being copied to.
+/// The log directories of current replicas, and those of future replicas, which are still being copied.
 #[derive(Debug, Default)]
 pub(super) struct Whereabouts {
     pub present: Folders,

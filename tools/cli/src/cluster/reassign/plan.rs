@@ -1,4 +1,4 @@
-//! Where replicas are, or shall be, in Kafka's JSON.
+//! A current or proposed replica assignment, in Kafka's JSON format.
 //!
 //! ```json
 //! {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2],"log_dirs":["any","/data/b"]}]}
@@ -10,18 +10,18 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// What stands for a folder of the broker's choice.
+/// The log directory that leaves the choice to the broker.
 const ANY: &str = "any";
 
-/// Brokers by partition, the preferred leader first.
+/// The replicas of each partition, with the preferred leader first.
 pub(super) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
-/// Folders by replica.
+/// The log directory of each replica.
 pub(super) type Folders = BTreeMap<Replica, String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     pub replicas: Assignment,
-    /// Only those that are named.
+    /// Replicas whose log directory is `any` have no entry.
     pub folders: Folders,
 }
 
@@ -56,7 +56,7 @@ impl Plan {
     }
 }
 
-/// The brokers of a row, each with its folder.
+/// Parses the replicas of a row, each as its broker and log directory.
 fn places(row: &Value) -> Result<Vec<(i32, String)>, String> {
     let brokers = file::field(row, "replicas", "ids of brokers, at least one and none twice", |list| {
         let ids: Vec<i32> = list.as_array()?.iter().map(file::number).collect::<Option<_>>()?;

@@ -1,9 +1,10 @@
-//! What `--generate` proposes: the replicas of a partition in as many racks as there are, leaders and replicas evenly over
-//! the brokers. Kafka's tool throws dice; here the same question has the same answer.
+//! The assignment that `--generate` proposes. It spreads each partition over as many racks as possible, and leaders and
+//! replicas evenly over the brokers. Kafka's tool is randomized; this one is deterministic.
 
 use super::plan::Assignment;
 
-/// Places as many replicas of each partition as it has now on `brokers`: ids in ascending order, each with its rack.
+/// Assigns each partition to `brokers`, keeping its replication factor. `brokers` has ids in ascending order, with
+/// racks.
 pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> Result<Assignment, String> {
     let count = brokers.len();
     let mut follows = vec![0usize; count];
@@ -15,7 +16,7 @@ pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> 
         let leader = turn % count;
         let mut chosen = vec![leader];
         for _ in 1..replicas.len() {
-            // Each round begins one further from the leader, so that several brokers inherit from one that fails.
+            // Shift the followers by one in each round, so that a failed broker's leaderships go to several others.
             let others = (0..count - 1).map(|step| (leader + 1 + (turn / count + step) % (count - 1)) % count);
             let in_rack = |at: usize| chosen.iter().filter(|other| brokers[**other].1 == brokers[at].1).count();
             if let Some(at) = others.filter(|at| !chosen.contains(at)).min_by_key(|at| (in_rack(*at), follows[*at])) {

@@ -1,4 +1,4 @@
-//! The settings that slow a move down (KIP-73): topics name the replicas, brokers have the rates.
+//! Replication throttles (KIP-73): topic configs list the throttled replicas, and broker configs set the rates.
 
 use super::moves::Ongoing;
 use super::plan::Assignment;
@@ -14,17 +14,18 @@ const SEND_RATE: &str = "leader.replication.throttled.rate";
 const RECEIVE_RATE: &str = "follower.replication.throttled.rate";
 const FOLDER_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
-/// What has settings.
+/// The resource that a config belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     Topic(String),
     Broker(i32),
 }
 
-/// Settings by their owner; one without a value is deleted.
+/// Config changes by resource. A config without a value is deleted.
 pub(super) type Changes = Vec<(Owner, Vec<(&'static str, Option<String>)>)>;
 
-/// Throttles the moves from `current` to `wanted`. Those that are under way stay in the lists, which are written anew.
+/// Throttles the moves from `current` to `wanted`. The replica lists are overwritten, so they include the ongoing
+/// moves.
 pub(super) fn between_brokers(ongoing: &Ongoing, current: &Assignment, wanted: &Assignment, rate: i64) -> Changes {
     let mut sources = current.clone();
     sources.extend(
@@ -62,7 +63,7 @@ pub(super) fn cleared(brokers: &[i32], topics: &[&str]) -> Changes {
     brokers.iter().map(|id| (Owner::Broker(*id), rates.to_vec())).chain(topics).collect()
 }
 
-/// Makes the changes. A broker checks its own settings, so those that are down are passed over; their ids are the answer.
+/// Applies the changes. A broker validates its own configs, so brokers that are down are skipped. Returns their ids.
 pub(super) fn apply(client: &mut Client, changes: &Changes) -> Result<Vec<i32>, Error> {
     let live = match client.endpoints() {
         Endpoints::Brokers => Some(client.metadata(Topics::None)?.brokers),

@@ -15,7 +15,7 @@ use clap::Args;
 use client::admin::health::{Finding, Picture, Seat, Status};
 use client::admin::{balancing, health, json, tiers};
 
-/// Partitions that are listed without `--all`.
+/// The most partitions that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
 
 /// `ringlog cluster status`.
@@ -37,7 +37,7 @@ pub struct StatusArgs {
     output: Output,
 }
 
-/// Does what was asked.
+/// Runs the command.
 pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     one_cluster::check(client.settings())?;
@@ -107,7 +107,8 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-/// What explains a node without leaderships or replicas. None of it makes the cluster unhealthy.
+/// Prints the nodes that are in maintenance or decommissioned, which explains why they have no leaderships or replicas.
+/// Neither state makes the cluster unhealthy.
 fn print_operations(client: &mut Client, picture: &Picture, io: &mut Io<'_>) -> Outcome {
     let mut serving = picture.nodes.iter().filter(|(_, it)| it.is_broker && picture.ailment(it).is_none());
     let Some((&broker, _)) = serving.next() else { return Ok(()) };
@@ -122,7 +123,7 @@ fn print_operations(client: &mut Client, picture: &Picture, io: &mut Io<'_>) -> 
     Ok(())
 }
 
-/// Kafka's sample file gives them one replica, and a node that grows with that file keeps it.
+/// Kafka's sample configuration gives internal topics replication factor 1, which they keep when the cluster grows.
 fn warn_of_unreplicated_internal_topics(picture: &Picture, io: &mut Io<'_>) {
     if picture.nodes.values().filter(|node| node.is_broker).count() < 3 {
         return;

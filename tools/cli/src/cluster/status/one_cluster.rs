@@ -1,4 +1,5 @@
-//! Checks that all bootstrap addresses lead to one cluster. Clients use whichever responds first, and would scatter their records.
+//! Checks that all bootstrap addresses lead to one cluster. Clients use whichever responds first, and would scatter
+//! their records.
 
 use crate::failure::{Failure, Outcome};
 use client::text::joined;

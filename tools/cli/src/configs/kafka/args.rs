@@ -1,4 +1,4 @@
-//! The options of `kafka-configs`: which entity is meant, and what shall change.
+//! The options of `kafka-configs`: the entity to describe or alter, and the changes.
 
 use super::super::grammar;
 use crate::client::read_file;
@@ -83,7 +83,8 @@ pub struct ConfigsArgs {
     pub(super) zk_tls_config_file: Option<String>,
 }
 
-/// `--entity-name` and, as an empty name, `--entity-default`, in the order of the command line: that pairs them with their types.
+/// `--entity-name` and, as an empty name, `--entity-default`, in the order of the command line: that pairs them with
+/// their types.
 #[derive(Clone, Debug, Default)]
 pub(super) struct EntityNames(Vec<String>);
 
@@ -118,16 +119,17 @@ impl FromArgMatches for EntityNames {
     }
 }
 
-/// What the options name: a kind, and one of it or all.
+/// The entity type that the options select, and one entity of it or all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entity {
     pub(super) kind: Kind,
-    /// Empty for the defaults.
+    /// `None` selects all entities, and an empty name the defaults.
     pub(super) name: Option<String>,
 }
 
 impl ConfigsArgs {
-    /// The types with their names, if users, clients or ips are meant: those have quotas and credentials in place of settings.
+    /// The entity types and names, if they are users, clients or ips. Those have quotas and credentials instead of
+    /// configs.
     pub(super) fn clients(&self) -> Result<Option<Vec<super::clients::Part>>, Failure> {
         let mut names = self.names.0.iter().cloned();
         let long = self.entity_type.iter().map(|kind| (kind.as_str(), names.next()));
@@ -149,7 +151,7 @@ impl ConfigsArgs {
         }
     }
 
-    /// The one entity that is meant.
+    /// The selected entity.
     pub(super) fn entity(&self) -> Result<Entity, Failure> {
         let short = self.short_forms();
         let is_long = !self.entity_type.is_empty() || !self.names.0.is_empty();
@@ -235,7 +237,7 @@ impl ConfigsArgs {
         Ok((resource, self.asked()?))
     }
 
-    /// What is to change.
+    /// The requested changes.
     pub(super) fn asked(&self) -> Result<Vec<Change>, Failure> {
         let add = match (&self.add_config, &self.add_config_file) {
             (Some(_), Some(_)) => {

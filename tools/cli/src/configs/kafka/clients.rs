@@ -13,7 +13,7 @@ use client::text::{escaped, joined};
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, Salted};
 
-/// Describes or alters; `parts` has the user first.
+/// Describes or alters quotas and credentials. In `parts`, the user comes first.
 pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     if args.describe {
         return describe(&mut args.cluster.connect(io)?, parts, io);
@@ -57,7 +57,8 @@ fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outc
     Ok(quotas::alter(client, parts, &values)?)
 }
 
-/// One request for each: a broker takes a user once in a request, so Kafka's tool fails for two mechanisms.
+/// Sends one request per mechanism, because a broker rejects a request that names a user twice. Kafka's tool fails for
+/// two mechanisms.
 fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)]) -> Outcome {
     let parse = |&(hash, change): &(Hash, &Change)| match change {
         Change::Set(key, words) => {
@@ -76,7 +77,7 @@ fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)
 }
 
 fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
-    // The Java client puts the entities into a map of their number, and Kafka's tool prints them in its order.
+    // Kafka's tool prints in the iteration order of the Java client's `HashMap`, whose capacity is the entry count.
     let mut entries = quotas::describe(client, parts)?;
     let count = entries.len();
     java::hash_order(&mut entries, count, |entry| {

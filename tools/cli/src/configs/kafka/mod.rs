@@ -1,7 +1,7 @@
 //! `kafka-configs`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, something that is not
-//! there with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and a missing entity with
+//! 5, and there are no stack traces.
 
 mod args;
 mod clients;
@@ -63,7 +63,7 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
     Ok(())
 }
 
-/// Every resource of a kind, in the order in which Kafka's tool shows them; the defaults of brokers last.
+/// Lists all resources of a type in the order of Kafka's tool, with the broker defaults last.
 fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     let mut names = resource::list(client, kind)?;
     match kind {
@@ -75,7 +75,7 @@ fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Kafka's tool says so on standard output and ends with 0; the words stay, the code tells the truth.
+/// Reports a missing resource on standard output in the words of Kafka's tool. That exits with 0, whereas this fails.
 fn absent(client: &mut Client, resource: &Resource, io: &mut Io<'_>) -> Outcome {
     writeln!(
         io.out,
@@ -126,7 +126,7 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
     Ok(())
 }
 
-/// A logger that does not exist is refused before anything is changed.
+/// Rejects an unknown logger before anything is changed.
 fn check_loggers(client: &mut Client, resource: &Resource, changes: &[Change]) -> Outcome {
     let known: Vec<String> = resource.read(client, true)?.into_iter().map(|entry| entry.name).collect();
     let unknown = changes.iter().map(Change::name).find(|name| !known.iter().any(|logger| logger == name));

@@ -14,7 +14,8 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 const PRODUCER_DEFAULTS: [(&str, &str); 3] =
     [("linger.ms", "5"), ("retries", "2147483647"), ("request.timeout.ms", "30000")];
 
-/// Options override `properties`, which override the file. A key that is neither `known` nor common to all clients gets a notice.
+/// Options override `properties`, which override the file. A key that is neither `known` nor common to all clients gets
+/// a notice.
 pub(super) fn load(
     cluster: &KafkaArgs,
     properties: &[String],

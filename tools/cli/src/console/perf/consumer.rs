@@ -82,7 +82,8 @@ pub struct ConsumerPerfArgs {
     broker_list: Option<String>,
 }
 
-/// Only options set these, as in Kafka's tool. An application's properties file must not make a test commit that application's offsets.
+/// Only options set these, as in Kafka's tool. An application's properties file must not make a test commit that
+/// application's offsets.
 const SET_BY_OPTIONS: &[&str] = &["group.id", "auto.offset.reset", "max.partition.fetch.bytes"];
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \

@@ -1,4 +1,5 @@
-//! `kafka-e2e-latency`: Kafka 4.3.1's options and output. Each record is produced, acknowledged and fetched before the next.
+//! `kafka-e2e-latency`: Kafka 4.3.1's options and output. Each record is produced, acknowledged and fetched before the
+//! next.
 //!
 //! Deviation: it commits no offsets, so it leaves no consumer group behind.
 

@@ -1,6 +1,7 @@
 //! `kafka-producer-perf-test`: Kafka 4.3.1's options. The send loop is in `sender`.
 //!
-//! Deviation: the first record that fails ends the run with an error. Kafka's tool prints a stack trace for each and exits with 0.
+//! Deviation: the first record that fails ends the run with an error. Kafka's tool prints a stack trace for each and
+//! exits with 0.
 
 use super::config::{self, missing, non_negative, positive};
 use super::payload::{self, Payloads};

@@ -46,7 +46,8 @@ struct Sender<'a, 'io> {
     has_announced_steady: bool,
 }
 
-/// Sends until the workload ends, an interrupt or the first failed record, and prints the summary of what was acknowledged.
+/// Sends until the workload ends, an interrupt or the first failed record, and prints the summary of what was
+/// acknowledged.
 pub(super) fn run(
     producer: Producer,
     workload: &Workload,
@@ -81,7 +82,7 @@ pub(super) fn run(
     outcome.map(|()| sender.total)
 }
 
-/// Passes on the producer's notices, and fails if it has given up a record.
+/// Prints the producer's notices, and fails if a record has failed permanently.
 pub(super) fn check(producer: &mut Producer, io: &mut Io<'_>) -> Outcome {
     producer.take_notices().into_iter().for_each(|notice| io.notice(notice));
     producer.take_lost().into_iter().next().map_or(Ok(()), |(_, failure)| Err(failure))

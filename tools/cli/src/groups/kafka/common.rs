@@ -1,4 +1,4 @@
-//! What the group tools do alike: connecting, reporting errors, and selecting, listing and deleting groups.
+//! The code that the group tools share: connecting, reporting errors, and selecting, listing and deleting groups.
 
 use super::options::CommonArgs;
 use crate::client::{Client, Error};
@@ -14,7 +14,8 @@ use client::text::escaped;
 use protocol::ErrorCode;
 use std::time::Duration;
 
-/// Why an action did not happen: what Kafka's tool says on standard output with the code for it, or anything else.
+/// Why an action failed. `Printed` has the text that Kafka's tool prints on standard output, and the failure that sets
+/// the exit code.
 pub(super) enum Stop {
     Said(String, Failure),
     Other(Failure),
@@ -61,7 +62,7 @@ impl Stop {
         let Error::Refused { code: code @ ErrorCode::GroupIdNotFound, message, .. } = &error else {
             return error.into();
         };
-        // Before DescribeGroups had an error message, Kafka's clients made up this one.
+        // Before DescribeGroups had an error message, Kafka's clients generated this one.
         let message = message.clone().unwrap_or_else(|| format!("Group {name} not found."));
         Stop::Said(print::exception(*code, Some(&message)), explain(client, name, error))
     }
@@ -96,7 +97,7 @@ impl CommonArgs {
         Ok(Client::connect(settings)?)
     }
 
-    /// The groups that the command is about, in the order in which Kafka's tool takes them.
+    /// The selected groups, in the order in which Kafka's tool processes them.
     pub(super) fn groups(&self, client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
         if !self.all_groups {
             return Ok(self.group.clone());
@@ -105,7 +106,7 @@ impl CommonArgs {
     }
 }
 
-/// The names among `known` that a list with commas asks for.
+/// Parses a comma-separated list of names from `known`, ignoring case.
 pub(super) fn filter(text: Option<&str>, what: &str, known: &[&str]) -> Result<Vec<String>, Failure> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let find = |name: &str| known.iter().find(|known| known.eq_ignore_ascii_case(name.trim()));

@@ -13,10 +13,10 @@ use clap::Args;
 use client::admin::groups::read::{self, Kind};
 use client::admin::groups::{change, if_found, lag, plan, reset};
 
-/// The states that `--list --state` takes, as Kafka lists them.
+/// The states that `--list --state` accepts, in Kafka's order.
 const STATES: [&str; 7] =
     ["Empty", "Assigning", "Stable", "Reconciling", "CompletingRebalance", "Dead", "PreparingRebalance"];
-/// The types that `--list --type` takes.
+/// The types that `--list --type` accepts.
 const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
 /// The options of `kafka-consumer-groups`.

@@ -1,4 +1,5 @@
-//! `--reset-offsets --from-file`: which rows of the file apply to which group. Every row that does not apply is reported.
+//! `--reset-offsets --from-file`: which rows of the file apply to which group. Every row that does not apply is
+//! reported.
 
 use super::options::CommonArgs;
 use crate::failure::Failure;

@@ -1,7 +1,7 @@
 //! Kafka 4.3.1's group tools: `kafka-consumer-groups`, and [`share`], [`streams`] and [`all`] for the other three.
 //!
-//! Deviations, all of them outside standard output: no stack traces; a group, topic or partition that is not there, and any
-//! deletion or reset that failed, ends with another code than 0.
+//! Only standard error and the exit codes differ from Kafka's: there are no stack traces, and a missing group, topic or
+//! partition, or a failed deletion or reset, sets a nonzero exit code.
 
 pub mod all;
 mod common;

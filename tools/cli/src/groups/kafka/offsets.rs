@@ -1,4 +1,4 @@
-//! `--reset-offsets` and `--delete-offsets`, as far as the group tools agree.
+//! The parts of `--reset-offsets` and `--delete-offsets` that the group tools share.
 
 use super::common::Stop;
 use super::from_file::{self, Plans};
@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 /// A group and its new offsets.
 pub(super) type NewOffsets = (String, Vec<(Place, i64)>);
 
-/// An offset reset of several groups. For each, call [`admit`](Self::admit) and then [`apply`](Self::apply); last, [`finish`](Self::finish).
+/// An offset reset of several groups. For each, call [`admit`](Self::admit) and then [`apply`](Self::apply); last,
+/// [`finish`](Self::finish).
 pub(super) struct Reset {
     kind: Kind,
     execute: bool,
@@ -104,7 +105,7 @@ impl Reset {
     }
 }
 
-/// `--delete-offsets` of a group that commits.
+/// `--delete-offsets` for a group with committed offsets.
 pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let names: Vec<&str> = parsed.iter().map(|(topic, _)| topic.as_str()).collect();
     let cluster = client.metadata(Topics::Named(&names))?;
@@ -125,8 +126,8 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
     failed.map_or(Ok(()), |failure| Err(Stop::Other(failure)))
 }
 
-/// The offsets in the order in which Kafka's tool prints them: that of its hash map, after a warning for each partition that
-/// had no record for the moment asked for.
+/// Returns the offsets in the hash map order in which Kafka's tool prints them. It first prints a warning for each
+/// partition that has no record at or after the requested timestamp.
 fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
     let mut offsets: Vec<_> = prepared.offsets.iter().map(|(place, offset)| (place.clone(), *offset)).collect();
     let at = |place: &Place| places.iter().position(|other| other == place);

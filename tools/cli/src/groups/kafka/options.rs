@@ -1,4 +1,4 @@
-//! The options that Kafka's group tools have in common, and which of them go together.
+//! The options that Kafka's group tools share, and their valid combinations.
 
 use crate::failure::{Failure, Outcome};
 use crate::options::KafkaArgs;

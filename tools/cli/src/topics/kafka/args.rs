@@ -1,4 +1,4 @@
-//! The options of `kafka-topics`, and which of them go together.
+//! The options of `kafka-topics`, and their valid combinations.
 
 use super::{Stop, stop};
 use crate::failure::{Failure, Outcome};
@@ -78,7 +78,7 @@ pub struct TopicsArgs {
     pub(super) partition_size_limit_per_response: Option<i32>,
 }
 
-/// What the tool is asked to do.
+/// The requested action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Create,
@@ -104,7 +104,7 @@ impl TopicsArgs {
         }
     }
 
-    /// Options that the action needs or cannot have.
+    /// Checks that the options are valid for the action.
     pub(super) fn check(&self, action: Action, io: &mut Io<'_>) -> Outcome {
         use Action::{Alter, Create, Delete, Describe, List};
         let rules: [(bool, &str, &[Action]); 14] = [
@@ -184,7 +184,7 @@ impl TopicsArgs {
     }
 }
 
-/// `1:2,2:3`: brokers of partition 0, then of partition 1.
+/// Parses `--replica-assignment`. `1:2,2:3` lists the replicas of partition 0, then those of partition 1.
 fn parse_assignment(text: &str) -> Result<Vec<Vec<i32>>, Stop> {
     let mut rows: Vec<Vec<i32>> = Vec::new();
     for (index, part) in text.split(',').enumerate() {
@@ -206,7 +206,7 @@ fn parse_assignment(text: &str) -> Result<Vec<Vec<i32>>, Stop> {
     Ok(rows)
 }
 
-/// `name=value`, white space around the first `=` ignored, nothing behind a second one.
+/// Parses `name=value`, ignoring whitespace around the `=`. An empty value or a second `=` is an error.
 pub(super) fn parse_config(text: &str) -> Result<(String, String), Stop> {
     match text.split('=').map(str::trim).collect::<Vec<_>>().as_slice() {
         [name, value] if !value.is_empty() => Ok(((*name).to_owned(), (*value).to_owned())),

@@ -1,7 +1,7 @@
 //! `kafka-topics`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, a topic that is not
-//! there with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and a missing topic with
+//! 5, and there are no stack traces.
 
 mod args;
 mod show;
@@ -19,7 +19,8 @@ use client::admin::topics::read::{self, Described};
 use protocol::{ErrorCode, Uuid};
 use show::print_topic;
 
-/// Why an action did not happen: one that Kafka's tool prints with these words, or one in the way of it.
+/// Why an action failed. `Printed` has the text that Kafka's tool prints on standard output, and the failure that sets
+/// the exit code.
 enum Stop {
     Said(String, Failure),
     Other(Failure),
@@ -43,7 +44,7 @@ impl From<std::io::Error> for Stop {
     }
 }
 
-/// What Kafka's tool refuses by itself, in its words.
+/// An error that Kafka's tool raises on the client side, with its message.
 fn stop(words: impl Into<String>) -> Stop {
     let words = words.into();
     Stop::Said(words.clone(), Failure::failed(words))
@@ -105,7 +106,7 @@ fn create(args: &TopicsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
     }
 }
 
-/// Kafka's tool knows the names of settings and refuses others itself.
+/// Rejects unknown config names on the client side, as Kafka's tool does.
 fn check_names(configs: &[(String, String)]) -> Result<(), Stop> {
     let known = client::admin::configs::names::TOPIC;
     match configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
@@ -117,7 +118,7 @@ fn check_names(configs: &[(String, String)]) -> Result<(), Stop> {
     }
 }
 
-/// The names that `--topic` and `--exclude-internal` leave, in order.
+/// The names of the topics that `--topic` and `--exclude-internal` select, in order.
 fn selected(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Failure> {
     let filter = args.topic.as_deref().map(|text| TopicFilter::new("--topic", text)).transpose()?;
     let keeps = |topic: &&crate::client::Topic| {
@@ -127,7 +128,7 @@ fn selected(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Failure
     Ok(cluster.topics.iter().filter(keeps).map(|topic| topic.name.clone()).collect())
 }
 
-/// The same; an error if `--topic` leaves nothing and `--if-exists` does not excuse it.
+/// Like [`selected`], but fails if `--topic` matches nothing, unless `--if-exists` is given.
 fn required(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Stop> {
     let names = selected(args, cluster)?;
     match args.topic.as_deref() {
@@ -184,8 +185,8 @@ fn described(
     }
     let mut names = required(args, cluster)?;
     let count = names.len();
-    // Kafka's client puts them into one map, copies that one, and puts what it was told into a third. The copy has a larger table
-    // where the others are just full, so that topics which share a place in those change their order.
+    // Kafka's client passes the topics through three hash maps. The second has a larger table when the others are just
+    // full, which reorders the topics that share a bucket in those.
     for capacity in [count, count * 4 / 3 + 1, count] {
         java::hash_order(&mut names, capacity, |name| java::string_hash(name));
     }
@@ -217,7 +218,7 @@ fn delete(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {
     first_error(change::delete(client, &names)?)
 }
 
-/// Kafka's tool tells of the first that failed.
+/// Kafka's tool reports only the first failure.
 fn first_error(results: Vec<PerTopic>) -> Result<(), Stop> {
     results.into_iter().try_for_each(|(_, result)| result.map_err(Stop::from))
 }

@@ -1,4 +1,4 @@
-//! What `kafka-topics --describe` prints: a line a topic, a line a partition.
+//! The output of `kafka-topics --describe`: one line per topic, and one per partition.
 
 use super::TopicsArgs;
 use crate::client::{Cluster, Partition};

@@ -1,7 +1,7 @@
 //! `kafka-streams-groups`.
 //!
-//! A deviation: internal topics are kept if the group's offsets were not reset. Kafka's tool deletes them even after it has refused
-//! `--input-topic`.
+//! A deviation: internal topics are kept if the group's offsets were not reset. Kafka's tool deletes them even after it
+//! has refused `--input-topic`.
 
 mod describe;
 

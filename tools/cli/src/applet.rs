@@ -136,7 +136,7 @@ impl Applet {
 /// What clap calls a program whose name is the sub-command.
 #[derive(Debug, Parser)]
 #[command(multicall = true)]
-struct Called {
+struct Multicall {
     #[command(subcommand)]
     applet: AnyApplet,
 }
@@ -151,7 +151,7 @@ enum AnyApplet {
 
 /// The name of the tool that `program` invokes, in any directory and with or without `.sh`.
 pub fn named(program: &OsStr) -> Option<String> {
-    tool(&Called::command(), Path::new(program).file_name()?).map(|tool| tool.get_name().to_owned())
+    tool(&Multicall::command(), Path::new(program).file_name()?).map(|tool| tool.get_name().to_owned())
 }
 
 /// Strips the `.sh` suffix of Kafka's scripts.
@@ -161,7 +161,7 @@ pub fn bare(word: &OsStr) -> Option<&str> {
 
 /// Whether `name` has the prefix of a Kafka or ZooKeeper tool.
 pub fn is_kafkas(name: &str) -> bool {
-    ["kafka-", "zookeeper-", "zk"].iter().any(|begin| name.starts_with(begin))
+    ["kafka-", "zookeeper-", "zk"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Whether the binary was invoked under such a name. Unlike [`as_called`], this needs no command definitions, which
@@ -183,11 +183,11 @@ pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsStr
 
 /// Runs the tool that the binary was invoked as. Returns `None` if its name is not a tool's.
 pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
-    let line = is_called_as_kafkas(args).then(|| as_called(&Called::command(), args))??;
-    Some(match Called::try_parse_from(line) {
-        Ok(Called { applet: AnyApplet::Kafka(applet) }) => io::on_process(|io| applet.run(io)),
-        Ok(Called { applet: AnyApplet::Confluent(applet) }) => io::on_process(|io| applet.run(io)),
-        Err(error) => answer(&error),
+    let line = is_called_as_kafkas(args).then(|| as_called(&Multicall::command(), args))??;
+    Some(match Multicall::try_parse_from(line) {
+        Ok(Multicall { applet: AnyApplet::Kafka(applet) }) => io::on_process(|io| applet.run(io)),
+        Ok(Multicall { applet: AnyApplet::Confluent(applet) }) => io::on_process(|io| applet.run(io)),
+        Err(error) => print_clap_error(&error),
     })
 }
 
@@ -198,7 +198,7 @@ pub fn print_version(io: &mut Io<'_>) -> Outcome {
 }
 
 /// Prints clap's help or usage error, and returns its exit code: 0 or 2.
-fn answer(error: &clap::Error) -> ExitCode {
+fn print_clap_error(error: &clap::Error) -> ExitCode {
     // If the output is closed, there is nowhere to report that.
     let _ = error.print();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
@@ -227,11 +227,11 @@ mod tests {
 
     #[test]
     fn definitions_are_consistent() {
-        Called::command().debug_assert();
+        Multicall::command().debug_assert();
     }
 
     #[test]
-    fn a_tool_by_any_of_its_names() {
+    fn a_tool_is_found_by_any_of_its_names() {
         for name in ["kafka-topics", "kafka-topics.sh", "/opt/kafka/bin/kafka-topics.sh", "./kafka-topics"] {
             assert_eq!(named(OsStr::new(name)).as_deref(), Some("kafka-topics"), "{name}");
         }
@@ -241,8 +241,8 @@ mod tests {
     }
 
     #[test]
-    fn one_dash_is_enough_for_the_options_that_there_are() {
-        let program = Called::command();
+    fn known_long_options_accept_a_single_dash() {
+        let program = Multicall::command();
         for name in ["kafka-topics", "kafka-topics.sh"] {
             let args = ["x", name, "-topic", "-list", "-topic=a", "--topic", "-1", "-t", "x"].map(OsString::from);
             let expect = ["x", "kafka-topics", "--topic", "--list", "--topic=a", "--topic", "-1", "-t", "x"];

@@ -31,15 +31,15 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
     let brokers = client.metadata(Topics::None)?.brokers;
     for broker in brokers {
         let request = client::api_versions_request("ringlog");
-        let answer = client.broker(broker.id, &request)?;
-        write!(io.out, "{}", shown(&broker, &answer.read()))?;
+        let response = client.broker(broker.id, &request)?;
+        write!(io.out, "{}", format_broker(&broker, &response.read()))?;
     }
     Ok(())
 }
 
 /// Formats one broker as Kafka's tool does. The usable version is the highest that both it and this build support.
-fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
-    let served = &answer.api_keys;
+fn format_broker(broker: &Broker, response: &ApiVersionsResponse<'_>) -> String {
+    let served = &response.api_keys;
     let known = (0..=LAST_KEY).filter(|key| !INTERNAL.contains(key));
     let mut keys: Vec<i16> = known.chain(served.iter().map(|row| row.api_key)).collect();
     client::sort::ascending(&mut keys);

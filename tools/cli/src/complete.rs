@@ -30,7 +30,7 @@ pub struct CompleteArgs {
 }
 
 /// The connect timeout in milliseconds, and the request timeout.
-const PATIENCE: (u64, Duration) = (300, Duration::from_millis(700));
+const TIMEOUTS: (u64, Duration) = (300, Duration::from_millis(700));
 
 /// The candidate that makes the shell complete file names.
 const FILES: &str = ":files";
@@ -38,15 +38,15 @@ const FILES: &str = ":files";
 /// Prints the candidates for the last word.
 pub fn run(args: &CompleteArgs, mut program: Command, io: &mut Io<'_>) -> Outcome {
     program.build();
-    for (word, meaning) in candidates(&program, &args.words, &mut |kind| live(kind, &args.words)) {
-        if meaning.is_empty() { writeln!(io.out, "{word}") } else { writeln!(io.out, "{word}\t{meaning}") }?;
+    for (word, description) in candidates(&program, &args.words, &mut |kind| query(kind, &args.words)) {
+        if description.is_empty() { writeln!(io.out, "{word}") } else { writeln!(io.out, "{word}\t{description}") }?;
     }
     Ok(())
 }
 
 /// Names that only the cluster knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Live {
+enum ClusterQuery {
     Topics,
     Groups,
     /// The config names of an entity: all of them, or only its overrides.
@@ -63,37 +63,47 @@ type Candidate = (String, String);
 struct Line<'p> {
     command: &'p Command,
     /// The positional arguments since the last subcommand.
-    given: Vec<&'p str>,
+    positionals: Vec<&'p str>,
     /// The option whose value comes next.
-    open: Option<&'p Arg>,
+    pending_option: Option<&'p Arg>,
     /// `--` was seen, so no later word is an option.
-    is_plain: bool,
+    is_after_options: bool,
 }
 
-fn candidates(program: &Command, words: &[String], live: &mut dyn FnMut(Live) -> Vec<String>) -> Vec<Candidate> {
+fn candidates(
+    program: &Command,
+    words: &[String],
+    query: &mut dyn FnMut(ClusterQuery) -> Vec<String>,
+) -> Vec<Candidate> {
     let Some((last, before)) = words.split_last() else { return Vec::new() };
     let Some((name, before)) = before.split_first() else { return Vec::new() };
     let called = Path::new(name).file_name().and_then(|name| applet::tool(program, name));
-    let mut line = Line { command: called.unwrap_or(program), given: Vec::new(), open: None, is_plain: false };
+    let mut line = Line {
+        command: called.unwrap_or(program),
+        positionals: Vec::new(),
+        pending_option: None,
+        is_after_options: false,
+    };
     before.iter().for_each(|word| line.take(word));
     let mut found = Vec::new();
-    if let Some(option) = line.open {
-        found = line.values(option, words, live);
-    } else if let Some((option, _)) = last.split_once('=').filter(|_| last.starts_with("--") && !line.is_plain) {
-        let values = line.option(option).map(|option| line.values(option, words, live)).unwrap_or_default();
+    if let Some(option) = line.pending_option {
+        found = line.values(option, words, query);
+    } else if let Some((option, _)) = last.split_once('=').filter(|_| last.starts_with("--") && !line.is_after_options)
+    {
+        let values = line.option(option).map(|option| line.values(option, words, query)).unwrap_or_default();
         found.extend(values.into_iter().filter(|(value, _)| value != FILES));
         found.iter_mut().for_each(|(value, _)| *value = format!("{option}={value}"));
-    } else if last.starts_with('-') && !line.is_plain {
+    } else if last.starts_with('-') && !line.is_after_options {
         found.extend(line.options());
     } else {
-        if line.given.is_empty() {
+        if line.positionals.is_empty() {
             let commands = line.command.get_subcommands().filter(|command| !command.is_hide_set());
-            found.extend(commands.map(|command| (command.get_name().to_owned(), brief(command.get_about()))));
+            found.extend(commands.map(|command| (command.get_name().to_owned(), first_line(command.get_about()))));
         }
-        let next = line.command.get_positionals().nth(line.given.len());
+        let next = line.command.get_positionals().nth(line.positionals.len());
         let last = line.command.get_positionals().last().filter(|arg| takes_many(arg));
         if let Some(arg) = next.or(last) {
-            found.extend(line.values(arg, words, live));
+            found.extend(line.values(arg, words, query));
         }
     }
     // The value after `retention.ms=` cannot be completed. Offering the same word again would make the shell end it.
@@ -104,19 +114,19 @@ fn candidates(program: &Command, words: &[String], live: &mut dyn FnMut(Live) ->
 
 impl<'p> Line<'p> {
     fn take(&mut self, word: &'p str) {
-        if self.open.take().is_some() {
+        if self.pending_option.take().is_some() {
             return;
         }
-        if self.is_plain || !word.starts_with('-') || word == "-" {
+        if self.is_after_options || !word.starts_with('-') || word == "-" {
             let command = applet::bare(OsStr::new(word)).and_then(|name| self.command.find_subcommand(name));
-            match command.filter(|_| !self.is_plain && self.given.is_empty()) {
+            match command.filter(|_| !self.is_after_options && self.positionals.is_empty()) {
                 Some(command) => self.command = command,
-                None => self.given.push(word),
+                None => self.positionals.push(word),
             }
         } else if word == "--" {
-            self.is_plain = true;
+            self.is_after_options = true;
         } else if !word.contains('=') {
-            self.open = self.option(word).filter(|arg| arg.get_action().takes_values());
+            self.pending_option = self.option(word).filter(|arg| arg.get_action().takes_values());
         }
     }
 
@@ -134,26 +144,31 @@ impl<'p> Line<'p> {
 
     fn options(&self) -> impl Iterator<Item = Candidate> + use<'p> {
         let shown = self.command.get_arguments().filter(|arg| !arg.is_hide_set());
-        shown.filter_map(|arg| Some((format!("--{}", arg.get_long()?), brief(arg.get_help()))))
+        shown.filter_map(|arg| Some((format!("--{}", arg.get_long()?), first_line(arg.get_help()))))
     }
 
-    fn values(&self, arg: &Arg, words: &[String], live: &mut dyn FnMut(Live) -> Vec<String>) -> Vec<Candidate> {
+    fn values(
+        &self,
+        arg: &Arg,
+        words: &[String],
+        query: &mut dyn FnMut(ClusterQuery) -> Vec<String>,
+    ) -> Vec<Candidate> {
         let fixed = arg.get_possible_values();
         if !fixed.is_empty() {
-            return fixed.iter().map(|value| (value.get_name().to_owned(), brief(value.get_help()))).collect();
+            return fixed.iter().map(|value| (value.get_name().to_owned(), first_line(value.get_help()))).collect();
         }
         if matches!(arg.get_value_hint(), ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath) {
             return vec![(FILES.to_owned(), String::new())];
         }
-        let names = self.live(arg, words).map_or_else(|| known(arg), live);
+        let names = self.query(arg, words).map_or_else(|| static_values(arg), query);
         names.into_iter().map(|name| (name, String::new())).collect()
     }
 
     /// Decides from the argument's id and value name which names to request from the cluster.
-    fn live(&self, arg: &Arg, words: &[String]) -> Option<Live> {
+    fn query(&self, arg: &Arg, words: &[String]) -> Option<ClusterQuery> {
         let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
         let follows = |option: &str| words.windows(2).find(|pair| pair[0].trim_start_matches('-') == option);
-        let entity = match (self.given.first(), self.given.get(1)) {
+        let entity = match (self.positionals.first(), self.positionals.get(1)) {
             (Some(kind), name) if self.command.get_arguments().any(|arg| arg.get_id() == "kind") => {
                 Some((*kind, name.copied()))
             }
@@ -162,24 +177,24 @@ impl<'p> Line<'p> {
         };
         match (arg.get_id().as_str(), value) {
             ("name" | "entity-name", _) => match entity?.0.trim_end_matches('s') {
-                "topic" => Some(Live::Topics),
-                "group" => Some(Live::Groups),
+                "topic" => Some(ClusterQuery::Topics),
+                "group" => Some(ClusterQuery::Groups),
                 _ => None,
             },
             ("settings" | "add_config" | "delete_config", _) if entity.is_some() => {
                 let (kind, name) = entity?;
                 let of = Named { kind: kind.trim_end_matches('s').to_owned(), name: name?.to_owned() };
-                Some(Live::Settings { of, all: value.contains('=') })
+                Some(ClusterQuery::Settings { of, all: value.contains('=') })
             }
-            ("topic" | "topics", _) | (_, "TOPIC") => Some(Live::Topics),
-            ("group" | "groups", _) | (_, "GROUP") => Some(Live::Groups),
+            ("topic" | "topics", _) | (_, "TOPIC") => Some(ClusterQuery::Topics),
+            ("group" | "groups", _) | (_, "GROUP") => Some(ClusterQuery::Groups),
             _ => None,
         }
     }
 }
 
 /// Candidates that need no cluster, but are not in clap's definition.
-fn known(arg: &Arg) -> Vec<String> {
+fn static_values(arg: &Arg) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
     match arg.get_id().as_str() {
         "compression" | "compression_codec" => words(&["none", "gzip", "snappy", "lz4", "zstd"]),
@@ -199,36 +214,36 @@ fn takes_many(arg: &Arg) -> bool {
 }
 
 /// The first line of a help text.
-fn brief(text: Option<&clap::builder::StyledStr>) -> String {
+fn first_line(text: Option<&clap::builder::StyledStr>) -> String {
     text.map(|text| text.to_string().lines().next().unwrap_or_default().to_owned()).unwrap_or_default()
 }
 
 /// Queries the cluster that the command line names, or else the default cluster.
-fn live(kind: Live, words: &[String]) -> Vec<String> {
+fn query(kind: ClusterQuery, words: &[String]) -> Vec<String> {
     // A shell would insert a name with control characters into the command line unescaped.
-    let mut names = ask(kind, words).unwrap_or_default();
+    let mut names = query_cluster(kind, words).unwrap_or_default();
     names.retain(|name| !name.contains(client::text::is_control));
     names
 }
 
-fn ask(kind: Live, words: &[String]) -> Option<Vec<String>> {
+fn query_cluster(kind: ClusterQuery, words: &[String]) -> Option<Vec<String>> {
     let (mut out, mut err) = (std::io::sink(), std::io::sink());
     let mut silent = Io::unwatched(&mut out, &mut err);
     let args = ClusterArgs {
         bootstrap_server: value_of(words, &["-b", "--bootstrap-server", "-bootstrap-server", "--broker-list"]),
         command_config: value_of(words, &["--command-config", "-command-config"]).map(PathBuf::from),
-        connect_timeout: Some(PATIENCE.0),
+        connect_timeout: Some(TIMEOUTS.0),
     };
     let (mut settings, _) = args.settings(&mut silent, &[]).ok()?;
-    (settings.signs, settings.request_timeout) = (Signs::None, PATIENCE.1);
+    (settings.signs, settings.request_timeout) = (Signs::None, TIMEOUTS.1);
     let mut client = Client::connect(settings).ok()?;
     match kind {
-        Live::Topics => {
+        ClusterQuery::Topics => {
             let topics = client.metadata(Topics::All).ok()?.topics;
             Some(topics.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect())
         }
-        Live::Groups => groups::names(&mut client).ok(),
-        Live::Settings { of, all } => {
+        ClusterQuery::Groups => groups::names(&mut client).ok(),
+        ClusterQuery::Settings { of, all } => {
             let names = configs::settings_of(&mut client, &of, all)?;
             Some(if all { names.iter().map(|name| format!("{name}=")).collect() } else { names })
         }
@@ -237,12 +252,12 @@ fn ask(kind: Live, words: &[String]) -> Option<Vec<String>> {
 
 /// The value of one of these options, given as `--option value` or `--option=value`.
 fn value_of(words: &[String], options: &[&str]) -> Option<String> {
-    let in_it = |word: &String| {
+    let inline = |word: &String| {
         let (option, value) = word.split_once('=')?;
         options.contains(&option).then(|| value.to_owned())
     };
-    let behind = words.windows(2).find(|pair| options.contains(&pair[0].as_str())).map(|pair| pair[1].clone());
-    behind.or_else(|| words.iter().find_map(in_it)).filter(|value| !value.is_empty())
+    let separate = words.windows(2).find(|pair| options.contains(&pair[0].as_str())).map(|pair| pair[1].clone());
+    separate.or_else(|| words.iter().find_map(inline)).filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]
@@ -262,16 +277,18 @@ mod tests {
         let mut program = Program::command();
         program.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let mut live = |kind| match kind {
-            Live::Topics => vec!["orders".to_owned(), "payments".to_owned()],
-            Live::Groups => vec!["billing".to_owned()],
-            Live::Settings { of, all } => vec![format!("{}.{}{}", of.kind, of.name, if all { "=" } else { "" })],
+        let mut query = |kind| match kind {
+            ClusterQuery::Topics => vec!["orders".to_owned(), "payments".to_owned()],
+            ClusterQuery::Groups => vec!["billing".to_owned()],
+            ClusterQuery::Settings { of, all } => {
+                vec![format!("{}.{}{}", of.kind, of.name, if all { "=" } else { "" })]
+            }
         };
-        candidates(&program, &words, &mut live).into_iter().map(|(word, _)| word).collect()
+        candidates(&program, &words, &mut query).into_iter().map(|(word, _)| word).collect()
     }
 
     #[test]
-    fn names_of_the_cluster_stand_where_they_are_wanted() {
+    fn completes_commands_options_and_cluster_names() {
         for (line, expect) in [
             ("ringlog topi", &["topics"][..]),
             ("ringlog topics describe or", &["orders"]),
@@ -304,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_the_one_of_the_line() {
+    fn the_bootstrap_server_comes_from_the_command_line() {
         for (line, expect) in
             [("x -b h:1 t", Some("h:1")), ("x --bootstrap-server=h:2 t", Some("h:2")), ("x t", None), ("x -b ", None)]
         {

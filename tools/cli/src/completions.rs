@@ -111,7 +111,7 @@ pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcom
         Shell::Zsh => ZSH,
         Shell::Fish => FISH,
     };
-    let (commands, asked) = match (&args.tool, args.shell) {
+    let (commands, completer) = match (&args.tool, args.shell) {
         (Some(name), _) => {
             let tool = applet::tool(program, name.as_ref()).ok_or_else(|| unknown(name, program))?.get_name();
             // The tool may be Kafka's original, which has no `__complete`.
@@ -122,7 +122,7 @@ pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcom
         (None, Shell::Fish) => ("ringlog".to_owned(), "command $words[1]"),
     };
     let function = format!("_{}", commands.split(' ').next().unwrap_or_default().replace('-', "_"));
-    let script = template.replace(COMMANDS, &commands).replace(PROGRAM, asked).replace(FUNCTION, &function);
+    let script = template.replace(COMMANDS, &commands).replace(PROGRAM, completer).replace(FUNCTION, &function);
     Ok(io.out.write_all(script.as_bytes())?)
 }
 
@@ -151,7 +151,10 @@ mod tests {
             for (tool, expect) in [(None, "ringlog"), (Some("kafka-topics.sh"), "kafka-topics kafka-topics.sh")] {
                 let script = script(shell, tool).unwrap();
                 assert!(script.contains(expect), "{script}");
-                assert!(![COMMANDS, PROGRAM, FUNCTION].iter().any(|place| script.contains(place)), "{script}");
+                assert!(
+                    ![COMMANDS, PROGRAM, FUNCTION].iter().any(|placeholder| script.contains(placeholder)),
+                    "{script}"
+                );
             }
         }
         assert!(script(Shell::Bash, Some("kafka-topic")).unwrap_err().hints[0].contains("kafka-topics"));

@@ -10,17 +10,17 @@ use std::process::ExitCode;
 
 /// Whether Kafka's original tool works with Ringlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Theirs {
+enum Support {
     /// It works. The text describes its purpose, or names Ringlog's equivalent.
     Works(&'static str),
     /// It needs this unsupported feature.
     Needs(&'static str),
 }
 
-use Theirs::{Needs, Works};
+use Support::{Needs, Works};
 
 /// Sorted by name.
-const TOOLS: &[(&str, Theirs)] = &[
+const TOOLS: &[(&str, Support)] = &[
     ("connect-distributed", Works("runs Kafka Connect")),
     ("connect-mirror-maker", Works("copies topics from and to other clusters")),
     ("connect-plugin-path", Works("needs no broker")),
@@ -44,8 +44,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().map(|(name, _)| *name)
 }
 
-fn sentence(name: &str, theirs: Theirs) -> String {
-    match theirs {
+fn message(name: &str, support: Support) -> String {
+    match support {
         Works(what) => format!("{name} is not part of Ringlog; Kafka's own works with it ({what})"),
         Needs(what) => format!("{name} needs {what}, which is not supported; use /metrics"),
     }
@@ -56,12 +56,12 @@ fn sentence(name: &str, theirs: Theirs) -> String {
 pub fn answer(args: &[OsString]) -> Option<ExitCode> {
     let find = |word: &str| TOOLS.iter().find(|(name, _)| *name == word);
     let called = Path::new(args.first()?).file_name().and_then(applet::bare).and_then(find);
-    let (name, theirs) = called.or_else(|| args.get(1).and_then(|word| applet::bare(word)).and_then(find))?;
-    let sentence = sentence(name, *theirs);
+    let (name, support) = called.or_else(|| args.get(1).and_then(|word| applet::bare(word)).and_then(find))?;
+    let message = message(name, *support);
     let is_help = args.iter().any(|word| word == "--help" || word == "-h");
     Some(io::on_process(|io| match is_help {
-        true => Ok(writeln!(io.out, "{sentence}")?),
-        false => Err(Failure::new(Exit::Usage, sentence)),
+        true => Ok(writeln!(io.out, "{message}")?),
+        false => Err(Failure::new(Exit::Usage, message)),
     }))
 }
 
@@ -70,14 +70,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_tool_is_both_here_and_elsewhere() {
+    fn no_listed_tool_is_built_in() {
         assert!(names().all(|name| applet::named(name.as_ref()).is_none()));
         assert!(TOOLS.is_sorted_by_key(|(name, _)| *name));
     }
 
     #[test]
-    fn one_sentence_each() {
-        assert_eq!(sentence("kafka-jmx", Needs("JMX")), "kafka-jmx needs JMX, which is not supported; use /metrics");
+    fn only_listed_tools_get_a_message() {
+        assert_eq!(message("kafka-jmx", Needs("JMX")), "kafka-jmx needs JMX, which is not supported; use /metrics");
         assert!(answer(&["ringlog".into(), "topics".into()]).is_none());
         assert!(answer(&["kafka-topics".into(), "--list".into()]).is_none());
     }

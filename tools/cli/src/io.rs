@@ -51,7 +51,7 @@ impl<'a> Io<'a> {
 }
 
 /// The size of the buffer for standard output, in bytes.
-const OUT_BUFFER: usize = 128 << 10;
+const STDOUT_BUFFER_BYTES: usize = 128 << 10;
 
 /// Standard output without the standard library's line buffering.
 fn stdout() -> Box<dyn Write> {
@@ -63,21 +63,21 @@ fn stdout() -> Box<dyn Write> {
 }
 
 /// Whether standard output is a pipe whose reader has closed it. A command with nothing to write never gets `EPIPE`.
-pub(crate) fn nobody_reads() -> bool {
+pub(crate) fn is_stdout_closed() -> bool {
     let stdout = io::stdout();
-    let mut asked = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
-    let is_told = poll(&mut asked, PollTimeout::ZERO).is_ok_and(|ready| ready > 0);
-    is_told && asked[0].revents().is_some_and(|revents| revents.contains(PollFlags::POLLERR))
+    let mut fds = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
+    let is_ready = poll(&mut fds, PollTimeout::ZERO).is_ok_and(|ready| ready > 0);
+    is_ready && fds[0].revents().is_some_and(|revents| revents.contains(PollFlags::POLLERR))
 }
 
 /// Whether standard output is a regular file. The reader of a pipe, in contrast, may write to our terminal.
-pub(crate) fn fills_a_file() -> bool {
+pub(crate) fn is_stdout_a_file() -> bool {
     std::fs::metadata("/proc/self/fd/1").is_ok_and(|file| file.is_file())
 }
 
 /// Runs a command on the process's standard streams, and reports its failure.
 pub fn on_process(run: impl FnOnce(&mut Io<'_>) -> Outcome) -> std::process::ExitCode {
-    let mut out = BufWriter::with_capacity(OUT_BUFFER, stdout());
+    let mut out = BufWriter::with_capacity(STDOUT_BUFFER_BYTES, stdout());
     let mut err = io::stderr();
     let watched = err.is_terminal();
     let outcome = run(&mut Io { out: &mut out, err: &mut err, watched, cluster: None });

@@ -38,19 +38,23 @@ pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> O
 }
 
 /// The header that identifies a generated script.
-const HEAD: &str = "#!/bin/sh\n# Made by `ringlog install-links`.\n";
+const SCRIPT_HEADER: &str = "#!/bin/sh\n# Made by `ringlog install-links`.\n";
 /// The environment variable in which a script passes its own path to the binary. `kafka-server-start.sh -daemon` logs
 /// beside the script's directory, as in Kafka.
 pub const SCRIPT_VARIABLE: &str = "RINGLOG_SCRIPT";
 /// The scripts that set [`SCRIPT_VARIABLE`].
-const TELLS: [&str; 3] = ["kafka-server-start", "zookeeper-server-start", "zkServer"];
+const PATH_EXPORTING_SCRIPTS: [&str; 3] = ["kafka-server-start", "zookeeper-server-start", "zkServer"];
 
 /// The wrapper script for a name that ends in `.sh`. Returns `None` for other names, which get a symlink.
 fn script(program: &Path, name: &str) -> Option<String> {
     let tool = name.strip_suffix(".sh")?;
     let program = program.display().to_string().replace('\'', r"'\''");
-    let told = if TELLS.contains(&tool) { format!("export {SCRIPT_VARIABLE}=\"$0\"\n") } else { String::new() };
-    Some(format!("{HEAD}{told}exec '{program}' {tool} \"$@\"\n"))
+    let export = if PATH_EXPORTING_SCRIPTS.contains(&tool) {
+        format!("export {SCRIPT_VARIABLE}=\"$0\"\n")
+    } else {
+        String::new()
+    };
+    Some(format!("{SCRIPT_HEADER}{export}exec '{program}' {tool} \"$@\"\n"))
 }
 
 fn write(script: &str, path: &Path) -> std::io::Result<()> {
@@ -62,27 +66,27 @@ fn install(program: &Path, dir: &Path, names: &[String], io: &mut Io<'_>) -> Out
     fs::create_dir_all(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
     // Check every path before creating any, so that a refusal leaves no partial installation.
     let states: Vec<State> = names.iter().map(|name| state(program, dir, name)).collect();
-    let in_the_way: Vec<String> = names
+    let conflicts: Vec<String> = names
         .iter()
         .zip(&states)
         .filter(|(_, state)| **state == State::Foreign)
         .map(|(name, _)| dir.join(name).display().to_string())
         .collect();
-    if !in_the_way.is_empty() {
-        let words = format!("not created by ringlog, so left unchanged: {}", in_the_way.join(", "));
-        return Err(Failure::failed(words).hint("nothing was linked; choose another directory, or move these away"));
+    if !conflicts.is_empty() {
+        let message = format!("not created by ringlog, so left unchanged: {}", conflicts.join(", "));
+        return Err(Failure::failed(message).hint("nothing was linked; choose another directory, or move these away"));
     }
     for (name, state) in names.iter().zip(states) {
         let link = dir.join(name);
         if state == State::Stale {
             fs::remove_file(&link).map_err(|error| Failure::failed(format!("{}: {error}", link.display())))?;
         }
-        if state != State::Ours {
-            let made = match script(program, name) {
+        if state != State::Current {
+            let created = match script(program, name) {
                 Some(script) => write(&script, &link),
                 None => std::os::unix::fs::symlink(program, &link),
             };
-            made.map_err(|error| Failure::failed(format!("{}: {error}", link.display())))?;
+            created.map_err(|error| Failure::failed(format!("{}: {error}", link.display())))?;
         }
         writeln!(io.out, "{}", link.display())?;
     }
@@ -93,9 +97,9 @@ fn install(program: &Path, dir: &Path, names: &[String], io: &mut Io<'_>) -> Out
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Nothing.
-    Free,
+    Missing,
     /// Exactly the link or script that would be created.
-    Ours,
+    Current,
     /// A leftover of an earlier installation: another link to a binary with our file name, or another generated script.
     Stale,
     /// Anything else.
@@ -105,13 +109,13 @@ enum State {
 fn state(program: &Path, dir: &Path, name: &str) -> State {
     let (link, script) = (dir.join(name), script(program, name));
     match fs::read_link(&link) {
-        Ok(target) if target == program && script.is_none() => State::Ours,
+        Ok(target) if target == program && script.is_none() => State::Current,
         Ok(target) if target.file_name() == program.file_name() => State::Stale,
         Ok(_) => State::Foreign,
-        Err(error) if error.kind() == ErrorKind::NotFound => State::Free,
+        Err(error) if error.kind() == ErrorKind::NotFound => State::Missing,
         Err(_) => match fs::read_to_string(&link) {
-            Ok(text) if Some(&text) == script.as_ref() => State::Ours,
-            Ok(text) if text.starts_with(HEAD) => State::Stale,
+            Ok(text) if Some(&text) == script.as_ref() => State::Current,
+            Ok(text) if text.starts_with(SCRIPT_HEADER) => State::Stale,
             _ => State::Foreign,
         },
     }
@@ -129,41 +133,41 @@ mod tests {
     }
 
     #[test]
-    fn links_are_made_and_made_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let (dir, program) = (folder.path().join("bin"), folder.path().join("ringlog"));
+    fn installing_is_idempotent_and_follows_a_moved_binary() {
+        let temp = tempfile::tempdir().unwrap();
+        let (dir, program) = (temp.path().join("bin"), temp.path().join("ringlog"));
         let text = installed(&program, &dir).unwrap();
         assert_eq!(text.lines().count(), 2);
         assert_eq!(fs::read_link(dir.join("kafka-topics")).unwrap(), program);
         assert_eq!(installed(&program, &dir).unwrap(), text);
-        let moved = folder.path().join("elsewhere").join("ringlog");
+        let moved = temp.path().join("elsewhere").join("ringlog");
         installed(&moved, &dir).unwrap();
         assert_eq!(fs::read_link(dir.join("kafka-topics")).unwrap(), moved);
     }
 
     #[test]
-    fn names_with_kafkas_ending_are_scripts() {
-        let folder = tempfile::tempdir().unwrap();
-        let (dir, names) = (folder.path(), ["kafka-topics.sh".to_owned()]);
+    fn names_with_the_sh_suffix_are_scripts() {
+        let temp = tempfile::tempdir().unwrap();
+        let (dir, names) = (temp.path(), ["kafka-topics.sh".to_owned()]);
         let program = dir.join("it's a program");
         write("#!/bin/sh\necho \"$@\"\n", &program).unwrap();
-        let made = || install(&program, dir, &names, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new()));
+        let run_install = || install(&program, dir, &names, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new()));
         // The first release created a symlink here.
         std::os::unix::fs::symlink(&program, dir.join(&names[0])).unwrap();
         for _ in 0..2 {
-            made().unwrap();
-            let said =
+            run_install().unwrap();
+            let output =
                 std::process::Command::new("sh").arg(dir.join(&names[0])).args(["--topic", "a b"]).output().unwrap();
-            assert_eq!(String::from_utf8_lossy(&said.stdout), "kafka-topics --topic a b\n");
+            assert_eq!(String::from_utf8_lossy(&output.stdout), "kafka-topics --topic a b\n");
         }
         fs::write(dir.join(&names[0]), "#!/bin/sh\n# Kafka's own\n").unwrap();
-        made().unwrap_err();
+        run_install().unwrap_err();
     }
 
     #[test]
-    fn what_is_not_ours_stays() {
-        let folder = tempfile::tempdir().unwrap();
-        let (dir, program) = (folder.path(), folder.path().join("ringlog"));
+    fn a_foreign_file_is_not_replaced() {
+        let temp = tempfile::tempdir().unwrap();
+        let (dir, program) = (temp.path(), temp.path().join("ringlog"));
         fs::write(dir.join("kafka-configs"), "Kafka's own").unwrap();
         let failure = installed(&program, dir).unwrap_err();
         assert!(failure.message.contains("kafka-configs"), "{}", failure.message);
@@ -173,10 +177,10 @@ mod tests {
 
     #[test]
     fn a_link_to_another_program_stays() {
-        let folder = tempfile::tempdir().unwrap();
-        let other = folder.path().join("kafka-run-class.sh");
-        std::os::unix::fs::symlink(&other, folder.path().join("kafka-topics")).unwrap();
-        installed(&folder.path().join("ringlog"), folder.path()).unwrap_err();
-        assert_eq!(fs::read_link(folder.path().join("kafka-topics")).unwrap(), other);
+        let temp = tempfile::tempdir().unwrap();
+        let other = temp.path().join("kafka-run-class.sh");
+        std::os::unix::fs::symlink(&other, temp.path().join("kafka-topics")).unwrap();
+        installed(&temp.path().join("ringlog"), temp.path()).unwrap_err();
+        assert_eq!(fs::read_link(temp.path().join("kafka-topics")).unwrap(), other);
     }
 }

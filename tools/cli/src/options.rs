@@ -93,8 +93,8 @@ impl ClusterArgs {
 
     /// Returns the connection settings, and the entries of the properties file whose keys are in `also_known`.
     pub fn settings(&self, io: &mut Io<'_>, also_known: &[&str]) -> Result<(Settings, Vec<Entry>), Failure> {
-        if let Some(lent) = io.cluster {
-            return Ok((lent.clone(), Vec::new()));
+        if let Some(injected) = io.cluster {
+            return Ok((injected.clone(), Vec::new()));
         }
         let mut settings = Settings { signs: signs(io), ..Settings::default() };
         if let Ok(list) = std::env::var(BOOTSTRAP_VARIABLE) {
@@ -107,8 +107,8 @@ impl ClusterArgs {
             rest = left;
         }
         if let Some(list) = &self.bootstrap_server {
-            let wrong = |error| Failure::usage(format!("--bootstrap-server: {error}"));
-            settings.lead_to(list).map_err(wrong)?;
+            let invalid = |error| Failure::usage(format!("--bootstrap-server: {error}"));
+            settings.lead_to(list).map_err(invalid)?;
         }
         if let Some(ms) = self.connect_timeout {
             settings.connect_timeout = Duration::from_millis(ms);

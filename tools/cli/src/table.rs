@@ -6,35 +6,35 @@ use std::io::{self, Write};
 /// Column headers and rows.
 #[derive(Clone, Debug)]
 pub struct Table {
-    heads: Vec<String>,
+    headers: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// Creates a table without rows.
-    pub fn new(heads: &[&str]) -> Self {
-        Table { heads: heads.iter().map(|head| (*head).to_owned()).collect(), rows: Vec::new() }
+    pub fn new(headers: &[&str]) -> Self {
+        Table { headers: headers.iter().map(|header| (*header).to_owned()).collect(), rows: Vec::new() }
     }
 
     /// Adds a row, which must have one cell per column. Control characters are escaped.
     pub fn row(&mut self, cells: Vec<String>) {
-        debug_assert_eq!(cells.len(), self.heads.len(), "a cell for every head");
+        debug_assert_eq!(cells.len(), self.headers.len(), "a cell for every head");
         self.rows.push(cells.into_iter().map(escaped).collect());
     }
 
     /// Prints the headers and the rows.
     pub fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         let width = |column: usize| {
-            let cells = self.rows.iter().chain([&self.heads]).map(|row| row[column].chars().count());
+            let cells = self.rows.iter().chain([&self.headers]).map(|row| row[column].chars().count());
             cells.max().unwrap_or(0)
         };
-        let widths: Vec<usize> = (0..self.heads.len()).map(width).collect();
+        let widths: Vec<usize> = (0..self.headers.len()).map(width).collect();
         let is_number = |column: usize| {
             !self.rows.is_empty()
                 && self.rows.iter().all(|row| row[column] == "-" || row[column].parse::<f64>().is_ok())
         };
-        let right: Vec<bool> = (0..self.heads.len()).map(is_number).collect();
-        for row in [&self.heads].into_iter().chain(&self.rows) {
+        let right: Vec<bool> = (0..self.headers.len()).map(is_number).collect();
+        for row in [&self.headers].into_iter().chain(&self.rows) {
             let cells = row.iter().enumerate().map(|(at, cell)| match right[at] {
                 true => format!("{cell:>width$}", width = widths[at]),
                 false => format!("{cell:<width$}", width = widths[at]),
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stands_left_and_numbers_right() {
+    fn text_is_left_aligned_and_numbers_right_aligned() {
         let mut table = Table::new(&["TOPIC", "PARTITIONS", "INTERNAL"]);
         table.row(vec!["a".into(), "3".into(), "no".into()]);
         table.row(vec!["a-longer-one".into(), "50".into(), "yes".into()]);

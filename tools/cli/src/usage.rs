@@ -73,13 +73,14 @@ pub fn command_for(word: &str) -> Option<&'static str> {
 }
 
 /// The kinds of clap error context that hold the offending word.
-const WRONG: [ContextKind; 3] = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
+const INVALID_CONTEXTS: [ContextKind; 3] =
+    [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
 
 /// Adds a tip to the error, if one applies. `line` begins with the program's name.
 pub fn explain(mut error: Error, line: &[OsString]) -> Error {
-    let wrong: Vec<String> = WRONG.iter().filter_map(|kind| said(&error, *kind)).collect();
+    let invalid: Vec<String> = INVALID_CONTEXTS.iter().filter_map(|kind| context_word(&error, *kind)).collect();
     let has_near = error.get(ContextKind::SuggestedArg).is_some();
-    let Some(advice) = wrong.iter().find_map(|wrong| advice(wrong, line, has_near)) else {
+    let Some(advice) = invalid.iter().find_map(|invalid| advice(invalid, line, has_near)) else {
         // clap's tip on passing the word as a value only misleads a user who mistyped an option.
         let is_misleading = matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips))
             if tips.iter().any(|tip| tip.to_string().contains("as a value")));
@@ -97,47 +98,47 @@ pub fn explain(mut error: Error, line: &[OsString]) -> Error {
 }
 
 /// The tip for an unknown word. `has_near` means that clap already suggests a similar option.
-fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
-    if let Some(advice) = in_front(wrong, line) {
+fn advice(invalid: &str, line: &[OsString], has_near: bool) -> Option<String> {
+    if let Some(advice) = misplaced_option(invalid, line) {
         return Some(advice);
     }
-    if wrong == "--json" {
+    if invalid == "--json" {
         return Some("--output json".to_owned());
     }
     let mut words = line.iter().skip(1).filter_map(|word| word.to_str()).filter(|word| !word.starts_with('-'));
     let (command, action) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    if (command, action) == ("topics", "add-partitions") && wrong.parse::<u32>().is_ok() {
-        return Some(format!("--total {wrong} sets the total number of partitions"));
+    if (command, action) == ("topics", "add-partitions") && invalid.parse::<u32>().is_ok() {
+        return Some(format!("--total {invalid} sets the total number of partitions"));
     }
-    let begins = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
-    let is_start = begins.starts_with('-') || begins == "start" || begins.contains('.');
+    let first_word = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
+    let is_start = first_word.starts_with('-') || first_word == "start" || first_word.contains('.');
     // A tip for the subcommand takes precedence over one for its command.
-    let of = [action, command, ""].map(|place| {
-        let is_meant = !place.is_empty() || is_start;
-        ADVICE.iter().filter(|(known, ..)| is_meant && *known == place).collect::<Vec<_>>()
+    let of = [action, command, ""].map(|scope| {
+        let applies = !scope.is_empty() || is_start;
+        ADVICE.iter().filter(|(known, ..)| applies && *known == scope).collect::<Vec<_>>()
     });
     let rows = of.concat();
     let find = |word: &str| rows.iter().find(|(_, known, _)| *known == word).map(|(.., advice)| (*advice).to_owned());
-    let near = || find(crate::suggest::nearest(wrong, rows.iter().map(|(_, known, _)| *known))?);
-    let is_long = wrong.starts_with("--") && !has_near;
-    find(wrong).or_else(|| is_long.then(near).flatten())
+    let near = || find(crate::suggest::nearest(invalid, rows.iter().map(|(_, known, _)| *known))?);
+    let is_long = invalid.starts_with("--") && !has_near;
+    find(invalid).or_else(|| is_long.then(near).flatten())
 }
 
 /// If an option precedes its command, returns a tip with the corrected command line.
-fn in_front(wrong: &str, line: &[OsString]) -> Option<String> {
+fn misplaced_option(invalid: &str, line: &[OsString]) -> Option<String> {
     let words: Vec<&str> = line.iter().skip(1).map(|word| word.to_str()).collect::<Option<_>>()?;
     let at = words.iter().position(|word| crate::Command::has_subcommand(word))?;
     let (options, command) = words.split_at(at);
-    if !options.iter().any(|word| word.starts_with(wrong)) || !wrong.starts_with('-') {
+    if !options.iter().any(|word| word.starts_with(invalid)) || !invalid.starts_with('-') {
         return None;
     }
     let is_plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:,=/@+".contains(c));
     let all = [command, options].concat();
-    let line = if all.iter().all(is_plain) { all.join(" ") } else { format!("{} {wrong} …", command[0]) };
+    let line = if all.iter().all(is_plain) { all.join(" ") } else { format!("{} {invalid} …", command[0]) };
     Some(format!("options go after the command: ringlog {line}"))
 }
 
-fn said(error: &Error, kind: ContextKind) -> Option<String> {
+fn context_word(error: &Error, kind: ContextKind) -> Option<String> {
     match error.get(kind)? {
         ContextValue::String(word) => Some(word.clone()),
         _ => None,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_tools_call_it_finds_what_it_is_called_here() {
+    fn options_of_other_tools_get_a_tip() {
         for (line, expect) in [
             ("produce --topic t", "  tip: name the topic without an option: ringlog produce TOPIC\n"),
             ("consume t --from-beginning", "  tip: it reads from the start anyway"),

@@ -24,7 +24,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 /// How often the wait between two frames checks for Ctrl-C.
-const STEP: Duration = Duration::from_millis(50);
+const INTERRUPT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Moves the cursor to the top left corner.
 const HOME: &[u8] = b"\x1b[H";
 /// Erases from the cursor to the end of the line.
@@ -39,44 +39,44 @@ impl WatchArgs {
         &self,
         is_document: bool,
         io: &mut Io<'_>,
-        mut look: impl FnMut(&mut Io<'_>) -> Outcome,
+        mut render: impl FnMut(&mut Io<'_>) -> Outcome,
     ) -> Outcome {
-        let Some(every) = self.watch else { return look(io) };
+        let Some(every) = self.watch else { return render(io) };
         let interrupt = Interrupt::watch();
         let on_terminal = std::io::stdout().is_terminal() && !is_document;
         let mut is_first = true;
-        while !interrupt.is_asked() {
-            let begun = Instant::now();
-            match picture(io, &mut look) {
-                Ok(picture) => show(&picture, on_terminal, is_document, io)?,
+        while !interrupt.is_requested() {
+            let start = Instant::now();
+            match render_frame(io, &mut render) {
+                Ok(frame) => show(&frame, on_terminal, is_document, io)?,
                 // The failure may be transient, such as a broker restart or a coordinator change.
-                Err(failure) if !is_first && may_pass(&failure) => io.notice(failure),
+                Err(failure) if !is_first && is_transient(&failure) => io.notice(failure),
                 Err(failure) => return Err(failure),
             }
             is_first = false;
-            while begun.elapsed() < every && !interrupt.is_asked() {
-                std::thread::sleep(STEP.min(every));
+            while start.elapsed() < every && !interrupt.is_requested() {
+                std::thread::sleep(INTERRUPT_POLL_INTERVAL.min(every));
             }
         }
         Ok(())
     }
 }
 
-fn may_pass(failure: &Failure) -> bool {
+fn is_transient(failure: &Failure) -> bool {
     matches!(failure.exit, Exit::Unreachable | Exit::TimedOut | Exit::Failed)
 }
 
 /// Renders a frame into a buffer, so that a failure does not leave half a frame on the screen.
-fn picture(io: &mut Io<'_>, look: &mut impl FnMut(&mut Io<'_>) -> Outcome) -> Result<Vec<u8>, Failure> {
-    let mut picture = Vec::new();
-    look(&mut Io { out: &mut picture, err: io.err, watched: io.watched, cluster: None })?;
-    Ok(picture)
+fn render_frame(io: &mut Io<'_>, render: &mut impl FnMut(&mut Io<'_>) -> Outcome) -> Result<Vec<u8>, Failure> {
+    let mut frame = Vec::new();
+    render(&mut Io { out: &mut frame, err: io.err, watched: io.watched, cluster: None })?;
+    Ok(frame)
 }
 
-fn show(picture: &[u8], on_terminal: bool, is_document: bool, io: &mut Io<'_>) -> Outcome {
+fn show(frame: &[u8], on_terminal: bool, is_document: bool, io: &mut Io<'_>) -> Outcome {
     if on_terminal {
         io.out.write_all(HOME)?;
-        for line in picture.split_inclusive(|byte| *byte == b'\n') {
+        for line in frame.split_inclusive(|byte| *byte == b'\n') {
             let text = line.strip_suffix(b"\n").unwrap_or(line);
             io.out.write_all(&[text, CLEAR_LINE, b"\r\n"].concat())?;
         }
@@ -85,7 +85,7 @@ fn show(picture: &[u8], on_terminal: bool, is_document: bool, io: &mut Io<'_>) -
         if !is_document {
             writeln!(io.out, "{}", client::time::text(client::time::now_ms()))?;
         }
-        io.out.write_all(picture)?;
+        io.out.write_all(frame)?;
     }
     Ok(io.out.flush()?)
 }
@@ -102,21 +102,21 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_is_drawn_over_and_a_pipe_is_appended_to() {
+    fn a_terminal_is_redrawn_and_a_pipe_is_appended_to() {
         assert_eq!(shown(true, false), "\x1b[Ha\x1b[K\r\nb\x1b[K\r\n\x1b[J");
         assert!(shown(false, false).ends_with("Z\na\nb\n"), "{}", shown(false, false));
         assert_eq!(shown(false, true), "a\nb\n");
     }
 
     #[test]
-    fn of_a_picture_that_fails_nothing_is_shown() {
+    fn a_failed_frame_is_not_shown() {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut io = Io::unwatched(&mut out, &mut err);
-        let mut look = |io: &mut Io<'_>| {
+        let mut render = |io: &mut Io<'_>| {
             writeln!(io.out, "half")?;
             Err(Failure::failed("the rest is missing"))
         };
-        assert!(picture(&mut io, &mut look).is_err());
+        assert!(render_frame(&mut io, &mut render).is_err());
         let outcome = WatchArgs::default().run(false, &mut io, |io| Ok(writeln!(io.out, "once")?));
         assert!(outcome.is_ok());
         assert_eq!(String::from_utf8(out).expect("text"), "once\n");
@@ -128,8 +128,8 @@ mod tests {
             [interval("0.5"), interval("500ms")],
             [Ok(Duration::from_millis(500)), Ok(Duration::from_millis(500))]
         );
-        for wrong in ["0", "50ms", "2d", "x", "-1", "1e9", "NaN", ""] {
-            assert!(interval(wrong).is_err(), "{wrong}");
+        for invalid in ["0", "50ms", "2d", "x", "-1", "1e9", "NaN", ""] {
+            assert!(interval(invalid).is_err(), "{invalid}");
         }
     }
 }

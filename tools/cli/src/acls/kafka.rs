@@ -118,10 +118,10 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
 
 impl AclsArgs {
     /// The ACLs that the options specify for one resource.
-    fn rules(&self, about: &Filter<'_>) -> Result<Vec<Acl>, Failure> {
-        let (resource, mut operations) = (about.resource, self.operation.clone());
-        operations.extend(rules::of_producer(resource).iter().filter(|_| self.producer));
-        operations.extend(rules::of_consumer(resource).iter().filter(|_| self.consumer));
+    fn rules(&self, resource_filter: &Filter<'_>) -> Result<Vec<Acl>, Failure> {
+        let (resource, mut operations) = (resource_filter.resource, self.operation.clone());
+        operations.extend(rules::producer_operations(resource).iter().filter(|_| self.producer));
+        operations.extend(rules::consumer_operations(resource).iter().filter(|_| self.consumer));
         operations.extend((self.idempotent && resource == Resource::Cluster).then_some(Operation::IdempotentWrite));
         if operations.is_empty() && (self.producer || self.consumer) {
             return Err(Failure::usage(format!("--producer and --consumer do not apply to this {resource}")));
@@ -129,19 +129,22 @@ impl AclsArgs {
             operations.push(Operation::All);
         }
         operations.iter().try_for_each(|it| rules::check_operation(resource, *it))?;
-        let (mut all, anywhere) = (BTreeSet::new(), vec![WILDCARD.to_owned()]);
+        let (mut all, any_host) = (BTreeSet::new(), vec![WILDCARD.to_owned()]);
         for (permission, principals, hosts) in [
             (Permission::Allow, &self.allow_principal, &self.allow_host),
             (Permission::Deny, &self.deny_principal, &self.deny_host),
         ] {
             for (principal, host) in principals
                 .iter()
-                .flat_map(|it| if hosts.is_empty() { &anywhere } else { hosts }.iter().map(move |host| (it, host)))
+                .flat_map(|it| if hosts.is_empty() { &any_host } else { hosts }.iter().map(move |host| (it, host)))
             {
                 all.extend(operations.iter().map(|&operation| {
-                    let (name, principal, host) =
-                        (about.name.unwrap_or_default().to_owned(), principal.clone(), host.trim().to_owned());
-                    Acl { resource, name, pattern: about.pattern, principal, host, operation, permission }
+                    let (name, principal, host) = (
+                        resource_filter.name.unwrap_or_default().to_owned(),
+                        principal.clone(),
+                        host.trim().to_owned(),
+                    );
+                    Acl { resource, name, pattern: resource_filter.pattern, principal, host, operation, permission }
                 }));
             }
         }
@@ -175,8 +178,8 @@ fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: 
     Ok(())
 }
 
-fn add(client: &mut Client, about: Filter<'_>, wanted: Vec<Acl>, io: &mut Io<'_>) -> Outcome {
-    let known = acls::list(client, about)?;
+fn add(client: &mut Client, resource_filter: Filter<'_>, wanted: Vec<Acl>, io: &mut Io<'_>) -> Outcome {
+    let known = acls::list(client, resource_filter)?;
     let (old, new): (Vec<Acl>, Vec<Acl>) = wanted.into_iter().partition(|acl| known.contains(acl));
     old.iter().try_for_each(|acl| {
         writeln!(
@@ -193,13 +196,13 @@ fn add(client: &mut Client, about: Filter<'_>, wanted: Vec<Acl>, io: &mut Io<'_>
     Ok(())
 }
 
-fn remove(client: &mut Client, about: Filter<'_>, unwanted: &[Acl], force: bool, io: &mut Io<'_>) -> Outcome {
+fn remove(client: &mut Client, resource_filter: Filter<'_>, unwanted: &[Acl], force: bool, io: &mut Io<'_>) -> Outcome {
     if !force {
         let filter = format!(
             "ResourcePattern(resourceType={}, name={}, patternType={})",
-            about.resource,
-            about.name.unwrap_or_default(),
-            about.pattern
+            resource_filter.resource,
+            resource_filter.name.unwrap_or_default(),
+            resource_filter.pattern
         );
         match unwanted {
             [] => writeln!(io.out, "Are you sure you want to delete all ACLs for resource filter `{filter}`? (y/n)")?,
@@ -216,6 +219,6 @@ fn remove(client: &mut Client, about: Filter<'_>, unwanted: &[Acl], force: bool,
             _ => return Err(Failure::failed("no confirmation was received; nothing was removed").hint("add --force")),
         }
     }
-    acls::remove(client, unwanted.iter().map(acls::exactly).chain(unwanted.is_empty().then_some(about)))?;
+    acls::remove(client, unwanted.iter().map(acls::exactly).chain(unwanted.is_empty().then_some(resource_filter)))?;
     Ok(())
 }

@@ -86,7 +86,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
             let mut all = acls::list(&mut brokers.connect(io)?, ALL)?;
             let named = resources.named();
             all.retain(|acl| {
-                named.is_empty() || named.iter().any(|(resource, name)| counting_for(*resource, name).matches(acl))
+                named.is_empty() || named.iter().any(|(resource, name)| matching_filter(*resource, name).matches(acl))
             });
             all.retain(|acl| {
                 user.as_deref().is_none_or(|user| [user, security::acl::EVERYBODY].contains(&&*acl.principal))
@@ -105,7 +105,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-fn counting_for(resource: Resource, name: &str) -> Filter<'_> {
+fn matching_filter(resource: Resource, name: &str) -> Filter<'_> {
     Filter { resource, name: Some(name), pattern: Pattern::Match, ..ALL }
 }
 
@@ -116,8 +116,8 @@ impl RuleArgs {
             let mut operations: Vec<Operation> = Vec::new();
             for word in &self.operations {
                 match word.as_str() {
-                    "producer" => operations.extend(rules::of_producer(resource)),
-                    "consumer" => operations.extend(rules::of_consumer(resource)),
+                    "producer" => operations.extend(rules::producer_operations(resource)),
+                    "consumer" => operations.extend(rules::consumer_operations(resource)),
                     word => operations.push(
                         rules::operation(word)
                             .map_err(|why| Failure::usage(format!("{word}: {why}, producer or consumer")))?,
@@ -153,10 +153,10 @@ impl RuleArgs {
 fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
     let (wanted, mut client) = (args.rules(permission)?, args.brokers.connect(io)?);
     let known = acls::list(&mut client, ALL)?;
-    let is_open = is_open_without_rules(&mut client).unwrap_or(false);
+    let is_open = allows_everyone_without_acls(&mut client).unwrap_or(false);
     acls::add(&mut client, &wanted)?;
     for (resource, name) in args.resources.named() {
-        if is_open && !known.iter().any(|acl| counting_for(resource, name).matches(acl)) {
+        if is_open && !known.iter().any(|acl| matching_filter(resource, name).matches(acl)) {
             io.notice(format!("this is the first ACL on {resource} {name}: users who relied on allow.everyone.if.no.acl.found lose access"));
         } else if name.len() > 1 && name.contains('*') {
             io.notice(format!("the * in {name} is literal; use --prefixed to match a prefix"));
@@ -165,7 +165,7 @@ fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
     print(&wanted, Output::Table, io)
 }
 
-fn is_open_without_rules(client: &mut Client) -> Result<bool, Error> {
+fn allows_everyone_without_acls(client: &mut Client) -> Result<bool, Error> {
     let (id, timeout) = (client.metadata(Topics::None)?.controller, client.settings().request_timeout);
     let broker = resource::Resource::new(resource::Kind::Brokers, id.to_string());
     let value = broker.value_on(client, id, "allow.everyone.if.no.acl.found", timeout);
@@ -173,7 +173,7 @@ fn is_open_without_rules(client: &mut Client) -> Result<bool, Error> {
 }
 
 fn print(rules: &[Acl], output: Output, io: &mut Io<'_>) -> Outcome {
-    const HEADS: [&str; 7] = ["PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
+    const HEADERS: [&str; 7] = ["PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
     let rows = rules.iter().map(|it| {
         [
             it.permission.name(),
@@ -188,13 +188,13 @@ fn print(rules: &[Acl], output: Output, io: &mut Io<'_>) -> Outcome {
     });
     if output == Output::Json {
         let object =
-            |row: [String; 7]| HEADS.map(str::to_ascii_lowercase).into_iter().zip(row).collect::<serde_json::Value>();
+            |row: [String; 7]| HEADERS.map(str::to_ascii_lowercase).into_iter().zip(row).collect::<serde_json::Value>();
         return print_json(
             io,
             &json!({ "schema": "ringlog.acls.list/1", "acls": rows.map(object).collect::<Vec<_>>() }),
         );
     }
-    let mut table = Table::new(&HEADS);
+    let mut table = Table::new(&HEADERS);
     rows.for_each(|row| table.row(row.into()));
     Ok(table.print(io.out)?)
 }

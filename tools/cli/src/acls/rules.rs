@@ -43,7 +43,7 @@ impl ResourceArgs {
 }
 
 /// The operations that a producer needs on a resource.
-pub(super) fn of_producer(resource: Resource) -> &'static [Operation] {
+pub(super) fn producer_operations(resource: Resource) -> &'static [Operation] {
     match resource {
         Resource::Topic => &[Operation::Write, Operation::Describe, Operation::Create],
         Resource::TransactionalId => &[Operation::Write, Operation::Describe],
@@ -52,7 +52,7 @@ pub(super) fn of_producer(resource: Resource) -> &'static [Operation] {
 }
 
 /// The operations that a consumer needs on a resource.
-pub(super) fn of_consumer(resource: Resource) -> &'static [Operation] {
+pub(super) fn consumer_operations(resource: Resource) -> &'static [Operation] {
     match resource {
         Resource::Topic => &[Operation::Read, Operation::Describe],
         Resource::Group => &[Operation::Read],

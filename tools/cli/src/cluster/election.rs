@@ -73,19 +73,19 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
 
     let mut client = args.cluster.connect(io)?;
     let mut results = elect_leaders(&mut client, kind, partitions.as_deref())?;
-    in_javas_order(&mut results);
+    sort_in_java_hash_order(&mut results);
     let (mut elected, rest): (Results, Results) = results.into_iter().partition(|(_, error)| error.is_none());
-    let is_needless = |error: &Error| error.code() == Some(ErrorCode::ElectionNotNeeded);
-    let (mut needless, mut failed): (Results, Results) =
-        rest.into_iter().partition(|(_, error)| error.as_ref().is_some_and(is_needless));
-    [&mut elected, &mut needless, &mut failed].into_iter().for_each(in_javas_order);
-    let led = Vec::from_iter(elected.iter().chain(&needless).map(|(partition, _)| partition.clone()));
+    let is_not_needed = |error: &Error| error.code() == Some(ErrorCode::ElectionNotNeeded);
+    let (mut not_needed, mut failed): (Results, Results) =
+        rest.into_iter().partition(|(_, error)| error.as_ref().is_some_and(is_not_needed));
+    [&mut elected, &mut not_needed, &mut failed].into_iter().for_each(sort_in_java_hash_order);
+    let led = Vec::from_iter(elected.iter().chain(&not_needed).map(|(partition, _)| partition.clone()));
     let what = format!("leader election ({})", format!("{election:?}").to_uppercase());
-    for (rows, news) in
-        [(elected, format!("Successfully completed {what}")), (needless, "Valid replica already elected".into())]
+    for (rows, message) in
+        [(elected, format!("Successfully completed {what}")), (not_needed, "Valid replica already elected".into())]
     {
         if !rows.is_empty() {
-            writeln!(io.out, "{news} for partitions {}", joined(rows.iter().map(|(partition, _)| partition), ", "))?;
+            writeln!(io.out, "{message} for partitions {}", joined(rows.iter().map(|(partition, _)| partition), ", "))?;
         }
     }
     let mut failures = Vec::new();
@@ -149,6 +149,6 @@ pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> R
     Ok(results.iter().filter(|(_, error)| error.is_none()).count())
 }
 
-fn in_javas_order(results: &mut Results) {
+fn sort_in_java_hash_order(results: &mut Results) {
     java::hash_order(results, 16, |(partition, _)| java::topic_partition_hash(&partition.topic, partition.partition));
 }

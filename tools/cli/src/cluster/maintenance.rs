@@ -2,7 +2,7 @@
 //! moves.
 
 use super::jobs::estimate::Estimate;
-use super::{POLL, TopicPartition, election, joined, patiently};
+use super::{POLL, TopicPartition, election, joined, with_retries};
 use crate::client::{Client, Cluster, Error, Partition, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -115,10 +115,10 @@ impl MaintenanceArgs {
     fn wait(&self, client: &mut Client, progress: &Progress) -> Outcome {
         let (node, start, mut estimate) = (self.node, Instant::now(), Estimate::default());
         loop {
-            if patiently(client, balancing::status)?.maintenance.contains(&node) != (self.mode == Mode::On) {
+            if with_retries(client, balancing::status)?.maintenance.contains(&node) != (self.mode == Mode::On) {
                 return Err(Failure::failed(format!("cancelled: another command changed the mode of broker {node}")));
             }
-            let cluster = patiently(client, |client| client.metadata(Topics::All))?;
+            let cluster = with_retries(client, |client| client.metadata(Topics::All))?;
             let pending = self.pending(&cluster);
             let behind =
                 select(&cluster, |it| self.mode == Mode::Off && it.replicas.contains(&node) && !it.isr.contains(&node));
@@ -127,7 +127,7 @@ impl MaintenanceArgs {
             }
 
             if self.mode == Mode::Off && !pending.is_empty() {
-                patiently(client, |client| election::preferred(client, &pending)).map_err(|error| {
+                with_retries(client, |client| election::preferred(client, &pending)).map_err(|error| {
                     Failure::from(error)
                         .hint("maintenance is off; the leaderships return with the next preferred leader election")
                 })?;

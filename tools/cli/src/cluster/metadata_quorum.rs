@@ -156,9 +156,9 @@ fn object(quorum: &Quorum, replica: &ReplicaState) -> String {
 }
 
 fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcome {
-    let moment = |moment: i64| match quorum.age_ms(moment) {
+    let timestamp = |timestamp: i64| match quorum.age_ms(timestamp) {
         Some(age) if human_readable => format!("{age} ms ago"),
-        _ => moment.to_string(),
+        _ => timestamp.to_string(),
     };
     let row = |replica: &ReplicaState, status: &str| {
         vec![
@@ -166,18 +166,18 @@ fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcom
             replica.replica_directory_id.to_string(),
             replica.log_end_offset.to_string(),
             quorum.lag(replica).to_string(),
-            moment(replica.last_fetch_timestamp),
-            moment(replica.last_caught_up_timestamp),
+            timestamp(replica.last_fetch_timestamp),
+            timestamp(replica.last_caught_up_timestamp),
             status.to_owned(),
         ]
     };
-    let heads =
+    let headers =
         ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
     let mut rows = vec![row(&quorum.leader, "Leader")];
     for (replicas, status) in [(&quorum.voters, "Follower"), (&quorum.observers, "Observer")] {
         rows.extend(replicas.iter().filter(|replica| **replica != quorum.leader).map(|replica| row(replica, status)));
     }
-    Ok(print_tabbed(&heads, rows, io.out)?)
+    Ok(print_tabbed(&headers, rows, io.out)?)
 }
 
 /// A controller, as its server.properties describes it.
@@ -185,7 +185,7 @@ fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcom
 struct Voter {
     id: i32,
     /// The directory of its metadata log.
-    folder: PathBuf,
+    metadata_dir: PathBuf,
     listeners: Vec<(String, Address)>,
 }
 
@@ -199,7 +199,7 @@ impl Voter {
         if value(entries, "process.roles").is_some_and(|roles| !items(roles).any(|role| role == "controller")) {
             return Err("process.roles does not have `controller`".to_owned());
         }
-        let folders = needed("metadata.log.dir").or_else(|_| needed("log.dirs"))?;
+        let log_dirs = needed("metadata.log.dir").or_else(|_| needed("log.dirs"))?;
         let listener = |name: &str| {
             let known = ["advertised.listeners", "listeners"].into_iter().filter_map(|key| value(entries, key));
             let mut known = known.flat_map(items).filter_map(|listener| listener.split_once("://"));
@@ -210,16 +210,16 @@ impl Voter {
             Ok((name.to_uppercase(), address))
         };
         let listeners = items(needed("controller.listener.names")?).map(listener).collect::<Result<_, String>>()?;
-        Ok(Voter { id, folder: items(folders).take(1).collect(), listeners })
+        Ok(Voter { id, metadata_dir: items(log_dirs).take(1).collect(), listeners })
     }
 
     fn directory_id(&self) -> Result<Uuid, Failure> {
-        let path = self.folder.join("meta.properties");
-        let wrong =
+        let path = self.metadata_dir.join("meta.properties");
+        let invalid =
             |why: String| Failure::failed(why).hint("start the new controller first, and run this on its machine");
-        let entries = read_file(&path).map_err(|error| wrong(error.to_string()))?;
+        let entries = read_file(&path).map_err(|error| invalid(error.to_string()))?;
         let id = value(&entries, "directory.id").and_then(|id| id.parse().ok());
-        id.ok_or_else(|| wrong(format!("{} has no directory.id", path.display())))
+        id.ok_or_else(|| invalid(format!("{} has no directory.id", path.display())))
     }
 }
 
@@ -236,17 +236,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_controller_from_its_file() {
+    fn a_voter_is_parsed_from_server_properties() {
         let file = "node.id=4\nlog.dirs=/a,/b\nlisteners=P://:1,C://:2\ncontroller.listener.names=c";
         let voter = |more: &str| Voter::new(&crate::properties::parse(format!("{file}\n{more}").as_bytes()).unwrap());
-        let expect = |folder: &str, host, port| {
-            Ok(Voter { id: 4, folder: folder.into(), listeners: vec![("C".into(), Address::new(host, port))] })
+        let expect = |metadata_dir: &str, host, port| {
+            Ok(Voter {
+                id: 4,
+                metadata_dir: metadata_dir.into(),
+                listeners: vec![("C".into(), Address::new(host, port))],
+            })
         };
         assert_eq!(voter(""), expect("/a", "localhost", 2));
         assert_eq!(voter("process.roles=broker, controller"), voter(""));
         assert_eq!(voter("metadata.log.dir=/m\nadvertised.listeners=C://[::1]:3"), expect("/m", "::1", 3));
-        for wrong in ["node.id=-1", "process.roles=broker", "listeners=P://:1"] {
-            assert!(voter(wrong).unwrap_err().starts_with(wrong.split('=').next().unwrap()), "{wrong}");
+        for invalid in ["node.id=-1", "process.roles=broker", "listeners=P://:1"] {
+            assert!(voter(invalid).unwrap_err().starts_with(invalid.split('=').next().unwrap()), "{invalid}");
         }
     }
 

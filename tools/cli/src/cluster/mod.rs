@@ -32,7 +32,7 @@ const POLL: Duration = Duration::from_millis(500);
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
 /// Retries a call after transient errors, such as those of a failover or a restart.
-fn patiently<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+fn with_retries<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
     let (start, mut progress) = (Instant::now(), None);
     loop {
         match call(client) {

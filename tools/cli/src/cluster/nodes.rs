@@ -22,12 +22,12 @@ enum Action {
     /// Print the cluster's id.
     ClusterId {
         #[command(flatten)]
-        to: Lettered,
+        to: ShortOptions,
     },
     /// Unregister a decommissioned broker.
     Unregister {
         #[command(flatten)]
-        to: Lettered,
+        to: ShortOptions,
         /// The broker.
         #[arg(short, long)]
         id: i32,
@@ -35,7 +35,7 @@ enum Action {
     /// Unregister a controller that was removed from the quorum.
     UnregisterController {
         #[command(flatten)]
-        to: Lettered,
+        to: ShortOptions,
         /// The controller.
         #[arg(short, long)]
         id: i32,
@@ -43,7 +43,7 @@ enum Action {
     /// Print the brokers, or with --bootstrap-controller the controllers.
     ListEndpoints {
         #[command(flatten)]
-        to: Lettered,
+        to: ShortOptions,
         /// Include fenced brokers.
         #[arg(long, conflicts_with = "bootstrap_controller")]
         include_fenced_brokers: bool,
@@ -57,7 +57,7 @@ enum Action {
     mut_arg("bootstrap_controller", |arg| arg.short('C')),
     mut_arg("command_config", |arg| arg.short('c').alias("config"))
 )]
-struct Lettered {
+struct ShortOptions {
     #[command(flatten)]
     cluster: ControllerArgs,
 }

@@ -13,7 +13,7 @@ use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node counts as caught up with the metadata log if it was at most this long ago. Idle nodes fetch twice per second.
-const IN_STEP_MS: i64 = 2_000;
+const CAUGHT_UP_AGE_MS_MAX: i64 = 2_000;
 /// The most partitions in one ElectLeaders request.
 const ELECTIONS_MAX: usize = 1_000;
 
@@ -143,7 +143,8 @@ impl Surveyor {
     /// Adds the voters, and the controllers that are observers. Returns `None` if the active controller is unreachable.
     fn add_controllers(&self, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) -> Option<()> {
         let is_in_step = |it: &ReplicaState| {
-            *it == quorum.leader || quorum.age_ms(it.last_caught_up_timestamp).is_some_and(|ms| ms <= IN_STEP_MS)
+            *it == quorum.leader
+                || quorum.age_ms(it.last_caught_up_timestamp).is_some_and(|ms| ms <= CAUGHT_UP_AGE_MS_MAX)
         };
         let listener = |id: i32| quorum.listeners.get(&id).and_then(|all| all.first()).cloned();
         for voter in &quorum.voters {
@@ -184,8 +185,8 @@ impl Surveyor {
             let typed = groups.into_iter().map(|group| (group.id, group.kind.to_lowercase()));
             found.other_groups.extend(typed.filter(|(_, kind)| !["unknown", "classic", "consumer"].contains(&&**kind)));
             let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
-            let made = entries.into_iter().filter(|entry| entry.source != Source::DEFAULT);
-            found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
+            let overrides = entries.into_iter().filter(|entry| entry.source != Source::DEFAULT);
+            found.settings.insert(id, overrides.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
             let folders = client::admin::log_dirs::read(&mut self.client, &[id], &[])?;
             found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
             found.folders.extend(
@@ -194,13 +195,14 @@ impl Surveyor {
                 }),
             );
         }
-        let shown = self.client.metadata(Topics::All)?;
+        let visible = self.client.metadata(Topics::All)?;
         found
             .hidden
-            .retain(|name| shown.topic(name).is_none() && survey.topics.iter().all(|topic| topic.name != *name));
+            .retain(|name| visible.topic(name).is_none() && survey.topics.iter().all(|topic| topic.name != *name));
         // A topic that is being deleted is reported as unknown, not as unauthorized.
-        let asked = self.client.metadata(Topics::Named(&Vec::from_iter(found.hidden.iter().map(String::as_str))))?;
-        found.hidden.retain(|name| asked.topic(name).is_none() && !asked.is_missing(name));
+        let requested =
+            self.client.metadata(Topics::Named(&Vec::from_iter(found.hidden.iter().map(String::as_str))))?;
+        found.hidden.retain(|name| requested.topic(name).is_none() && !requested.is_missing(name));
         Ok(found)
     }
 

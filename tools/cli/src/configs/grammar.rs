@@ -23,8 +23,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, GrammarError> {
     let mut pairs = Vec::new();
     for part in split(text, ',') {
         let secret = part.find("password").map(|at| format!("{}password…", &part[..at]));
-        let wrong = || GrammarError::Pair { got: secret.unwrap_or_else(|| part.to_owned()) };
-        let [name, value] = split(part, '=')[..] else { return Err(wrong()) };
+        let invalid = || GrammarError::Pair { got: secret.unwrap_or_else(|| part.to_owned()) };
+        let [name, value] = split(part, '=')[..] else { return Err(invalid()) };
         let value: String = value.chars().filter(|c| !matches!(c, '[' | ']')).collect();
         pairs.push((checked_name(name.trim())?, value.trim().to_owned()));
     }
@@ -33,8 +33,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, GrammarError> {
 
 /// Validates the name of a config.
 pub(super) fn checked_name(name: &str) -> Result<String, GrammarError> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
-    if name.chars().all(fits) { Ok(name.to_owned()) } else { Err(GrammarError::Name { name: name.to_owned() }) }
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
+    if name.chars().all(is_valid) { Ok(name.to_owned()) } else { Err(GrammarError::Name { name: name.to_owned() }) }
 }
 
 /// Removes duplicate names, keeping the last value at the position of the first.
@@ -51,12 +51,12 @@ pub(super) fn last_of_each(pairs: Vec<(String, String)>) -> Vec<(String, String)
 
 /// Splits at each `at` outside brackets. If brackets are balanced, that is wherever the next one is not a closing one.
 fn split(text: &str, at: char) -> Vec<&str> {
-    let is_outside = |place: usize| text[place..].chars().find(|c| matches!(c, '[' | ']')) != Some(']');
+    let is_outside = |position: usize| text[position..].chars().find(|c| matches!(c, '[' | ']')) != Some(']');
     let mut parts = Vec::new();
     let mut start = 0;
-    for (place, _) in text.match_indices(at).filter(|(place, _)| is_outside(*place)) {
-        parts.push(&text[start..place]);
-        start = place + at.len_utf8();
+    for (position, _) in text.match_indices(at).filter(|(position, _)| is_outside(*position)) {
+        parts.push(&text[start..position]);
+        start = position + at.len_utf8();
     }
     parts.push(&text[start..]);
     parts
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_settings() {
+    fn valid_lists_are_parsed() {
         for (text, expect) in [
             ("a=1", "a→1"),
             ("a=1,b=2", "a→1 | b→2"),
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_that_are_none() {
+    fn invalid_lists_are_rejected() {
         for text in ["a", "", "a=1,", "a=1=2", "a=x,y"] {
             assert!(matches!(parsed(text), Err(GrammarError::Pair { .. })), "{text}");
         }

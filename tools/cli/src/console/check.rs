@@ -40,7 +40,9 @@ impl Check<'_> {
             Input::LinesOf { form, encoding, files } => {
                 self.each(files, |path| self.lines(File::open(path).map_err(failed)?, form, *encoding))
             }
-            Input::Whole { files, like } => self.each(files, |path| self.item(&self.encoder.whole(path, like)?)),
+            Input::Whole { files, template } => {
+                self.each(files, |path| self.item(&self.encoder.whole(path, template)?))
+            }
         }
     }
 
@@ -80,6 +82,10 @@ impl Check<'_> {
     }
 
     fn stop_if_interrupted(&self) -> Outcome {
-        if self.interrupt.is_asked() { Err(Failure::failed("the check was interrupted".to_owned())) } else { Ok(()) }
+        if self.interrupt.is_requested() {
+            Err(Failure::failed("the check was interrupted".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -114,6 +114,6 @@ fn assignors(keys: &Keys) -> Result<Vec<Assignor>, Failure> {
 
 /// The auto-commit interval. `None` without a group, or if auto-commit is disabled.
 pub(super) fn auto_commit(keys: &Keys, in_group: bool) -> Result<Option<Duration>, Failure> {
-    let every = keys.millis("auto.commit.interval.ms")?.unwrap_or(Duration::from_secs(5));
-    Ok((in_group && keys.is("enable.auto.commit")?.unwrap_or(true)).then_some(every))
+    let interval = keys.millis("auto.commit.interval.ms")?.unwrap_or(Duration::from_secs(5));
+    Ok((in_group && keys.is("enable.auto.commit")?.unwrap_or(true)).then_some(interval))
 }

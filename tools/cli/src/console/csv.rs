@@ -26,7 +26,7 @@ pub(super) struct Layout {
     /// The cell that stands for null.
     pub(super) null: Option<String>,
     /// The default key and headers, for rows that do not supply them.
-    pub(super) like: Typed<'static>,
+    pub(super) template: Typed<'static>,
 }
 
 /// The parser state of one CSV input.
@@ -52,7 +52,7 @@ struct Header {
 }
 
 /// The hint for a first row that is not a header.
-const ABOVE: &str = "the first row must name the columns: remove the lines above it";
+const NO_HEADER_HINT: &str = "the first row must name the columns: remove the lines above it";
 
 impl<'l> Table<'l> {
     pub(super) fn new(layout: &'l Layout, row_bytes_max: usize) -> Self {
@@ -85,7 +85,7 @@ impl<'l> Table<'l> {
     /// Takes a line without its terminator. Returns a record if the line completes one.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Result<Option<Line<'_>>, Failure> {
         let Some(line) = self.rows.take(line, number)? else { return Ok(None) };
-        let cells = self.rows.cells().map_err(|column| not_utf_8(&place(line, column, self.header.as_ref())))?;
+        let cells = self.rows.cells().map_err(|column| not_utf_8(&location(line, column, self.header.as_ref())))?;
         let Some(header) = &self.header else {
             self.header = Some(Header::new(&cells, line, self.layout)?);
             return Ok(None);
@@ -96,11 +96,11 @@ impl<'l> Table<'l> {
         }
         self.has_rows = true;
         let null = self.layout.null.as_deref();
-        let like = &self.layout.like;
+        let template = &self.layout.template;
         let cell = |at: usize| Some(cells[at]).filter(|cell| Some(*cell) != null);
         let key = match header.key {
             Some(at) => cell(at).map(|cell| Cow::Owned(cell.as_bytes().to_vec())),
-            None => like.key.clone(),
+            None => template.key.clone(),
         };
         self.json.clear();
         let text = header.value.map(cell);
@@ -109,26 +109,26 @@ impl<'l> Table<'l> {
             None => header.object(cell, &mut self.json),
         }
         let value = (text != Some(None)).then_some(Cow::Borrowed(self.json.as_slice()));
-        let typed = Typed { key, value, headers: like.headers.clone() };
+        let typed = Typed { key, value, headers: template.headers.clone() };
         Ok(Some(Line { typed, timestamp_ms: None }))
     }
 }
 
 impl Header {
     fn new(cells: &[&str], line: u64, layout: &Layout) -> Result<Self, Failure> {
-        let wrong = |what: String| Failure::failed(format!("line {line}: {what}"));
+        let invalid = |what: String| Failure::failed(format!("line {line}: {what}"));
         if cells.iter().any(|cell| cell.contains('\0')) {
-            return Err(wrong("there are NUL bytes between the characters, as in UTF-16".to_owned())
+            return Err(invalid("there are NUL bytes between the characters, as in UTF-16".to_owned())
                 .hint("--encoding utf-16le reads it, or utf-16be"));
         }
         let mut names: Vec<String> = cells.iter().map(|cell| cell.trim().to_owned()).collect();
         names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
         for (at, name) in names.iter().enumerate() {
             if name.is_empty() {
-                return Err(wrong(format!("column {} has no name", at + 1)).hint(ABOVE));
+                return Err(invalid(format!("column {} has no name", at + 1)).hint(NO_HEADER_HINT));
             }
             if let Some(first) = names[..at].iter().position(|other| other == name) {
-                return Err(wrong(format!("columns {} and {} are both called `{name}`", first + 1, at + 1)));
+                return Err(invalid(format!("columns {} and {} are both called `{name}`", first + 1, at + 1)));
             }
         }
         let position = |name: &str| {
@@ -137,15 +137,15 @@ impl Header {
         };
         let find = |name: &String| {
             position(name).ok_or_else(|| {
-                let failure = wrong(format!("there is no column `{name}`; the columns are {}", names.join(", ")));
+                let failure = invalid(format!("there is no column `{name}`; the columns are {}", names.join(", ")));
                 let failure = failure.did_you_mean(name, names.iter().map(String::as_str));
-                if failure.hints.is_empty() { failure.hint(ABOVE) } else { failure }
+                if failure.hints.is_empty() { failure.hint(NO_HEADER_HINT) } else { failure }
             })
         };
         let (mut key, mut value) =
             (layout.key.as_ref().map(find).transpose()?, layout.value.as_ref().map(find).transpose()?);
         // If the only two columns are `key` and `value`, they are the record's key and value.
-        if names.len() == 2 && key.is_none() && value.is_none() && layout.like.key.is_none() {
+        if names.len() == 2 && key.is_none() && value.is_none() && layout.template.key.is_none() {
             let both = ["key", "value"].map(position);
             if let [Some(_), Some(_)] = both {
                 [key, value] = both;
@@ -172,7 +172,7 @@ impl Header {
         let failure =
             Failure::failed(format!("line {line}: {got}, where line {} names {expected}: {names}", self.line));
         Err(match (columns, beyond) {
-            (1, true) => failure.hint(ABOVE),
+            (1, true) => failure.hint(NO_HEADER_HINT),
             (_, true) => failure.hint("a cell that holds a separator must be quoted"),
             (_, false) => failure,
         })
@@ -191,7 +191,7 @@ impl Header {
     }
 }
 
-fn place(line: u64, column: usize, header: Option<&Header>) -> String {
+fn location(line: u64, column: usize, header: Option<&Header>) -> String {
     let name = header.and_then(|header| header.names.get(column));
     let name = name.map_or_else(String::new, |name| format!(" (`{name}`)"));
     format!("line {line}, column {}{name}", column + 1)
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_is_said_with_its_line() {
+    fn errors_name_their_line() {
         for (table, expect) in [
             ("a,b\n1,2\n3\n", "line 3: 1 cell, where line 1 names 2 columns: a, b"),
             ("a,b\n1,2,3\n", "line 2: 3 cells, where line 1 names 2 columns: a, b"),

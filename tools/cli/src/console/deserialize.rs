@@ -108,7 +108,7 @@ fn boolean(bytes: &[u8]) -> Result<bool, DeserializeError> {
 /// Kafka serializes UUIDs as text. Java accepts groups without leading zeros, and prints the canonical form.
 fn uuid(bytes: &[u8]) -> Result<String, DeserializeError> {
     let text = String::from_utf8_lossy(bytes);
-    let wrong = || DeserializeError::Content {
+    let invalid = || DeserializeError::Content {
         class: "UUID",
         text: format!("'{text}'"),
         expected: "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
@@ -116,13 +116,13 @@ fn uuid(bytes: &[u8]) -> Result<String, DeserializeError> {
     let widths = [8, 4, 4, 4, 12];
     let parts: Vec<&str> = text.split('-').collect();
     if parts.len() != widths.len() {
-        return Err(wrong());
+        return Err(invalid());
     }
     let mut full = Vec::new();
     for (part, width) in parts.iter().zip(widths) {
         let is_hex = !part.is_empty() && part.len() <= width && part.bytes().all(|b| b.is_ascii_hexdigit());
         if !is_hex {
-            return Err(wrong());
+            return Err(invalid());
         }
         full.push(format!("{:0>width$}", part.to_ascii_lowercase()));
     }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_said() {
+    fn invalid_bytes_are_reported() {
         check("LongDeserializer", b"null", "LongDeserializer: expected 8 bytes, got 4");
         check("BooleanDeserializer", &[7], "BooleanDeserializer: 7 is not 0 or 1");
         check(

@@ -203,24 +203,24 @@ impl Columns {
     /// Appends the columns, their separators and the line separator.
     fn put(&self, record: &Consumed<'_>, delivery_count: Option<i16>, line: &mut Vec<u8>) -> Result<(), WriteError> {
         if self.timestamp && record.timestamp_ms >= 0 {
-            self.say(line, format_args!("{}:{}", record.timestamp_type(), record.timestamp_ms))?;
+            self.put_column(line, format_args!("{}:{}", record.timestamp_type(), record.timestamp_ms))?;
         } else if self.timestamp {
-            self.say(line, format_args!("NO_TIMESTAMP"))?;
+            self.put_column(line, format_args!("NO_TIMESTAMP"))?;
         }
         if self.partition {
-            self.say(line, format_args!("Partition:{}", record.partition))?;
+            self.put_column(line, format_args!("Partition:{}", record.partition))?;
         }
         if self.offset {
-            self.say(line, format_args!("Offset:{}", record.offset))?;
+            self.put_column(line, format_args!("Offset:{}", record.offset))?;
         }
         match delivery_count {
             _ if !self.delivery => {}
-            Some(count) => self.say(line, format_args!("Delivery:{count}"))?,
-            None => self.say(line, format_args!("Delivery:NOT_PRESENT"))?,
+            Some(count) => self.put_column(line, format_args!("Delivery:{count}"))?,
+            None => self.put_column(line, format_args!("Delivery:NOT_PRESENT"))?,
         }
         // Kafka's console consumers drop the leader epoch before they format a record.
         if self.epoch {
-            self.say(line, format_args!("Epoch:NOT_PRESENT"))?;
+            self.put_column(line, format_args!("Epoch:NOT_PRESENT"))?;
         }
         if self.headers {
             self.put_headers(record, line)?;
@@ -243,11 +243,11 @@ impl Columns {
     }
 
     fn has_columns(&self) -> bool {
-        let of_place = self.timestamp || self.partition || self.offset || self.delivery || self.epoch;
-        of_place || self.headers || self.key || self.value
+        let has_metadata = self.timestamp || self.partition || self.offset || self.delivery || self.epoch;
+        has_metadata || self.headers || self.key || self.value
     }
 
-    fn say(&self, line: &mut Vec<u8>, column: fmt::Arguments<'_>) -> io::Result<()> {
+    fn put_column(&self, line: &mut Vec<u8>, column: fmt::Arguments<'_>) -> io::Result<()> {
         line.write_fmt(column)?;
         line.write_all(self.separator.as_bytes())
     }
@@ -289,8 +289,8 @@ impl Columns {
 }
 
 fn is_known(name: &str) -> bool {
-    let of_a_deserializer = ["key.deserializer.", "value.deserializer.", "headers.deserializer."];
-    PROPERTIES.contains(&name) || of_a_deserializer.iter().any(|prefix| name.starts_with(prefix))
+    let deserializer_prefixes = ["key.deserializer.", "value.deserializer.", "headers.deserializer."];
+    PROPERTIES.contains(&name) || deserializer_prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub(super) enum Input {
     /// Lines of files.
     LinesOf { form: Form, encoding: Option<&'static Encoding>, files: Vec<PathBuf> },
     /// Whole files, a record each, with this key and these headers.
-    Whole { files: Vec<PathBuf>, like: Typed<'static> },
+    Whole { files: Vec<PathBuf>, template: Typed<'static> },
 }
 
 /// The format of the input lines.
@@ -149,8 +149,8 @@ impl Records<'_> {
 }
 
 impl Encoder<'_> {
-    /// Reads a file as one record, with the key and headers of `like`. A failure does not name the file.
-    pub(super) fn whole(self, path: &Path, like: &Typed<'static>) -> Result<Item<'static>, Failure> {
+    /// Reads a file as one record, with the key and headers of `template`. A failure does not name the file.
+    pub(super) fn whole(self, path: &Path, template: &Typed<'static>) -> Result<Item<'static>, Failure> {
         let file = File::open(path).map_err(failed)?;
         let (size, max) = (file.metadata().map_err(failed)?.len(), self.record_bytes_max as u64);
         if size > max {
@@ -171,7 +171,7 @@ impl Encoder<'_> {
         if self.serializers.is_some() {
             bytes = client::input::text(&bytes).map_err(failed)?.into_bytes();
         }
-        let mut typed = Typed { value: Some(Cow::Owned(bytes)), ..like.clone() };
+        let mut typed = Typed { value: Some(Cow::Owned(bytes)), ..template.clone() };
         if let Some(serializers) = self.serializers {
             serializers.encode(&mut typed)?;
         }

@@ -13,12 +13,12 @@ const EXIT_BY_SIGINT: i32 = 130;
 
 /// Signals within this window count as one. `timeout` signals both the process and its process group, and exiting on
 /// the second signal would keep a consumer from leaving its group.
-const ONE_WISH: Duration = Duration::from_millis(500);
+const DEBOUNCE_WINDOW: Duration = Duration::from_millis(500);
 
 /// Whether the user has asked the command to stop.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt {
-    asked: Arc<AtomicBool>,
+    requested: Arc<AtomicBool>,
 }
 
 impl Interrupt {
@@ -33,14 +33,14 @@ impl Interrupt {
             // The signals keep their default action, which ends the process.
             return interrupt;
         }
-        let asked = Arc::clone(&interrupt.asked);
+        let requested = Arc::clone(&interrupt.requested);
         std::thread::spawn(move || {
             let mut first = None;
             while signals.wait().is_ok() {
-                if first.get_or_insert_with(Instant::now).elapsed() > ONE_WISH {
+                if first.get_or_insert_with(Instant::now).elapsed() > DEBOUNCE_WINDOW {
                     process::exit(EXIT_BY_SIGINT);
                 }
-                asked.store(true, Ordering::Relaxed);
+                requested.store(true, Ordering::Relaxed);
             }
         });
         interrupt
@@ -48,23 +48,23 @@ impl Interrupt {
 
     /// Ends the line on which the terminal echoed `^C`, so that further output starts on a new one.
     pub(crate) fn end_line(&self, io: &mut Io<'_>) {
-        if self.is_asked() && io.watched {
+        if self.is_requested() && io.watched {
             let _ = writeln!(io.err);
         }
     }
 
     /// Makes a signal end the retries of `client`.
     pub(crate) fn attach(&self, client: &mut Client) {
-        client.stop_retrying_on(Arc::clone(&self.asked));
+        client.stop_retrying_on(Arc::clone(&self.requested));
     }
 
     /// The flag that a signal sets.
     pub(crate) fn flag(&self) -> &AtomicBool {
-        &self.asked
+        &self.requested
     }
 
     /// Whether a signal has arrived.
-    pub(crate) fn is_asked(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested.load(Ordering::Relaxed)
     }
 }

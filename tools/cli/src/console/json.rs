@@ -89,44 +89,44 @@ fn unparsable(line: &[u8], number: u64, what: &str, error: &serde_json::Error) -
 /// Only an explicit null value makes a tombstone. A line without a value is an error: it is an application's event or
 /// has a mistyped field, and a tombstone in its place would delete the key's data.
 pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
-    let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
+    let invalid = |what: String| Failure::failed(format!("line {number}: {what}"));
     if number == 1 && line.trim_ascii_start().starts_with(b"[") {
         let what = "a list, where each line is to be a record such as {\"value\":\"…\"}";
-        return Err(wrong(what.to_owned()).hint(LIST_TO_LINES));
+        return Err(invalid(what.to_owned()).hint(LIST_TO_LINES));
     }
     let value: Value =
         serde_json::from_slice(line).map_err(|error| unparsable(line, number, "invalid JSON", &error))?;
-    let object = value.as_object().ok_or_else(|| wrong("expected an object such as {\"value\":\"…\"}".to_owned()))?;
+    let object = value.as_object().ok_or_else(|| invalid("expected an object such as {\"value\":\"…\"}".to_owned()))?;
     let is_printed = object.contains_key("timestamp_type");
     let is_known = |name: &str| FIELDS.contains(&name) || (is_printed && TRANSACTION_FIELDS.contains(&name));
     let unknown = Vec::from_iter(object.keys().filter(|name| !is_known(name)));
     if !object.contains_key("value") && !object.contains_key("value_base64") {
         let beside = unknown.first().map_or_else(String::new, |name| format!(", and a record has no field `{name}`"));
-        return Err(wrong(format!("there is no field `value`{beside}"))
+        return Err(invalid(format!("there is no field `value`{beside}"))
             .hint(format!("\"value\":null writes a tombstone; {WHOLE_LINES}")));
     }
     if !unknown.is_empty() {
         let names = joined(unknown.iter().map(|name| format!("`{name}`")), ", ");
         let what = format!("a record has no field{} {names}, which would be lost", plural(unknown.len()));
-        return Err(wrong(what).hint(WHOLE_LINES));
+        return Err(invalid(what).hint(WHOLE_LINES));
     }
 
     let timestamp = match object.get("timestamp") {
         None | Some(Value::Null) => None,
         Some(value) => {
-            Some(value.as_i64().ok_or_else(|| wrong("timestamp: expected milliseconds since 1970".to_owned()))?)
+            Some(value.as_i64().ok_or_else(|| invalid("timestamp: expected milliseconds since 1970".to_owned()))?)
         }
     };
     // A record that Ringlog printed is copied whatever its timestamp is.
     if let Some(seconds) = timestamp.filter(|it| SECONDS.contains(it) && !is_printed) {
-        return Err(wrong(format!("timestamp: {seconds} looks like seconds; as milliseconds it is in 1970"))
+        return Err(invalid(format!("timestamp: {seconds} looks like seconds; as milliseconds it is in 1970"))
             .hint(format!("write {seconds}000, or add \"timestamp_type\":\"CreateTime\" if 1970 is meant"))
             .hint(WHOLE_LINES));
     }
 
     let mut typed = Typed {
-        key: take(object, "key").map_err(wrong)?,
-        value: take(object, "value").map_err(wrong)?,
+        key: take(object, "key").map_err(invalid)?,
+        value: take(object, "value").map_err(invalid)?,
         headers: vec![],
     };
     let none = Vec::new();
@@ -136,25 +136,25 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
         // Other tools write headers as an object of names and values.
         Some(Value::Object(pairs)) => {
             for name in pairs.keys() {
-                typed.headers.push((Cow::Owned(name.clone()), take(pairs, name).map_err(wrong)?));
+                typed.headers.push((Cow::Owned(name.clone()), take(pairs, name).map_err(invalid)?));
             }
             &none
         }
-        Some(_) => return Err(wrong("headers: expected a list, or an object of names and values".to_owned())),
+        Some(_) => return Err(invalid("headers: expected a list, or an object of names and values".to_owned())),
     };
     for header in headers {
         let key = header.get("key").and_then(Value::as_str).filter(|_| is_header(header));
         let (Some(header), Some(key)) = (header.as_object(), key) else {
-            return Err(wrong("headers: expected {\"key\":\"…\",\"value\":\"…\"}".to_owned()));
+            return Err(invalid("headers: expected {\"key\":\"…\",\"value\":\"…\"}".to_owned()));
         };
-        typed.headers.push((Cow::Owned(key.to_owned()), take(header, "value").map_err(wrong)?));
+        typed.headers.push((Cow::Owned(key.to_owned()), take(header, "value").map_err(invalid)?));
     }
     Ok(Line { typed, timestamp_ms: timestamp })
 }
 
 /// A record whose value is the line as it is, and whose key is the field `key` of that object.
 pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
-    let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
+    let invalid = |what: String| Failure::failed(format!("line {number}: {what}"));
     let object: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
         let failure = unparsable(line, number, "not a JSON object", &error);
         if line.trim_ascii_start().starts_with(b"[") { failure.hint(LIST_TO_LINES) } else { failure }
@@ -162,10 +162,10 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
     let text = match object.get(key) {
         Some(Value::String(text)) => text.clone(),
         Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
-        Some(_) => return Err(wrong(format!("`{key}` must be a string or a number to be used as the key"))),
+        Some(_) => return Err(invalid(format!("`{key}` must be a string or a number to be used as the key"))),
         None => {
             let names = object.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-            return Err(wrong(format!("there is no field `{key}`; the fields are {names}")));
+            return Err(invalid(format!("there is no field `{key}`; the fields are {names}")));
         }
     };
     let (key, value) = (Some(Cow::Owned(text.into_bytes())), Some(Cow::Borrowed(line)));
@@ -210,7 +210,7 @@ mod tests {
     use crate::console::sample;
 
     #[test]
-    fn what_is_printed_is_read_again() {
+    fn printed_records_round_trip() {
         let mut record = sample(Some("k\"1"), Some("v"));
         record.headers = vec![("h".into(), Some(b"x"[..].into())), ("n".into(), None)];
         for value in [Some(&[0xff, 0, 1][..]), Some(b"text"), None, Some(&[0xff])] {
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_record_is_said_with_its_line() {
+    fn errors_name_their_line() {
         for (text, expect) in [
             ("x", "line 3: invalid JSON: expected value at column 1"),
             ("[]", "line 3: expected an object such as {\"value\":\"…\"}"),

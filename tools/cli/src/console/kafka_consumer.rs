@@ -164,7 +164,7 @@ impl ConsumerArgs {
         let in_group = group.is_some();
         Ok(Plan {
             source: self.source()?,
-            from: self.partition.map(|_| self.begin()).transpose()?,
+            from: self.partition.map(|_| self.start_offset()).transpose()?,
             until: None,
             reset: self.reset(keys)?,
             all: None,
@@ -200,7 +200,7 @@ impl ConsumerArgs {
         })
     }
 
-    fn begin(&self) -> Result<Bound, Failure> {
+    fn start_offset(&self) -> Result<Bound, Failure> {
         match self.offset.as_deref().map(str::to_lowercase).as_deref() {
             None if self.from_beginning => Ok(Bound::At(At::Earliest)),
             None | Some("latest") => Ok(Bound::At(At::Latest)),
@@ -240,7 +240,7 @@ pub(super) struct Printer<'p, 'io> {
 }
 
 impl Printer<'_, '_> {
-    fn is_left(&mut self) {
+    fn report_closed_output(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             let _ = writeln!(self.io.err, "Unable to write to standard out, closing consumer.");
         }
@@ -257,7 +257,7 @@ impl Sink for Printer<'_, '_> {
         match self.formatter.write(record, None, self.io.out, self.io.err) {
             Ok(()) => Ok(true),
             Err(WriteError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
-                self.is_left();
+                self.report_closed_output();
                 Ok(false)
             }
             Err(WriteError::Output(error)) => Err(error.into()),
@@ -275,11 +275,11 @@ impl Sink for Printer<'_, '_> {
         }
         match self.io.out.flush() {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {
-                self.is_left();
+                self.report_closed_output();
                 Ok(false)
             }
-            Ok(()) if crate::io::nobody_reads() => {
-                self.is_left();
+            Ok(()) if crate::io::is_stdout_closed() => {
+                self.report_closed_output();
                 Ok(false)
             }
             outcome => Ok(outcome.map(|()| true)?),

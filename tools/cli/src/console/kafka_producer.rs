@@ -217,12 +217,12 @@ impl ProducerArgs {
 }
 
 /// Idempotence is on unless `acks` or `retries` rule it out. If it was enabled explicitly, that conflict is an error.
-fn is_idempotent(asked: Option<bool>, acks: i16, retries: u32) -> Result<bool, Failure> {
-    let can = acks == -1 && retries > 0;
-    if asked == Some(true) && !can {
+fn is_idempotent(configured: Option<bool>, acks: i16, retries: u32) -> Result<bool, Failure> {
+    let is_possible = acks == -1 && retries > 0;
+    if configured == Some(true) && !is_possible {
         return Err(Failure::usage("enable.idempotence=true needs acks=all and at least one retry"));
     }
-    Ok(asked.unwrap_or(true) && can)
+    Ok(configured.unwrap_or(true) && is_possible)
 }
 
 fn in_flight_max(keys: &Keys) -> Result<usize, Failure> {
@@ -255,8 +255,8 @@ pub(super) fn parse_codec(text: &str) -> Result<Codec, Failure> {
     let known = Codec::ALL.into_iter().find(|codec| codec.name() == text);
     known.ok_or_else(|| {
         let names = Codec::ALL.map(Codec::name);
-        let text_ = format!("there is no codec {text}: expected {}", names.join(", "));
-        Failure::usage(text_).did_you_mean(text, names)
+        let message = format!("there is no codec {text}: expected {}", names.join(", "));
+        Failure::usage(message).did_you_mean(text, names)
     })
 }
 
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idempotence_gives_way_unless_it_was_asked_for() {
+    fn conflicting_settings_disable_idempotence_unless_it_is_explicit() {
         assert!(is_idempotent(None, -1, 3).expect("fine"));
         assert!(!is_idempotent(None, 1, 3).expect("fine"));
         assert!(!is_idempotent(Some(false), -1, 3).expect("fine"));

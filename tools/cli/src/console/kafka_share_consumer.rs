@@ -179,7 +179,7 @@ impl Printer<'_> {
             self.args.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map_or(Duration::MAX, Duration::from_millis);
         let (mut last_record, mut reported) = (Instant::now(), HashSet::new());
 
-        while self.count < self.args.limit() && !interrupt.is_asked() && last_record.elapsed() <= timeout {
+        while self.count < self.args.limit() && !interrupt.is_requested() && last_record.elapsed() <= timeout {
             let before = self.count;
             let wanted = i32::try_from((self.args.limit() - before).min(max_poll_records.into())).unwrap_or(i32::MAX);
             let warnings = consumer.poll(wanted, POLL_TIMEOUT, &mut |record, count| self.print(record, count, io));
@@ -189,7 +189,7 @@ impl Printer<'_> {
             if let Some(error) = &self.error {
                 return Err(Failure::failed(error.to_string()).hint("--reject-message-on-error rejects such records"));
             }
-            if crate::io::nobody_reads() {
+            if crate::io::is_stdout_closed() {
                 return Err(std::io::Error::from(ErrorKind::BrokenPipe).into());
             }
 

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
 /// The size of one read, in bytes.
-const CHUNK: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 
 /// A buffered line reader that discards overlong lines.
 #[derive(Debug)]
@@ -18,12 +18,12 @@ pub(super) struct Lines<R> {
     scanned: usize,
     to: usize,
     /// The last line ended with `\r`, so a `\n` right after it is part of the same terminator.
-    after_return: bool,
+    is_after_cr: bool,
     is_ended: bool,
     /// The longest line that is kept.
     line_bytes_max: usize,
     /// The bytes of an overlong line that were discarded so far.
-    passed: u64,
+    discarded_bytes: u64,
 }
 
 /// A line.
@@ -50,10 +50,10 @@ impl<R: Read> Lines<R> {
             from: 0,
             scanned: 0,
             to: 0,
-            after_return: false,
+            is_after_cr: false,
             is_ended: false,
             line_bytes_max,
-            passed: 0,
+            discarded_bytes: 0,
         }
     }
 
@@ -63,15 +63,15 @@ impl<R: Read> Lines<R> {
 
     /// Whether the input has ended and all lines were returned.
     pub(super) fn is_done(&self) -> bool {
-        self.is_ended && self.from == self.to && self.passed == 0
+        self.is_ended && self.from == self.to && self.discarded_bytes == 0
     }
 
     /// Reads from the input once.
     pub(super) fn read(&mut self) -> io::Result<()> {
         self.buffer.copy_within(self.from..self.to, 0);
         (self.from, self.scanned, self.to) = (0, self.scanned - self.from, self.to - self.from);
-        if self.buffer.len() < self.to + CHUNK {
-            self.buffer.resize(self.to + CHUNK, 0);
+        if self.buffer.len() < self.to + READ_BYTES {
+            self.buffer.resize(self.to + READ_BYTES, 0);
         }
         let read = loop {
             match self.input.read(&mut self.buffer[self.to..]) {
@@ -86,41 +86,41 @@ impl<R: Read> Lines<R> {
 
     /// Returns the next buffered line. `None` means that another read is needed, or that the input has ended.
     pub(super) fn next(&mut self) -> Option<Line<'_>> {
-        if self.after_return && self.from < self.to {
-            self.after_return = false;
-            let is_its_end = self.buffer[self.from] == b'\n';
-            self.from += usize::from(is_its_end);
+        if self.is_after_cr && self.from < self.to {
+            self.is_after_cr = false;
+            let is_lf = self.buffer[self.from] == b'\n';
+            self.from += usize::from(is_lf);
             self.scanned = self.scanned.max(self.from);
         }
         let (start, end) = match memchr2(b'\n', b'\r', &self.buffer[self.scanned..self.to]) {
             Some(at) => {
                 let (start, end) = (self.from, self.scanned + at);
-                self.after_return = self.buffer[end] == b'\r';
+                self.is_after_cr = self.buffer[end] == b'\r';
                 (self.from, self.scanned) = (end + 1, end + 1);
                 (start, end)
             }
-            None if self.is_ended && (self.from < self.to || self.passed > 0) => {
+            None if self.is_ended && (self.from < self.to || self.discarded_bytes > 0) => {
                 let start = self.from;
                 (self.from, self.scanned) = (self.to, self.to);
                 (start, self.to)
             }
             None => {
                 self.scanned = self.to;
-                self.pass_over();
+                self.discard_overlong();
                 return None;
             }
         };
         let bytes = &self.buffer[start..end];
-        let whole = self.passed + bytes.len() as u64;
-        self.passed = 0;
+        let whole = self.discarded_bytes + bytes.len() as u64;
+        self.discarded_bytes = 0;
         let is_too_long = whole > self.line_bytes_max as u64;
         Some(if is_too_long { Line::TooLong(whole) } else { Line::Whole(bytes) })
     }
 
     /// Discards the buffered part of a line that is already too long.
-    fn pass_over(&mut self) {
-        if self.passed > 0 || self.to - self.from > self.line_bytes_max {
-            self.passed += (self.to - self.from) as u64;
+    fn discard_overlong(&mut self) {
+        if self.discarded_bytes > 0 || self.to - self.from > self.line_bytes_max {
+            self.discarded_bytes += (self.to - self.from) as u64;
             (self.from, self.scanned) = (self.to, self.to);
         }
     }
@@ -140,8 +140,8 @@ mod tests {
         }
     }
 
-    fn lines(text: &[u8], at_once: usize, max: usize) -> Vec<String> {
-        let mut lines = Lines::new(Slow(text, at_once), max);
+    fn lines(text: &[u8], read_bytes: usize, max: usize) -> Vec<String> {
+        let mut lines = Lines::new(Slow(text, read_bytes), max);
         let mut all = Vec::new();
         while !lines.is_done() {
             lines.read().expect("bytes");
@@ -156,25 +156,29 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_end() {
-        for at_once in [1, 2, 3, 64] {
+    fn all_line_terminators_are_recognized() {
+        for read_bytes in [1, 2, 3, 64] {
             let text = b"a\nb\r\nc\rd\n\n\r\r\nlast";
-            assert_eq!(lines(text, at_once, 100), ["a", "b", "c", "d", "", "", "", "last"], "{at_once}");
+            assert_eq!(lines(text, read_bytes, 100), ["a", "b", "c", "d", "", "", "", "last"], "{read_bytes}");
         }
         assert_eq!(lines(b"", 1, 100), [""; 0]);
         assert_eq!(lines(b"a\r\n", 9, 100), ["a"]);
     }
 
     #[test]
-    fn of_a_line_that_is_too_long_only_its_length_is_kept() {
-        for at_once in [1, 3, 7, 64] {
-            assert_eq!(lines(b"1234\n12345\r\n\n1234567890", at_once, 4), ["1234", "(5)", "", "(10)"], "{at_once}");
+    fn an_overlong_line_keeps_only_its_length() {
+        for read_bytes in [1, 3, 7, 64] {
+            assert_eq!(
+                lines(b"1234\n12345\r\n\n1234567890", read_bytes, 4),
+                ["1234", "(5)", "", "(10)"],
+                "{read_bytes}"
+            );
         }
     }
 
     #[test]
-    fn a_line_may_be_longer_than_what_is_read_at_once() {
-        let long = "x".repeat(3 * CHUNK);
-        assert_eq!(lines(format!("{long}\ny\n").as_bytes(), usize::MAX, 4 * CHUNK), [long.as_str(), "y"]);
+    fn a_line_may_span_several_reads() {
+        let long = "x".repeat(3 * READ_BYTES);
+        assert_eq!(lines(format!("{long}\ny\n").as_bytes(), usize::MAX, 4 * READ_BYTES), [long.as_str(), "y"]);
     }
 }

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 
 /// `ringlog produce`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = format!("{OF_TABLES}\n\n{}", crate::exit::EXIT_CODES))]
+#[command(after_help = format!("{CSV_HELP}\n\n{}", crate::exit::EXIT_CODES))]
 pub struct ProduceArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -75,13 +75,13 @@ pub struct ProduceArgs {
     #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = crate::duration::millis)]
     linger: u64,
     /// The column that holds the keys; with --input json the field, and then the whole line is the value.
-    #[arg(help_heading = TABLES, long, value_name = "NAME", conflicts_with = "key")]
+    #[arg(help_heading = CSV_HEADING, long, value_name = "NAME", conflicts_with = "key")]
     key_column: Option<String>,
     /// The column to use as the value, instead of an object of all columns.
-    #[arg(help_heading = TABLES, long, value_name = "NAME")]
+    #[arg(help_heading = CSV_HEADING, long, value_name = "NAME")]
     value_column: Option<String>,
     /// Column separator; \t is a tab [default: detected from the first row].
-    #[arg(help_heading = TABLES, long, value_name = "CHARACTER")]
+    #[arg(help_heading = CSV_HEADING, long, value_name = "CHARACTER")]
     separator: Option<String>,
     #[command(flatten)]
     schemas: EncodeArgs,
@@ -90,10 +90,9 @@ pub struct ProduceArgs {
 }
 
 /// The `--help` heading of the options for CSV and JSON input.
-const TABLES: &str = "With --input csv or json";
+const CSV_HEADING: &str = "With --input csv or json";
 /// The paragraph of `--help` that explains how CSV rows become records.
-const OF_TABLES: &str =
-    "CSV: the first row names the columns. Each row below it is a record, and its value an object of
+const CSV_HELP: &str = "CSV: the first row names the columns. Each row below it is a record, and its value an object of
 its cells as text: {\"id\":\"7\",\"name\":\"Ann\"}. Two columns called key and value are the record's own.";
 
 /// What is to be written.
@@ -180,14 +179,14 @@ impl ProduceArgs {
     fn input(&self) -> Result<Input, Failure> {
         // Check the files before any metadata request, which may auto-create the topic.
         self.files.iter().try_for_each(|file| readable(file))?;
-        self.refuse_nonsense()?;
+        self.check_input_options()?;
         let form = match self.input {
             InputForm::Json => self.key_column.clone().map_or(input::Form::Json, input::Form::Events),
             InputForm::Csv => input::Form::Table(self.layout()?),
             InputForm::Text if self.whole => {
-                return Ok(Input::Whole { files: self.files.clone(), like: self.like()? });
+                return Ok(Input::Whole { files: self.files.clone(), template: self.template()? });
             }
-            InputForm::Text => input::Form::Typed(self.reader()?.like(self.like()?)),
+            InputForm::Text => input::Form::Typed(self.reader()?.template(self.template()?)),
         };
         let encoding = self.encoding.as_deref().map(encoding).transpose()?;
         if self.files.is_empty() {
@@ -198,7 +197,7 @@ impl ProduceArgs {
     }
 
     /// Rejects options that do not apply to the input format.
-    fn refuse_nonsense(&self) -> Result<(), Failure> {
+    fn check_input_options(&self) -> Result<(), Failure> {
         let is_fixed = self.key.is_some() || !self.header.is_empty();
         let is_typed = self.key_separator.is_some() || self.whole;
         let is_table = self.value_column.is_some() || self.separator.is_some();
@@ -230,11 +229,11 @@ impl ProduceArgs {
             key: self.key_column.clone(),
             value: self.value_column.clone(),
             null: self.null.clone(),
-            like: self.like()?,
+            template: self.template()?,
         })
     }
 
-    fn like(&self) -> Result<Typed<'static>, Failure> {
+    fn template(&self) -> Result<Typed<'static>, Failure> {
         let header = |text: &String| {
             let (name, value) =
                 text.split_once('=').ok_or_else(|| Failure::usage(format!("--header {text}: expected NAME=VALUE")))?;
@@ -265,13 +264,13 @@ fn encoding(name: &str) -> Result<&'static Encoding, Failure> {
 }
 
 fn readable(path: &Path) -> Result<(), Failure> {
-    let wrong = |what: &dyn std::fmt::Display| Failure::failed(format!("{}: {what}", path.display()));
-    let kind = std::fs::metadata(path).map_err(|error| wrong(&error))?;
+    let invalid = |what: &dyn std::fmt::Display| Failure::failed(format!("{}: {what}", path.display()));
+    let kind = std::fs::metadata(path).map_err(|error| invalid(&error))?;
     if kind.is_dir() {
-        return Err(wrong(&"a directory; expected a file"));
+        return Err(invalid(&"a directory; expected a file"));
     }
     // Opening a FIFO and closing it again would break its writer's pipe.
-    if kind.is_file() { File::open(path).map(drop).map_err(|error| wrong(&error)) } else { Ok(()) }
+    if kind.is_file() { File::open(path).map(drop).map_err(|error| invalid(&error)) } else { Ok(()) }
 }
 
 /// `ringlog consume`.
@@ -340,7 +339,8 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     }
     let mut client = Client::connect(settings)?;
     interrupt.attach(&mut client);
-    let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
+    let counter =
+        (io.watched && crate::io::is_stdout_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
     let silent_since = (io.watched && counter.is_none()).then(Instant::now);
     // A user who pipes into `head` expects the output to close early, so that is not reported.
     let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter, silent_since };
@@ -423,23 +423,25 @@ fn range(text: &str) -> Result<(Option<Bound>, Option<Bound>), Failure> {
             (Err(failure), _) | (_, Err(failure)) => last = Some(failure),
         }
     }
-    Err(last.unwrap_or_else(|| wrong_bound(text)))
+    Err(last.unwrap_or_else(|| invalid_bound(text)))
 }
 
-fn wrong_bound(text: &str) -> Failure {
+fn invalid_bound(text: &str) -> Failure {
     Failure::usage(format!("--offset {text}: expected start, end, an offset, +N, -N, @TIMESTAMP or @-DURATION"))
         .hint("a timestamp is written as @2026-01-31T09:00:00Z or @2026-01-31, and a duration as @-1h")
 }
 
 fn bound(text: &str) -> Result<Bound, Failure> {
-    let number = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0).ok_or_else(|| wrong_bound(text));
+    let number = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0).ok_or_else(|| invalid_bound(text));
     Ok(match text {
         "start" | "earliest" => Bound::At(At::Earliest),
         "end" | "latest" => Bound::At(At::Latest),
         _ => match (text.chars().next(), text.get(1..).unwrap_or_default()) {
             (Some('+'), rest) => Bound::AfterBegin(number(rest)?),
             (Some('-'), rest) => Bound::BeforeEnd(number(rest)?),
-            (Some('@'), rest) => Bound::At(At::Time(client::time::moment_or_ago(rest).map_err(|_| wrong_bound(text))?)),
+            (Some('@'), rest) => {
+                Bound::At(At::Time(client::time::moment_or_ago(rest).map_err(|_| invalid_bound(text))?))
+            }
             _ => Bound::Offset(number(text)?),
         },
     })
@@ -468,8 +470,8 @@ mod tests {
             assert_eq!(range(text).expect("good"), expect, "{text}");
         }
         assert!(matches!(range("@-PT1H").expect("good").0, Some(Bound::At(At::Time(_)))));
-        for wrong in ["soon", "5:soon", "--5", "@", "+-5"] {
-            assert_eq!(range(wrong).expect_err("wrong").exit, crate::exit::Exit::Usage, "{wrong}");
+        for invalid in ["soon", "5:soon", "--5", "@", "+-5"] {
+            assert_eq!(range(invalid).expect_err("wrong").exit, crate::exit::Exit::Usage, "{invalid}");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The bytes before and after a separator.
-type Cut<'a> = (&'a [u8], &'a [u8]);
+type Split<'a> = (&'a [u8], &'a [u8]);
 
 /// How a line is split into headers, key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) struct LineReader {
     ignore_error: bool,
     null_marker: Option<String>,
     /// The default key and headers, for lines that do not supply them.
-    like: Typed<'static>,
+    template: Typed<'static>,
 }
 
 /// The properties, in Kafka's spelling.
@@ -52,15 +52,15 @@ impl LineReader {
             headers_key_separator: text("headers.key.separator", ":"),
             ignore_error: is("ignore.error"),
             null_marker: properties.get("null.marker").cloned(),
-            like: Typed::default(),
+            template: Typed::default(),
         };
         reader.check()?;
         Ok(reader)
     }
 
     /// Sets the default key and headers.
-    pub(crate) fn like(self, like: Typed<'static>) -> Self {
-        LineReader { like, ..self }
+    pub(crate) fn template(self, template: Typed<'static>) -> Self {
+        LineReader { template, ..self }
     }
 
     fn check(&self) -> Result<(), Failure> {
@@ -84,21 +84,22 @@ impl LineReader {
 
     /// Parses a line without its terminator. `line` is its number, for error messages.
     pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, Failure> {
-        let headers = self.cut(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
+        let headers =
+            self.split_field(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
         let rest = headers.map_or(text, |(_, rest)| rest);
-        let key = self.cut(self.parse_key, rest, &self.key_separator, "key separator", line, text)?;
+        let key = self.split_field(self.parse_key, rest, &self.key_separator, "key separator", line, text)?;
         let value = key.map_or(rest, |(_, rest)| rest);
         let headers = match headers {
             Some((headers, _)) if !self.is_null(headers) => self.headers(headers, line)?,
-            _ => self.like.headers.clone(),
+            _ => self.template.headers.clone(),
         };
-        let key = key.map_or_else(|| self.like.key.clone(), |(key, _)| self.bytes(key));
+        let key = key.map_or_else(|| self.template.key.clone(), |(key, _)| self.bytes(key));
         Ok(Typed { key, value: self.bytes(value), headers })
     }
 
     /// Splits `text` at the separator. Returns `None` unless `wanted`, or if the separator is missing and
     /// `ignore.error` is set.
-    fn cut<'a>(
+    fn split_field<'a>(
         &self,
         wanted: bool,
         text: &'a [u8],
@@ -106,7 +107,7 @@ impl LineReader {
         what: &'static str,
         line: u64,
         whole: &[u8],
-    ) -> Result<Option<Cut<'a>>, Failure> {
+    ) -> Result<Option<Split<'a>>, Failure> {
         if !wanted {
             return Ok(None);
         }

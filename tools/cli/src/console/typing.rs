@@ -20,7 +20,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The longest wait before an interrupt is noticed.
-const STEP: Duration = Duration::from_millis(100);
+const WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long records that cannot be written are still retried after an interrupt.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
@@ -39,7 +39,8 @@ pub(super) fn run(
 ) -> Result<u64, Failure> {
     let (topic, signs) = (settings.topic.clone(), client.settings().signs);
     interrupt.attach(&mut client);
-    let no_topic = |failure: Failure| if interrupt.is_asked() { failure.hint("nothing was written") } else { failure };
+    let no_topic =
+        |failure: Failure| if interrupt.is_requested() { failure.hint("nothing was written") } else { failure };
     let producer = Producer::start(client, settings).map_err(no_topic)?;
     let encoder = Encoder { serializers, record_bytes_max: producer.record_bytes_max() };
     if let Some(rules) = rules {
@@ -50,7 +51,7 @@ pub(super) fn run(
     // A counter would overwrite the prompt, and a user who types the records does not need one.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
-    let mut typing = Typing {
+    let mut sender = Sender {
         producer,
         encoder,
         topic,
@@ -61,13 +62,13 @@ pub(super) fn run(
         stuck: None,
         lost: Lost::default(),
     };
-    typing.report(io);
-    let read = typing.read(input, io);
+    sender.report(io);
+    let read = sender.read(input, io);
     // Even an input without records creates the topic.
-    let read = read.and_then(|()| if interrupt.is_asked() { Ok(()) } else { typing.prepare() });
+    let read = read.and_then(|()| if interrupt.is_requested() { Ok(()) } else { sender.prepare() });
     // Records that precede an unreadable line are still written.
-    typing.finish(io);
-    let written = typing.producer.written();
+    sender.finish(io);
+    let written = sender.producer.written();
     match read {
         Ok(()) => {}
         Err(Halt::Topic(failure)) => return Err(no_topic(failure)),
@@ -79,7 +80,7 @@ pub(super) fn run(
             return Err(failure.hint(format!("{} written before that, nothing after it", records_were(written))));
         }
     }
-    let Typing { lost: Lost { records: lost, last, .. }, .. } = typing;
+    let Sender { lost: Lost { records: lost, last, .. }, .. } = sender;
     match last {
         None => Ok(written),
         Some(failure) => {
@@ -96,10 +97,10 @@ struct Lost {
     records: u64,
     last: Option<Failure>,
     /// Records that failed for the last reported reason, and are not reported yet.
-    untold: u64,
+    unreported: u64,
 }
 
-struct Typing<'i> {
+struct Sender<'i> {
     producer: Producer,
     encoder: Encoder<'i>,
     topic: String,
@@ -132,7 +133,7 @@ impl From<Failure> for Halt {
     }
 }
 
-impl Typing<'_> {
+impl Sender<'_> {
     fn read(&mut self, input: &Input, io: &mut Io<'_>) -> Result<(), Halt> {
         match input {
             Input::Lines { form, encoding, prompts } => {
@@ -148,7 +149,7 @@ impl Typing<'_> {
                     topic @ Halt::Topic(_) => topic,
                 })
             }),
-            Input::Whole { files, like } => files.iter().try_for_each(|file| self.whole(file, like, io)),
+            Input::Whole { files, template } => files.iter().try_for_each(|file| self.whole(file, template, io)),
         }
     }
 
@@ -163,11 +164,11 @@ impl Typing<'_> {
         mut lines: Lines<Decoded>,
         mut records: Records<'_>,
         io: &mut Io<'_>,
-        wrong: &dyn Fn(std::io::Error) -> Failure,
+        read_failure: &dyn Fn(std::io::Error) -> Failure,
     ) -> Result<(), Halt> {
         let (mut number, prompts) = (0, records.is_interactive);
         prompt(prompts, io)?;
-        while !self.interrupt.is_asked() && !lines.is_done() {
+        while !self.interrupt.is_requested() && !lines.is_done() {
             while let Some(line) = lines.next() {
                 number += 1;
                 if let Some(item) = records.take(line, number)? {
@@ -180,23 +181,23 @@ impl Typing<'_> {
             }
             self.producer.pump();
             self.report(io);
-            if lines.input().is_malformed() || self.producer.wait(Some(lines.fd()), STEP) {
-                lines.read().map_err(wrong)?;
+            if lines.input().is_malformed() || self.producer.wait(Some(lines.fd()), WAIT_MAX) {
+                lines.read().map_err(read_failure)?;
             }
         }
-        if !self.interrupt.is_asked() {
+        if !self.interrupt.is_requested() {
             records.end()?.into_iter().for_each(|notice| io.notice(notice));
         }
         Ok(())
     }
 
-    fn whole(&mut self, path: &Path, like: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
+    fn whole(&mut self, path: &Path, template: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
         // Without backpressure, all remaining files would be read into memory.
         if self.stuck.is_some() {
             return Ok(());
         }
 
-        let item = self.encoder.whole(path, like).map_err(|failure| failure.within(path))?;
+        let item = self.encoder.whole(path, template).map_err(|failure| failure.within(path))?;
         self.send(item, None, io)?;
         self.report(io);
         Ok(())
@@ -209,14 +210,14 @@ impl Typing<'_> {
             Item::Record(record) => {
                 self.prepare()?;
                 self.producer.send(&record.typed, record.timestamp_ms);
-                self.make_room(io);
+                self.wait_for_room(io);
             }
         }
         Ok(())
     }
 
     /// Applies backpressure: waits until the producer's buffer has room or, with `--sync`, is empty.
-    fn make_room(&mut self, io: &mut Io<'_>) {
+    fn wait_for_room(&mut self, io: &mut Io<'_>) {
         if self.producer.has_room() || self.stuck.is_some() {
             return;
         }
@@ -232,17 +233,17 @@ impl Typing<'_> {
         self.producer.complete();
         if !self.producer.is_idle() {
             // An interrupt that ended the input does not discard the records already read. Only a further one does.
-            let was_asked = self.interrupt.is_asked();
-            let again = if was_asked { " again" } else { "" };
-            let text = |typing: &Self| {
-                let waiting = counted(typing.producer.waiting(), "record");
-                let why = typing.producer.trouble().map_or_else(String::new, |why| format!(": {}", why.message));
-                format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", typing.topic)
+            let was_interrupted = self.interrupt.is_requested();
+            let again = if was_interrupted { " again" } else { "" };
+            let text = |sender: &Self| {
+                let waiting = counted(sender.producer.waiting(), "record");
+                let why = sender.producer.trouble().map_or_else(String::new, |why| format!(": {}", why.message));
+                format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", sender.topic)
             };
             let progress = self.counter.take().unwrap_or_else(|| Progress::begin(self.signs, text(self)));
             while !self.producer.is_idle() && self.stuck.is_none() {
                 progress.say(text(self));
-                if !was_asked && self.interrupt.is_asked() {
+                if !was_interrupted && self.interrupt.is_requested() {
                     self.producer.give_up();
                     break;
                 }
@@ -259,17 +260,18 @@ impl Typing<'_> {
             let hint = format!("{} not acknowledged before the interrupt", records_were(waiting));
             self.lost.last = Some(why.hint(hint));
         }
-        self.tell_rest(io);
+        self.report_repeats(io);
     }
 
     fn step(&mut self, io: &mut Io<'_>) {
         self.producer.pump();
-        if self.interrupt.is_asked() && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
+        if self.interrupt.is_requested()
+            && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
         {
             self.stuck = self.producer.trouble().cloned();
         }
         self.report(io);
-        self.producer.wait(None, STEP);
+        self.producer.wait(None, WAIT_MAX);
     }
 
     /// Reports new failures and notices. Repeats of the same failure are counted, and summarized later.
@@ -283,10 +285,10 @@ impl Typing<'_> {
         for (records, failure) in self.producer.take_lost() {
             self.lost.records += records;
             if self.lost.last.as_ref().is_some_and(|last| last.message == failure.message) {
-                self.lost.untold += records;
+                self.lost.unreported += records;
                 continue;
             }
-            self.tell_rest(io);
+            self.report_repeats(io);
             let verb = if records == 1 { "was" } else { "were" };
             let what = counted(records, "record");
             let _ = writeln!(
@@ -299,8 +301,8 @@ impl Typing<'_> {
         }
     }
 
-    fn tell_rest(&mut self, io: &mut Io<'_>) {
-        let more = std::mem::take(&mut self.lost.untold);
+    fn report_repeats(&mut self, io: &mut Io<'_>) {
+        let more = std::mem::take(&mut self.lost.unreported);
         if more > 0 {
             let (what, verb) = (counted(more, "record"), if more == 1 { "was" } else { "were" });
             let _ = writeln!(io.err, "error: {what} more {verb} not written for the same reason");

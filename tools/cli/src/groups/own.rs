@@ -246,8 +246,9 @@ fn delete_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut 
     if matches!(any::kind(client, group), Ok(Kind::Share)) {
         return delete_share_offsets(client, group, topics, io);
     }
-    let places = reset::existing(client, &plan::parse_topics(topics)?)?;
-    let outcome = change::delete_offsets(client, group, &places).map_err(|error| explain(client, group, error))?;
+    let topic_partitions = reset::existing(client, &plan::parse_topics(topics)?)?;
+    let outcome =
+        change::delete_offsets(client, group, &topic_partitions).map_err(|error| explain(client, group, error))?;
     let mut failure = None;
     for ((topic, partition), row) in outcome {
         match row {

@@ -62,7 +62,7 @@ pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &m
 }
 
 /// Warns on standard error if the group is empty or rebalancing.
-fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
+fn warn_about_state(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
     io.out.flush()?;
     match group.state.as_str() {
         "Empty" => writeln!(io.err, "\nConsumer group '{}' has no active members.", escaped(&group.id)),
@@ -75,7 +75,7 @@ fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
 
 /// `--describe --offsets`.
 pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     if rows.is_empty() {
         return Ok(());
     }
@@ -113,7 +113,7 @@ pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_
 
 /// `--describe --members`.
 pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     let with_instance = group.members.iter().any(|member| member.instance.is_some());
     let with_upgraded =
         verbose && group.kind == Kind::Consumer && group.members.iter().any(|member| member.is_upgraded == Some(false));
@@ -151,8 +151,8 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
 }
 
 /// `topic:0,1;other:2`.
-pub(crate) fn assignment(places: &[Place]) -> String {
-    let topics = client::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+pub(crate) fn assignment(topic_partitions: &[Place]) -> String {
+    let topics = client::grouped(topic_partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let mut parts = Vec::from_iter(topics.into_iter().map(|(topic, mut partitions)| {
         client::sort::ascending(&mut partitions);
         format!("{topic}:{}", joined(partitions, ","))
@@ -163,7 +163,7 @@ pub(crate) fn assignment(places: &[Place]) -> String {
 
 /// `--describe --state`.
 pub(crate) fn state(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     let columns = [
         ("GROUP", AtLeast(15)),
         ("COORDINATOR (ID)", AtLeast(25)),
@@ -204,8 +204,8 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
     }
     writeln!(out, "\nError: Deletion of some consumer groups failed:")?;
     for (group, error) in failed {
-        let (group, words) = (escaped(group), exception_of(error));
-        writeln!(out, "* Group '{group}' could not be deleted due to: {words}")?;
+        let (group, text) = (escaped(group), exception_of(error));
+        writeln!(out, "* Group '{group}' could not be deleted due to: {text}")?;
     }
     if deleted.is_empty() {
         return Ok(());
@@ -216,14 +216,14 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
 /// Prints the result of `--delete-offsets`. Returns the failure to exit with, if any.
 pub(crate) fn deleted_offsets(
     group: &str,
-    places: &[Place],
+    topic_partitions: &[Place],
     missing: &[String],
     outcome: Result<BTreeMap<Place, Result<(), Error>>, Error>,
     out: &mut dyn Write,
 ) -> io::Result<Option<Failure>> {
     let mut rows: BTreeMap<Place, Result<(), Error>> = BTreeMap::new();
-    let not_there = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
-    rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(not_there(topic)))));
+    let unknown_topic = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
+    rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(unknown_topic(topic)))));
     let mut top = None;
     match outcome {
         Ok(outcome) => {
@@ -235,12 +235,12 @@ pub(crate) fn deleted_offsets(
             let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
             top = Some(message(code, None)).or(top);
             let of = |place: &Place| (place.clone(), Err(Error::refused(code, group)));
-            rows.extend(places.iter().map(of));
+            rows.extend(topic_partitions.iter().map(of));
         }
     }
     match top {
         None => writeln!(out, "Request succeeded for deleting offsets from group {}.", escaped(group))?,
-        Some(words) => writeln!(out, "\nError: {words}")?,
+        Some(text) => writeln!(out, "\nError: {text}")?,
     }
     let columns = [("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))];
     writeln!(out)?;
@@ -312,8 +312,8 @@ mod tests {
 
     #[test]
     fn assignments() {
-        let places = [("b", 1), ("a", 10), ("a", 2)].map(|(topic, partition)| (topic.to_owned(), partition));
-        assert_eq!(assignment(&places), "a:2,10;b:1");
+        let topic_partitions = [("b", 1), ("a", 10), ("a", 2)].map(|(topic, partition)| (topic.to_owned(), partition));
+        assert_eq!(assignment(&topic_partitions), "a:2,10;b:1");
         assert_eq!(assignment(&[]), "-");
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct StatusArgs {
 
 impl StatusArgs {
     /// With `--check`, every failure that prevents an evaluation exits with 3, which is Nagios's UNKNOWN.
-    fn untold(&self, failure: Failure) -> Failure {
+    fn as_unknown(&self, failure: Failure) -> Failure {
         if self.check { Failure { exit: Exit::Unreachable, ..failure } } else { failure }
     }
 
@@ -73,19 +73,20 @@ const FIRST_INTERVALS: i64 = 6;
 const SHARE_GROUPS: &str = "`ringlog groups describe` shows a share group's lag; the console and metrics evaluate it";
 
 /// A group with its evaluation.
-struct Judged {
+struct Evaluated {
     group: Group,
     partitions: Vec<(String, i32, Partition)>,
     verdict: GroupVerdict,
     /// Partitions that are omitted because their log end offset is unavailable.
-    silent: Vec<(String, i32)>,
+    unavailable: Vec<(String, i32)>,
 }
 
-impl Judged {
+impl Evaluated {
     /// How many assigned partitions have no committed offset, and so no known lag.
     fn uncommitted(&self) -> usize {
-        let judged = self.partitions.iter().map(|(topic, index, _)| (topic, *index));
-        let committed: HashSet<_> = judged.chain(self.silent.iter().map(|(topic, index)| (topic, *index))).collect();
+        let evaluated = self.partitions.iter().map(|(topic, index, _)| (topic, *index));
+        let committed: HashSet<_> =
+            evaluated.chain(self.unavailable.iter().map(|(topic, index)| (topic, *index))).collect();
         let assigned = self.group.members.iter().flat_map(|member| &member.assigned);
         assigned.filter(|(topic, index)| !committed.contains(&(topic, *index))).count()
     }
@@ -93,29 +94,29 @@ impl Judged {
 
 /// Runs the command.
 pub(super) fn run(args: &StatusArgs, cluster: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
-    let client = &mut cluster.connect(io).map_err(|failure| args.untold(failure))?;
+    let client = &mut cluster.connect(io).map_err(|failure| args.as_unknown(failure))?;
     let mut worst = Status::Ok;
-    let looked = args.watch.run(args.output == Output::Json, io, |io| look(args, client, &mut worst, io));
+    let outcome = args.watch.run(args.output == Output::Json, io, |io| evaluate_all(args, client, &mut worst, io));
     match worst {
-        Status::Ok => looked.map_err(|failure| args.untold(failure)),
-        _ if !args.check => looked,
+        Status::Ok => outcome.map_err(|failure| args.as_unknown(failure)),
+        _ if !args.check => outcome,
         _ => {
             let exit = if worst == Status::Warn { Exit::Failed } else { Exit::Usage };
-            Err(Failure { exit, ..looked.err().unwrap_or(Failure::failed("")) })
+            Err(Failure { exit, ..outcome.err().unwrap_or(Failure::failed("")) })
         }
     }
 }
 
-fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<'_>) -> Outcome {
+fn evaluate_all(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<'_>) -> Outcome {
     let is_all = args.group.is_empty() || args.group.iter().any(|group| group == "all");
     let (shared, committing): (Vec<_>, Vec<_>) =
         any::list(client)?.into_iter().partition(|group| group.consumes_as() == Some(Kind::Share));
     let mut known: Vec<String> = committing.into_iter().map(|group| group.id).collect();
     client::sort::ascending(&mut known);
     let names = if is_all { known.clone() } else { args.group.clone() };
-    let (mut judged, mut failed) = (Vec::new(), Vec::new());
+    let (mut evaluated, mut failed) = (Vec::new(), Vec::new());
     for name in &names {
-        match judge_one(args, client, name) {
+        match evaluate_group(args, client, name) {
             // The group was deleted after it was listed.
             Err(failure) if is_all && failure.exit == Exit::NotFound => {}
             // One group's failure must not hide the status of the others.
@@ -123,31 +124,31 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
                 failed.push(Failure { message: format!("group `{}`: {failure}", escaped(name)), ..failure })
             }
             Err(failure) => return Err(failure.did_you_mean(name, known.iter().map(String::as_str))),
-            Ok(one) => judged.push(one),
+            Ok(one) => evaluated.push(one),
         }
     }
-    *worst = judged.iter().map(|one| one.verdict.status).max().unwrap_or(Status::Ok);
+    *worst = evaluated.iter().map(|one| one.verdict.status).max().unwrap_or(Status::Ok);
     if is_all && !shared.is_empty() {
         io.notice(format!("skipped {}: {SHARE_GROUPS}", counted(shared.len() as u64, "share group")));
-    } else if judged.is_empty() && failed.is_empty() {
+    } else if evaluated.is_empty() && failed.is_empty() {
         io.notice("the cluster has no groups");
     }
     match args.output {
         Output::Json => {
-            let groups: Vec<Value> = judged.iter().map(document).collect();
+            let groups: Vec<Value> = evaluated.iter().map(document).collect();
             print_json(io, &json!({ "schema": "ringlog.groups.status/v1", "groups": groups }))?;
         }
-        Output::Table => judged.iter().try_for_each(|one| table(one, io))?,
+        Output::Table => evaluated.iter().try_for_each(|one| table(one, io))?,
     }
-    for one in &judged {
+    for one in &evaluated {
         let uncommitted = one.uncommitted() as u64;
         if uncommitted > 0 {
             let (group, count) = (escaped(&one.group.id), counted(uncommitted, "assigned partition"));
             io.notice(format!("group `{group}`: the status omits {count} without a committed offset"));
         }
 
-        let Some((topic, partition)) = one.silent.first() else { continue };
-        let (group, count) = (escaped(&one.group.id), counted(one.silent.len() as u64, "partition"));
+        let Some((topic, partition)) = one.unavailable.first() else { continue };
+        let (group, count) = (escaped(&one.group.id), counted(one.unavailable.len() as u64, "partition"));
         let text = format!(
             "group `{group}`: the status omits {count} whose log end offset is unavailable, such as {topic}-{partition}"
         );
@@ -156,7 +157,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
     failure::all(failed)
 }
 
-fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judged, Failure> {
+fn evaluate_group(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Evaluated, Failure> {
     let group = any::describe(client, name)?;
     if group.kind == Kind::Share {
         let message = format!("`{}` is a share group, which has no commit history to evaluate", escaped(name));
@@ -164,32 +165,32 @@ fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judge
     }
     let span = Span { slots: usize::from(args.window), interval: args.interval, min_distance: args.min_distance };
     let now_ms = client::time::now_ms();
-    let mut silent = Vec::new();
-    let partitions = verdict::partitions(client, name, span, now_ms, &mut silent)?;
+    let mut unavailable = Vec::new();
+    let partitions = verdict::partitions(client, name, span, now_ms, &mut unavailable)?;
     let (allowed_lag, minimum_complete) = (args.allowed_lag, args.minimum_complete);
     let first_ms = FIRST_INTERVALS * i64::try_from(span.interval.as_millis()).unwrap_or(0);
     let tolerance = Tolerance { allowed_lag, minimum_complete, first_ms };
     let mut verdict = judge_group(&partitions, now_ms, tolerance);
     markers::discount(client, &partitions, &mut verdict);
-    Ok(Judged { group, partitions, verdict, silent })
+    Ok(Evaluated { group, partitions, verdict, unavailable })
 }
 
-fn table(judged: &Judged, io: &mut Io<'_>) -> Outcome {
-    let verdict = &judged.verdict;
-    let partitions = counted(judged.partitions.len() as u64, "partition");
+fn table(evaluated: &Evaluated, io: &mut Io<'_>) -> Outcome {
+    let verdict = &evaluated.verdict;
+    let partitions = counted(evaluated.partitions.len() as u64, "partition");
     writeln!(
         io.out,
         "group {}: {} ({}, {partitions}, {} of the window known, lag {})",
-        escaped(&judged.group.id),
+        escaped(&evaluated.group.id),
         verdict.status,
-        judged.group.state,
+        evaluated.group.state,
         percent(verdict.complete),
         verdict.total_lag
     )?;
-    if !judged.partitions.is_empty() {
+    if !evaluated.partitions.is_empty() {
         let mut table = Table::new(&["TOPIC", "PARTITION", "STATUS", "LAG", "COMPLETE", "CLIENT", "WHY"]);
-        for ((topic, number, partition), (_, _, verdict)) in judged.partitions.iter().zip(&verdict.partitions) {
-            let owner = owner(&judged.group, topic, *number);
+        for ((topic, number, partition), (_, _, verdict)) in evaluated.partitions.iter().zip(&verdict.partitions) {
+            let owner = owner(&evaluated.group, topic, *number);
             table.row(vec![
                 topic.clone(),
                 number.to_string(),
@@ -213,11 +214,11 @@ fn owner<'a>(group: &'a Group, topic: &str, partition: i32) -> Option<&'a read::
     group.members.iter().find(|member| member.assigned.iter().any(|(t, p)| t == topic && *p == partition))
 }
 
-fn document(judged: &Judged) -> Value {
-    let verdict = &judged.verdict;
-    let rows = judged.partitions.iter().zip(&verdict.partitions);
+fn document(evaluated: &Evaluated) -> Value {
+    let verdict = &evaluated.verdict;
+    let rows = evaluated.partitions.iter().zip(&verdict.partitions);
     let partitions = rows.map(|((topic, number, partition), (_, _, verdict))| {
-        let owner = owner(&judged.group, topic, *number);
+        let owner = owner(&evaluated.group, topic, *number);
         let commits = partition.window.commits();
         json!({
             "topic": topic,
@@ -233,12 +234,12 @@ fn document(judged: &Judged) -> Value {
         })
     });
     json!({
-        "group": judged.group.id,
-        "state": judged.group.state,
+        "group": evaluated.group.id,
+        "state": evaluated.group.state,
         "status": verdict.status.to_string(),
         "complete": share(verdict.complete),
-        "partition_count": judged.partitions.len(),
-        "uncommitted_count": judged.uncommitted(),
+        "partition_count": evaluated.partitions.len(),
+        "uncommitted_count": evaluated.uncommitted(),
         "total_lag": verdict.total_lag,
         "max_lag": verdict.max_lag.as_ref().map(|(topic, partition)| json!({ "topic": topic, "partition": partition })),
         "partitions": partitions.collect::<Vec<_>>(),

@@ -39,9 +39,10 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         return Err(Failure::usage("--describe is missing"));
     }
     let parts = |list: &str| list.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect::<Vec<_>>();
-    let wrong = |id: &str| Failure::usage(format!("--broker-list: {id} is not a valid broker id; expected an integer"));
+    let invalid =
+        |id: &str| Failure::usage(format!("--broker-list: {id} is not a valid broker id; expected an integer"));
     let wanted: Vec<i32> =
-        parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| wrong(id))).collect::<Result<_, _>>()?;
+        parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| invalid(id))).collect::<Result<_, _>>()?;
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
     let all = cluster.brokers.iter().map(|broker| broker.id);
@@ -67,14 +68,14 @@ fn document(brokers: &[i32], dirs: Vec<LogDir>) -> String {
         let mut dirs: Vec<&LogDir> = dirs.iter().filter(|dir| dir.broker == *id).collect();
         let count = dirs.len();
         java::hash_order(&mut dirs, count, |dir| java::string_hash(&dir.path));
-        let dirs: Vec<String> = dirs.into_iter().map(folder).collect();
+        let dirs: Vec<String> = dirs.into_iter().map(dir_json).collect();
         format!(r#"{{"broker":{id},"logDirs":[{}]}}"#, dirs.join(","))
     };
     let brokers: Vec<String> = brokers.iter().map(of_broker).collect();
     format!(r#"{{"brokers":[{}],"version":1}}"#, brokers.join(","))
 }
 
-fn folder(dir: &LogDir) -> String {
+fn dir_json(dir: &LogDir) -> String {
     let mut replicas: Vec<&Replica> = dir.replicas.iter().collect();
     java::hash_order(&mut replicas, 16, |replica| java::topic_partition_hash(&replica.topic, replica.partition));
     let replica = |replica: &&Replica| {

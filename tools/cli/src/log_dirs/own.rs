@@ -72,7 +72,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         }
         Output::Table if args.by_topic => by_topic(&dirs, units).print(io.out)?,
         Output::Table if args.partitions => by_partition(&dirs).print(io.out)?,
-        Output::Table => by_folder(&dirs, units).print(io.out)?,
+        Output::Table => by_log_dir(&dirs, units).print(io.out)?,
     }
     if args.topics.is_empty() {
         mention_strays(&mut client, &cluster, &brokers, io);
@@ -85,8 +85,8 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         ));
     }
     let broken = dirs.iter().filter_map(|dir| {
-        let words = |code| format!("broker {}: {} is offline ({code})", dir.broker, dir.path);
-        dir.error.map(|code| Failure::failed(words(code)))
+        let message = |code| format!("broker {}: {} is offline ({code})", dir.broker, dir.path);
+        dir.error.map(|code| Failure::failed(message(code)))
     });
     crate::failure::all(broken.collect())
 }
@@ -114,7 +114,7 @@ fn size(bytes: i64, units: bool) -> String {
     }
 }
 
-fn by_folder(dirs: &[LogDir], units: bool) -> Table {
+fn by_log_dir(dirs: &[LogDir], units: bool) -> Table {
     let mut table = Table::new(&["BROKER", "FOLDER", "PARTITIONS", "BYTES", "FREE", "TOTAL"]);
     for dir in dirs {
         let bytes: i64 = dir.replicas.iter().map(|replica| replica.size_bytes).sum();

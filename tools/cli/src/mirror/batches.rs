@@ -8,18 +8,18 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// This bit is set in every mirrored producer id. The target allocates its own ids from 0, and its producers must not
 /// collide with the sequence numbers and transactions of a mirrored one.
-const FOREIGN: i64 = 1 << 62;
+const MIRRORED_PRODUCER_BIT: i64 = 1 << 62;
 
 /// A record's offset and content hash, which are compared to check that two logs have not diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Witness {
+pub(super) struct Fingerprint {
     offset: i64,
     hash: u64,
 }
 
 /// Converts fetched bytes to complete batches in the current format. No converted batch has legacy messages from both
 /// sides of the offset `cut`.
-pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
+pub(super) fn complete(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
     let upgraded = match upgrade_fetched(&records, cut).map_err(|error| error.to_string())? {
         Cow::Owned(upgraded) => Some(upgraded),
         Cow::Borrowed(_) => None,
@@ -38,13 +38,13 @@ pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
 }
 
 /// Fingerprints the record at `offset` in the first of the [`complete`] batches, unless compaction has removed it.
-pub(super) fn witness(batches: &[u8], offset: i64) -> Option<Witness> {
+pub(super) fn fingerprint(batches: &[u8], offset: i64) -> Option<Fingerprint> {
     let (batch, _) = BatchView::parse(batches).ok().filter(|(batch, _)| batch.base_offset() <= offset)?;
     let records = batch.records(&Limits::default()).ok()?;
     let record = records.iter().flatten().find(|record| record.offset == offset)?;
     let mut hasher = DefaultHasher::new();
     (record.timestamp, record.key, record.value).hash(&mut hasher);
-    Some(Witness { offset, hash: hasher.finish() })
+    Some(Fingerprint { offset, hash: hasher.finish() })
 }
 
 /// Prepares [`complete`] batches for a copy that ends at `end`: drops those that it already has, and sets
@@ -63,7 +63,7 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
             // Recomputing the checksum would hide corruption, so verify it first. The target verifies the other
             // batches.
             batch.check_crc().map_err(|error| format!("the source's batch at offset {base} is damaged: {error}"))?;
-            set_producer_id(&mut batches[at..at + size], producer_id | FOREIGN);
+            set_producer_id(&mut batches[at..at + size], producer_id | MIRRORED_PRODUCER_BIT);
         }
         patch(&mut batches[at..at + size], base, leader_epoch);
         (at, end) = (at + size, next);
@@ -99,26 +99,26 @@ mod tests {
     #[test]
     fn batches_keep_their_offsets_and_gaps_and_none_comes_twice() {
         let fetched = [batch(0, 7, b"a"), batch(2, 7, b"b"), batch(10, -1, b"c"), batch(12, -1, b"d")].concat();
-        let mut batches = whole(fetched[..fetched.len() - 1].to_vec(), 2).expect("whole but for the last");
+        let mut batches = complete(fetched[..fetched.len() - 1].to_vec(), 2).expect("whole but for the last");
         assert_eq!(for_target(&mut batches.clone(), 3, 1).map_err(|why| why.contains("ends at 3")), Err(true));
         assert_eq!(for_target(&mut batches, 2, 1), Ok(12));
         let seen = iter_batches(&batches)
             .flatten()
             .map(|it| (it.base_offset(), it.leader_epoch(), it.producer_id(), it.check_crc().is_ok()));
-        assert_eq!(Vec::from_iter(seen), [(2, 1, 7 | FOREIGN, true), (10, 1, -1, true)]);
+        assert_eq!(Vec::from_iter(seen), [(2, 1, 7 | MIRRORED_PRODUCER_BIT, true), (10, 1, -1, true)]);
     }
 
     #[test]
-    fn damage_gets_no_new_checksum() {
+    fn a_corrupt_batch_gets_no_new_checksum() {
         let mut damaged = batch(0, 7, b"a");
         *damaged.last_mut().expect("it has bytes") ^= 1;
         assert!(for_target(&mut damaged, 0, 0).is_err_and(|why| why.contains("damaged")));
     }
 
     #[test]
-    fn a_witness_is_a_records_content() {
-        assert_eq!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7 | FOREIGN, b"a"), 5));
-        assert_ne!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7, b"b"), 5));
-        assert_eq!(witness(&batch(6, 7, b"a"), 5), None);
+    fn a_fingerprint_depends_only_on_the_record() {
+        assert_eq!(fingerprint(&batch(4, 7, b"a"), 5), fingerprint(&batch(4, 7 | MIRRORED_PRODUCER_BIT, b"a"), 5));
+        assert_ne!(fingerprint(&batch(4, 7, b"a"), 5), fingerprint(&batch(4, 7, b"b"), 5));
+        assert_eq!(fingerprint(&batch(6, 7, b"a"), 5), None);
     }
 }

@@ -1,7 +1,7 @@
 //! `ringlog mirror cutover`: waits until the copies have caught up, and turns them into regular, writable topics.
 
 use super::progress::{self, DIVERGED, Row};
-use super::topics::{self, Look, Standing};
+use super::topics::{self, MirrorState, Snapshot};
 use super::{Place, SAME_SELECTION, Sides, SidesArgs, groups, stale_keys};
 use crate::client::{At, Error, Isolation};
 use crate::exit::Exit;
@@ -15,7 +15,7 @@ use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct CutoverArgs {
@@ -43,20 +43,20 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         return force(args, io);
     }
     let sides = &mut args.sides.connect(io)?;
-    groups::doubt(sides).into_iter().for_each(|warning| io.notice(warning));
-    let (look, ends) = await_rest(sides, args, io)?;
+    groups::visibility_warning(sides).into_iter().for_each(|warning| io.notice(warning));
+    let (snapshot, ends) = await_ready(sides, args, io)?;
     if !args.skip_key_check {
-        stale_keys::check(sides, &look, &ends, io)?;
+        stale_keys::check(sides, &snapshot, &ends, io)?;
     }
 
-    let names: Vec<&str> = look.mirrored().map(topics::Pair::name).collect();
+    let names: Vec<&str> = snapshot.mirrored().map(topics::Pair::name).collect();
     writeln!(
         io.out,
         "Lag is zero in {} with {}, and the source is quiet.",
         counted(names.len() as u64, "topic"),
         counted(ends.len() as u64, "partition")
     )?;
-    for pair in look.pairs.iter().filter(|pair| pair.standing() == Standing::Own) {
+    for pair in snapshot.pairs.iter().filter(|pair| pair.state() == MirrorState::Writable) {
         writeln!(io.out, "{} is left as it is: it takes records at the target already.", pair.name())?;
     }
     if args.dry_run {
@@ -76,7 +76,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         "Cut over, with the offsets of {}. Start the clients at the target.",
         counted(copied.count - copied.kept.len() as u64, "group")
     )?;
-    let after = sides.source.offsets(&look.source, &look.places(), At::Latest, Isolation::ReadUncommitted)?;
+    let after = sides.source.offsets(&snapshot.source, &snapshot.places(), At::Latest, Isolation::ReadUncommitted)?;
     let late = after.iter().filter(|(place, end)| ends.get(*place) < Some(*end));
     let failure = |(place @ (topic, index), _): (&Place, _)| {
         Failure::failed(format!(
@@ -88,14 +88,18 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 /// Waits until nothing blocks the cutover. Returns the last snapshot, and the source's log end offsets.
-fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<(Look, BTreeMap<Place, i64>), Failure> {
-    let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
-    let (mut ends, mut since, mut has_advised) = (BTreeMap::new(), begun, false);
+fn await_ready(
+    sides: &mut Sides,
+    args: &CutoverArgs,
+    io: &mut Io<'_>,
+) -> Result<(Snapshot, BTreeMap<Place, i64>), Failure> {
+    let (started_at, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
+    let (mut ends, mut since, mut has_advised) = (BTreeMap::new(), started_at, false);
     loop {
-        let look = Look::of(sides)?;
-        let rows = progress::rows(sides, &look)?;
-        refuse_hopeless(&look, &rows, &progress::stuck(sides, &look)?)?;
-        if !has_advised && let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::Missing) {
+        let snapshot = Snapshot::of(sides)?;
+        let rows = progress::rows(sides, &snapshot)?;
+        check_permanent_problems(&snapshot, &rows, &progress::stuck(sides, &snapshot)?)?;
+        if !has_advised && let Some(pair) = snapshot.pairs.iter().find(|pair| pair.state() == MirrorState::Missing) {
             has_advised = true;
             io.notice(format!("{} has no copy yet; {SAME_SELECTION}", pair.name()));
         }
@@ -108,47 +112,47 @@ fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<
         if now != ends {
             (ends, since) = (now, Instant::now());
         }
-        let hindrance = match moved {
+        let blocker = match moved {
             Some((topic, index)) => Some(format!("producers still write to {topic}-{index} at the source")),
-            None => hindrance(sides, &look, &rows, &ends)?,
+            None => blocker(sides, &snapshot, &rows, &ends)?,
         };
         let is_quiet = since.elapsed() >= args.quiet;
-        let Some(why) = hindrance.or_else(|| {
+        let Some(why) = blocker.or_else(|| {
             (!is_quiet)
                 .then(|| format!("lag is zero, and the source has not been quiet for {} s", args.quiet.as_secs_f64()))
         }) else {
-            return Ok((look, ends));
+            return Ok((snapshot, ends));
         };
-        if begun.elapsed() >= args.timeout {
+        if started_at.elapsed() >= args.timeout {
             return Err(Failure::new(Exit::TimedOut, format!("nothing was cut over: {why}"))
                 .hint("stop the source's clients, and keep `ringlog mirror start` running"));
         }
         progress.say(format!("waiting: {why}"));
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Fails on the problems that waiting cannot fix.
-fn refuse_hopeless(look: &Look, rows: &[Row], stuck: &[(String, String)]) -> Outcome {
+fn check_permanent_problems(snapshot: &Snapshot, rows: &[Row], stuck: &[(String, String)]) -> Outcome {
     let leave_out = "--exclude leaves a topic out";
     if let Some(Row { place: (topic, index), .. }) = rows.iter().find(|row| row.has_diverged) {
         Err(Failure::failed(format!("{topic}-{index}: {DIVERGED}")).hint(leave_out))
     } else if let Some((topic, why)) = stuck.first() {
         Err(Failure::failed(format!("{topic} is not mirrored: {why}")).hint(leave_out))
-    } else if look.pairs.iter().all(|pair| pair.standing() == Standing::Own) {
+    } else if snapshot.pairs.iter().all(|pair| pair.state() == MirrorState::Writable) {
         Err(Failure::not_found("no topic is being mirrored: all are cut over, or none matches"))
     } else {
         Ok(())
     }
 }
 
-fn hindrance(
+fn blocker(
     sides: &mut Sides,
-    look: &Look,
+    snapshot: &Snapshot,
     rows: &[Row],
     ends: &BTreeMap<Place, i64>,
 ) -> Result<Option<String>, Error> {
-    if let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::Missing) {
+    if let Some(pair) = snapshot.pairs.iter().find(|pair| pair.state() == MirrorState::Missing) {
         return Ok(Some(format!("{} has no copy yet", pair.name())));
     } else if let Some(Row { place: (topic, index), .. }) =
         rows.iter().find(|row| row.lag().is_none() || !row.is_compared)
@@ -160,9 +164,9 @@ fn hindrance(
         return Ok(Some(format!("lag is {}", counted(lag.unsigned_abs(), "record"))));
     }
     for (side, client, cluster) in
-        [("source", &mut sides.source, &look.source), ("target", &mut sides.target, &look.target)]
+        [("source", &mut sides.source, &snapshot.source), ("target", &mut sides.target, &snapshot.target)]
     {
-        let stable = client.offsets(cluster, &look.places(), At::Latest, Isolation::ReadCommitted)?;
+        let stable = client.offsets(cluster, &snapshot.places(), At::Latest, Isolation::ReadCommitted)?;
         if let Some(((topic, index), _)) = ends.iter().find(|(place, end)| stable.get(*place) < Some(*end)) {
             return Ok(Some(format!("a transaction is open in {topic}-{index} at the {side}")));
         }

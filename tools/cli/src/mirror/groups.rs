@@ -24,7 +24,7 @@ pub(super) struct Copied {
 
 /// Returns a warning if the source may hide some groups. DescribeAcls is the probe, because it needs DESCRIBE on the
 /// cluster, the permission that lists all groups.
-pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
+pub(super) fn visibility_warning(sides: &mut Sides) -> Option<&'static str> {
     let listed =
         acls::list(&mut sides.source, Filter { principal: Some("User:"), pattern: Pattern::Literal, ..acls::ALL });
     let is_denied = listed.is_err_and(|error| error.code() == Some(ErrorCode::ClusterAuthorizationFailed));

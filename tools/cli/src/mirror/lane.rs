@@ -2,7 +2,7 @@
 //! position is resolved again: the lane reads the copy's log end offset, and checks that the source has the same last
 //! record.
 
-use super::progress::{DIVERGED, witnesses};
+use super::progress::{DIVERGED, fingerprints};
 use super::tiering::Backlog;
 use super::{Place, batches};
 use crate::client::{
@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The backoff between attempts to resolve positions.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// If a fetch and its append take longer, the source's log may have been replaced, so all positions are resolved again.
-const ABSENCE: Duration = Duration::from_secs(3);
+const POSITION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most bytes per fetch, and per partition in a fetch.
 const FETCH_BYTES: (i32, i32) = (4 << 20, 1 << 20);
 
@@ -30,7 +30,7 @@ pub(super) struct Shared {
     pub(super) source: Settings,
     pub(super) target: Settings,
     /// Notices for the operator.
-    pub(super) troubles: Sender<String>,
+    pub(super) notices: Sender<String>,
     pub(super) copied_bytes: Arc<AtomicU64>,
     /// For each tiered copy, the bytes of a partition that may await their upload.
     pub(super) backlog_limits: Arc<Mutex<BTreeMap<String, u64>>>,
@@ -62,7 +62,7 @@ struct Lane<'a> {
     backlogs: BTreeMap<Place, Backlog>,
     /// The partitions that wait for the target's uploads. They have no position.
     paused: BTreeSet<Place>,
-    turns: usize,
+    fetch_count: usize,
 }
 
 /// Mirrors until `stops` is set.
@@ -74,13 +74,13 @@ pub(super) fn run(shared: &Shared, broker: i32, places: &[Place], stops: &Atomic
         positions: BTreeMap::new(),
         backlogs: BTreeMap::new(),
         paused: BTreeSet::new(),
-        turns: 0,
+        fetch_count: 0,
     };
     while !stops.load(Ordering::Relaxed) {
         if let Err(error) = lane.copy(stops) {
             lane.positions.clear();
-            let _ = shared.troubles.send(error.to_string());
-            std::thread::sleep(PAUSE);
+            let _ = shared.notices.send(error.to_string());
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 }
@@ -89,24 +89,24 @@ impl Lane<'_> {
     fn copy(&mut self, stops: &AtomicBool) -> Result<(), Error> {
         let (mut source, mut target) =
             (Client::connect(self.shared.source.clone())?, Client::connect(self.shared.target.clone())?);
-        let mut looks_at = Instant::now();
+        let mut resolve_at = Instant::now();
         while !stops.load(Ordering::Relaxed) {
             self.apply_backpressure(&mut target)?;
-            if self.positions.len() + self.paused.len() < self.places.len() && looks_at <= Instant::now() {
-                let begun = Instant::now();
-                self.find_places(&mut source, &mut target)?;
+            if self.positions.len() + self.paused.len() < self.places.len() && resolve_at <= Instant::now() {
+                let started_at = Instant::now();
+                self.resolve_positions(&mut source, &mut target)?;
                 // Back off in proportion to the time spent, so that a stuck partition does not slow the others down.
-                looks_at = Instant::now() + PAUSE.max(4 * begun.elapsed());
+                resolve_at = Instant::now() + RETRY_BACKOFF.max(4 * started_at.elapsed());
             }
-            let begun = Instant::now();
+            let started_at = Instant::now();
             if self.positions.is_empty() {
-                std::thread::sleep(PAUSE)
+                std::thread::sleep(RETRY_BACKOFF)
             } else {
-                self.turn(&mut source, &mut target)?
+                self.fetch_and_append(&mut source, &mut target)?
             }
-            if begun.elapsed() > ABSENCE {
+            if started_at.elapsed() > POSITION_TIMEOUT {
                 self.positions.clear();
-                looks_at = begun;
+                resolve_at = started_at;
             }
         }
         Ok(())
@@ -135,7 +135,7 @@ impl Lane<'_> {
             // A leader that has not reached its bucket reports no offset, so the partition waits.
             backlog.mark_uploaded(pending.get(&place).copied().unwrap_or(-1));
             if exceeds(&place, backlog.uploadable_bytes(stable.get(&place).copied().unwrap_or(i64::MAX))) {
-                let _ = shared.troubles.send(format!(
+                let _ = shared.notices.send(format!(
                     "{}: waiting for the target to upload to its bucket. If this lasts, see `ringlog cluster status`",
                     place.0
                 ));
@@ -146,28 +146,30 @@ impl Lane<'_> {
         Ok(())
     }
 
-    fn lose(&mut self, place: &Place, why: &dyn std::fmt::Display) {
+    fn invalidate(&mut self, place: &Place, why: &dyn std::fmt::Display) {
         self.positions.remove(place);
         let (name, why) = (format!("{}-{}: ", place.0, place.1), why.to_string());
-        let _ = self.shared.troubles.send(format!("{name}{}", why.trim_start_matches(&name)));
+        let _ = self.shared.notices.send(format!("{name}{}", why.trim_start_matches(&name)));
     }
 
-    fn find_places(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
-        let lost =
+    fn resolve_positions(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
+        let unresolved =
             self.places.iter().filter(|place| !self.positions.contains_key(*place) && !self.paused.contains(*place));
-        let lost: Vec<(&str, i32)> = lost.map(|(topic, index)| (topic.as_str(), *index)).collect();
-        let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect_set());
-        let (there, here) = (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
-        let ends = target.offsets(&here, &lost, At::Latest, Isolation::Appended)?;
-        let starts = source.offsets(&there, &lost, At::Earliest, Isolation::ReadUncommitted)?;
-        let source_ends = source.offsets(&there, &lost, At::Latest, Isolation::ReadUncommitted)?;
-        let (copied, original) = (witnesses(target, &here, &ends)?, witnesses(source, &there, &ends)?);
+        let unresolved: Vec<(&str, i32)> = unresolved.map(|(topic, index)| (topic.as_str(), *index)).collect();
+        let names = Vec::from_iter(unresolved.iter().map(|(topic, _)| *topic).collect_set());
+        let (source_cluster, target_cluster) =
+            (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
+        let ends = target.offsets(&target_cluster, &unresolved, At::Latest, Isolation::Appended)?;
+        let starts = source.offsets(&source_cluster, &unresolved, At::Earliest, Isolation::ReadUncommitted)?;
+        let source_ends = source.offsets(&source_cluster, &unresolved, At::Latest, Isolation::ReadUncommitted)?;
+        let (copied, original) =
+            (fingerprints(target, &target_cluster, &ends)?, fingerprints(source, &source_cluster, &ends)?);
         for (place, &end) in &ends {
-            let partition = here.topic(&place.0).and_then(|topic| topic.partitions.get(place.1 as usize));
+            let partition = target_cluster.topic(&place.0).and_then(|topic| topic.partitions.get(place.1 as usize));
             let leader = partition.and_then(|it| Some((it.leader?, it.leader_epoch)));
             match (leader, starts.get(place), source_ends.get(place), copied.get(place).zip(original.get(place))) {
-                (_, _, Some(&source_end), _) if source_end < end => self.lose(place, &DIVERGED),
-                (.., Some((Some(copied), Some(original)))) if copied != original => self.lose(place, &DIVERGED),
+                (_, _, Some(&source_end), _) if source_end < end => self.invalidate(place, &DIVERGED),
+                (.., Some((Some(copied), Some(original)))) if copied != original => self.invalidate(place, &DIVERGED),
                 (Some(leader), Some(&start), Some(_), Some(_)) => {
                     _ = self.positions.insert(place.clone(), Position { end, start, leader })
                 }
@@ -178,7 +180,7 @@ impl Lane<'_> {
     }
 
     /// Fetches once from the source, and appends the result to the target.
-    fn turn(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
+    fn fetch_and_append(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
         let from = self.positions.iter().map(|((topic, partition), at)| FetchFrom {
             topic,
             partition: *partition,
@@ -187,8 +189,8 @@ impl Lane<'_> {
         let mut from: Vec<_> = from.collect();
         // Rotate the partitions so that none starves: a response is filled in order, and only its first batch may
         // exceed the limits.
-        self.turns += 1;
-        let first = self.turns % from.len();
+        self.fetch_count += 1;
+        let first = self.fetch_count % from.len();
         from.rotate_left(first);
         let limits =
             FetchLimits { max_bytes: FETCH_BYTES.0, partition_max_bytes: FETCH_BYTES.1, ..FetchLimits::default() };
@@ -198,12 +200,12 @@ impl Lane<'_> {
             let Some(&Position { end, start, leader: (leader, epoch) }) = self.positions.get(&place) else { continue };
             let records = match fetched.error {
                 Some(error) => Err(format!("the source responded with an error: {error}")),
-                None => batches::whole(fetched.records, end),
+                None => batches::complete(fetched.records, end),
             };
             let records = records.and_then(|batches| {
                 let next = batches::base_offset(&batches).or((fetched.high_watermark == start).then_some(start));
                 let Some(next) = next.filter(|next| start > end && *next > end) else { return Ok(batches) };
-                self.give_up(target, &place, end..next)?;
+                self.skip_deleted(target, &place, end..next)?;
                 Ok([batches::gap(next), batches].concat())
             });
             match records.and_then(|mut it| Ok((batches::for_target(&mut it, end, epoch)?, it))) {
@@ -211,7 +213,7 @@ impl Lane<'_> {
                     _ = by_leader.entry(leader).or_default().insert(place, (batches, next))
                 }
                 Ok(_) => {}
-                Err(why) => self.lose(&place, &why),
+                Err(why) => self.invalidate(&place, &why),
             }
         }
         by_leader.into_iter().try_for_each(|(leader, sets)| self.append(target, leader, &sets))
@@ -219,13 +221,13 @@ impl Lane<'_> {
 
     /// Handles offsets that the source deleted before they were mirrored. It has also deleted all that the copy holds,
     /// so the copy's records are deleted too.
-    fn give_up(&self, target: &mut Client, (topic, partition): &Place, missed: Range<i64>) -> Result<(), String> {
+    fn skip_deleted(&self, target: &mut Client, (topic, partition): &Place, missed: Range<i64>) -> Result<(), String> {
         if missed.start > 0 {
             let purged = purge(target, &[Until { topic: topic.clone(), partition: *partition, offset: missed.start }]);
             purged
                 .and_then(|rows| rows.into_iter().try_for_each(|row| row.result.map(drop)))
                 .map_err(|error| error.to_string())?;
-            let _ = self.shared.troubles.send(format!(
+            let _ = self.shared.notices.send(format!(
                 "{topic}-{partition}: the source has deleted the offsets {} to {} before they were copied",
                 missed.start,
                 missed.end - 1
@@ -264,7 +266,7 @@ impl Lane<'_> {
                     }
                 }
                 (Ok(_), None) => {}
-                (Err(error), _) => self.lose(&place, &error),
+                (Err(error), _) => self.invalidate(&place, &error),
             }
         }
         Ok(())

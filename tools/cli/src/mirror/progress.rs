@@ -1,7 +1,7 @@
 //! Measures the lag of the copies and detects divergence. This implements `ringlog mirror status`.
 
-use super::batches::{self, Witness};
-use super::topics::{Look, Standing};
+use super::batches::{self, Fingerprint};
+use super::topics::{MirrorState, Snapshot};
 use super::{Place, SAME_SELECTION, Sides};
 use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
 use crate::failure::{Failure, Outcome};
@@ -16,17 +16,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a comparison waits for a record from tiered storage.
-const WITNESS_TIMEOUT: Duration = Duration::from_secs(2);
+const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message for a partition whose source has diverged from the copy.
 pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
 
 /// Fingerprints the record before each end offset, if there is one. A partition that cannot be read now is omitted.
-pub(super) fn witnesses(
+pub(super) fn fingerprints(
     client: &mut Client,
     cluster: &Cluster,
     ends: &BTreeMap<Place, i64>,
-) -> Result<BTreeMap<Place, Option<Witness>>, Error> {
+) -> Result<BTreeMap<Place, Option<Fingerprint>>, Error> {
     let mut found: BTreeMap<Place, _> =
         ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect_map();
     let by_leader =
@@ -35,13 +35,13 @@ pub(super) fn witnesses(
         }));
     let limits = FetchLimits { min_bytes: 0, partition_max_bytes: 64 << 10, ..FetchLimits::default() };
     for (leader, from) in by_leader {
-        client.fetch_existing(leader, &from, &limits, WITNESS_TIMEOUT, |fetched| {
+        client.fetch_existing(leader, &from, &limits, FINGERPRINT_TIMEOUT, |fetched| {
             let place = (fetched.topic, fetched.partition);
             let Some(&end) = ends.get(&place) else { return };
-            let batches = batches::whole(fetched.records, end).unwrap_or_default();
+            let batches = batches::complete(fetched.records, end).unwrap_or_default();
             match fetched.error.map(|error| error.code()) {
                 Some(Some(ErrorCode::OffsetOutOfRange)) => _ = found.insert(place, None),
-                None if !batches.is_empty() => _ = found.insert(place, batches::witness(&batches, end - 1)),
+                None if !batches.is_empty() => _ = found.insert(place, batches::fingerprint(&batches, end - 1)),
                 _ => {}
             }
         })?;
@@ -67,13 +67,13 @@ impl Row {
 }
 
 /// All partitions of the mirrored topics.
-pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
-    let places = look.places();
+pub(super) fn rows(sides: &mut Sides, snapshot: &Snapshot) -> Result<Vec<Row>, Error> {
+    let places = snapshot.places();
     // Read the target first, so that a copy never appears to be ahead of a source that has not diverged.
-    let copy_ends = sides.target.offsets(&look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-    let source_ends = sides.source.offsets(&look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
-    let here = witnesses(&mut sides.target, &look.target, &copy_ends)?;
-    let there = witnesses(&mut sides.source, &look.source, &copy_ends)?;
+    let copy_ends = sides.target.offsets(&snapshot.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let source_ends = sides.source.offsets(&snapshot.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let here = fingerprints(&mut sides.target, &snapshot.target, &copy_ends)?;
+    let there = fingerprints(&mut sides.source, &snapshot.source, &copy_ends)?;
     let row = |place: Place| {
         let (source_end, copy_end) = (source_ends.get(&place).copied(), copy_ends.get(&place).copied());
         let compared = here.get(&place).zip(there.get(&place));
@@ -81,7 +81,7 @@ pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
         let has_diverged = differs || source_end.is_some_and(|end| Some(end) < copy_end);
         Row { place, source_end, copy_end, has_diverged, is_compared: compared.is_some() }
     };
-    Ok(look
+    Ok(snapshot
         .mirrored()
         .flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name().to_owned(), it.index)))
         .map(row)
@@ -89,12 +89,13 @@ pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
 }
 
 /// The topics that waiting will never mirror completely, each with the reason.
-pub(super) fn stuck(sides: &mut Sides, look: &Look) -> Result<Vec<(String, String)>, Error> {
-    let of = |standing| look.pairs.iter().filter(move |pair| pair.standing() == standing);
-    let own = of(Standing::Own).flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
+pub(super) fn stuck(sides: &mut Sides, snapshot: &Snapshot) -> Result<Vec<(String, String)>, Error> {
+    let of = |state| snapshot.pairs.iter().filter(move |pair| pair.state() == state);
+    let own = of(MirrorState::Writable)
+        .flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
     let own: Vec<_> = own.collect();
-    let here = sides.target.offsets(&look.target, &own, At::Latest, Isolation::ReadUncommitted)?;
-    let there = sides.source.offsets(&look.source, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let here = sides.target.offsets(&snapshot.target, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let there = sides.source.offsets(&snapshot.source, &own, At::Latest, Isolation::ReadUncommitted)?;
     let mut shorter: Vec<&str> = there
         .iter()
         .filter(|(place, end)| **end > here.get(*place).copied().unwrap_or(0))
@@ -102,21 +103,22 @@ pub(super) fn stuck(sides: &mut Sides, look: &Look) -> Result<Vec<(String, Strin
         .collect();
     shorter.dedup();
     let why = "the target has a topic of this name that is no copy, and shorter. A client may have made it. To copy it, delete it there";
-    let others = of(Standing::OfAnother).map(|pair| (pair.name(), Standing::OfAnother.trouble().unwrap_or_default()));
+    let others =
+        of(MirrorState::OtherSource).map(|pair| (pair.name(), MirrorState::OtherSource.problem().unwrap_or_default()));
     let all = shorter
         .into_iter()
         .map(|topic| (topic, why))
         .chain(others)
         .map(|(topic, why)| (topic.to_owned(), why.to_owned()));
-    Ok(all.chain(look.unseen.iter().cloned()).collect())
+    Ok(all.chain(snapshot.unseen.iter().cloned()).collect())
 }
 
 pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
-    let look = Look::of(sides)?;
-    let rows = rows(sides, &look)?;
-    let stuck = stuck(sides, &look)?;
+    let snapshot = Snapshot::of(sides)?;
+    let rows = rows(sides, &snapshot)?;
+    let stuck = stuck(sides, &snapshot)?;
     let mut others: BTreeMap<&str, &str> =
-        look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect_map();
+        snapshot.pairs.iter().filter_map(|pair| Some((pair.name(), pair.state().problem()?))).collect_map();
     others.extend(stuck.iter().map(|(topic, why)| (topic.as_str(), why.as_str())));
     let lag: i64 = rows.iter().filter_map(Row::lag).sum();
     if output == Output::Json {
@@ -145,12 +147,12 @@ pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'
         writeln!(
             io.out,
             "Mirrored: {} with {}. Lag: {}{but}.",
-            counted(look.mirrored().count() as u64, "topic"),
+            counted(snapshot.mirrored().count() as u64, "topic"),
             counted(rows.len() as u64, "partition"),
             counted(lag.unsigned_abs(), "record")
         )?;
     }
-    if !stuck.is_empty() || look.pairs.iter().any(|pair| pair.standing() == Standing::Missing) {
+    if !stuck.is_empty() || snapshot.pairs.iter().any(|pair| pair.state() == MirrorState::Missing) {
         io.out.flush()?;
         io.notice(SAME_SELECTION);
     }

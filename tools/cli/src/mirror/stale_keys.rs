@@ -3,7 +3,7 @@
 //! The source removes a tombstone or an abort marker after `delete.retention.ms`. A mirror that pauses for longer never
 //! sees it, and nothing in the offsets shows that, because compaction leaves gaps anyway. So both logs are read.
 
-use super::topics::{Look, Pair};
+use super::topics::{Pair, Snapshot};
 use super::{Place, Sides};
 use crate::client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation};
 use crate::failure::{Failure, Outcome};
@@ -16,13 +16,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
 /// Fails if a copy has such keys. Both sides must be idle, and end at `ends`.
-pub(super) fn check(sides: &mut Sides, look: &Look, ends: &BTreeMap<Place, i64>, io: &mut Io<'_>) -> Outcome {
+pub(super) fn check(sides: &mut Sides, snapshot: &Snapshot, ends: &BTreeMap<Place, i64>, io: &mut Io<'_>) -> Outcome {
     let is_compacted = |pair: &&Pair| pair.source.value("cleanup.policy").is_some_and(|it| it.contains("compact"));
     let progress = Progress::begin(signs(io), "comparing the keys of compacted topics");
-    for topic in look.mirrored().filter(is_compacted).map(Pair::name) {
+    for topic in snapshot.mirrored().filter(is_compacted).map(Pair::name) {
         for ((_, partition), &end) in ends.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)) {
             progress.say(format!("comparing the keys of {topic}-{partition}"));
-            let stale = stale_offsets(sides, look, (topic, *partition), end)?;
+            let stale = stale_offsets(sides, snapshot, (topic, *partition), end)?;
             let Some(first) = stale.iter().min() else { continue };
 
             let keys = counted(stale.len() as u64, "key");
@@ -37,10 +37,15 @@ pub(super) fn check(sides: &mut Sides, look: &Look, ends: &BTreeMap<Place, i64>,
 }
 
 /// The offsets of the copy's latest values whose keys have no committed record in the source.
-fn stale_offsets(sides: &mut Sides, look: &Look, partition: (&str, i32), end: i64) -> Result<Vec<i64>, Failure> {
+fn stale_offsets(
+    sides: &mut Sides,
+    snapshot: &Snapshot,
+    partition: (&str, i32),
+    end: i64,
+) -> Result<Vec<i64>, Failure> {
     // A collision of hashes can only hide a key.
     let (hasher, mut live) = (RandomState::new(), HashMap::new());
-    read(&mut sides.target, &look.target, partition, end, |record| {
+    read(&mut sides.target, &snapshot.target, partition, end, |record| {
         let Some(key) = record.key.as_deref().map(|key| hasher.hash_one(key)) else { return };
         if record.value.is_some() {
             live.insert(key, record.offset);
@@ -48,7 +53,7 @@ fn stale_offsets(sides: &mut Sides, look: &Look, partition: (&str, i32), end: i6
             live.remove(&key);
         }
     })?;
-    let start = read(&mut sides.source, &look.source, partition, end, |record| {
+    let start = read(&mut sides.source, &snapshot.source, partition, end, |record| {
         if let Some(key) = record.key.as_deref() {
             live.remove(&hasher.hash_one(key));
         }

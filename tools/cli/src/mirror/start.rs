@@ -2,7 +2,7 @@
 //! partitions.
 
 use super::lane::{self, Shared};
-use super::topics::{self, Look, Standing};
+use super::topics::{self, MirrorState, Snapshot};
 use super::{Place, Sides, SidesArgs, groups};
 use crate::client::{At, Error, Isolation, Settings};
 use crate::console::interrupt::Interrupt;
@@ -20,11 +20,11 @@ use std::sync::{Arc, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 /// The interval between two rounds: normally, and after a new notice.
-const LOOKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(500));
+const ROUND_INTERVALS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(500));
 /// The shortest interval between two progress lines.
-const REPORTS: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// A notice is not repeated within this time.
-const REPEATS: Duration = Duration::from_secs(600);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct StartArgs {
@@ -65,34 +65,34 @@ struct Mirror<'a> {
 pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
     let mut sides = args.sides.connect(io)?;
-    groups::doubt(&mut sides).into_iter().for_each(|warning| io.notice(warning));
+    groups::visibility_warning(&mut sides).into_iter().for_each(|warning| io.notice(warning));
     let quiet = |settings: &Settings| Settings { signs: Signs::None, ..settings.clone() };
-    let (troubles, heard) = mpsc::channel();
+    let (notices, received) = mpsc::channel();
     let shared = Shared {
         source: quiet(sides.source.settings()),
         target: quiet(sides.target.settings()),
-        troubles,
+        notices,
         copied_bytes: Arc::default(),
         backlog_limits: Arc::default(),
     };
     let mut mirror =
         Mirror { args, sides, shared, lanes: HashMap::new(), reported: (Instant::now(), 0, String::new()) };
-    let mut told: HashMap<String, Instant> = HashMap::new();
-    while !interrupt.is_asked() {
+    let mut noticed: HashMap<String, Instant> = HashMap::new();
+    while !interrupt.is_requested() {
         match mirror.round(io).map_err(Failure::from) {
             // An authorization failure before the first report is a misconfiguration. A later one may be transient.
             Err(failure) if mirror.reported.2.is_empty() && failure.exit == Exit::Denied => return Err(failure),
-            Err(failure) => mirror.tell(failure.message),
+            Err(failure) => mirror.notify(failure.message),
             Ok(()) => {}
         }
-        let (looked, mut pause) = (Instant::now(), LOOKS.0);
-        while looked.elapsed() < pause && !interrupt.is_asked() {
-            let Ok(line) = heard.recv_timeout(Duration::from_millis(100)) else { continue };
-            told.retain(|_, when| when.elapsed() < REPEATS);
-            if let Entry::Vacant(new) = told.entry(line) {
+        let (round_ended, mut pause) = (Instant::now(), ROUND_INTERVALS.0);
+        while round_ended.elapsed() < pause && !interrupt.is_requested() {
+            let Ok(line) = received.recv_timeout(Duration::from_millis(100)) else { continue };
+            noticed.retain(|_, when| when.elapsed() < NOTICE_INTERVAL);
+            if let Entry::Vacant(new) = noticed.entry(line) {
                 io.notice(new.key());
                 new.insert(Instant::now());
-                pause = LOOKS.1;
+                pause = ROUND_INTERVALS.1;
             }
         }
     }
@@ -101,42 +101,47 @@ pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 impl Mirror<'_> {
-    fn tell(&self, line: String) {
-        let _ = self.shared.troubles.send(line);
+    fn notify(&self, line: String) {
+        let _ = self.shared.notices.send(line);
     }
 
     fn round(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
-        let mut look = Look::of(&mut self.sides)?;
-        if self.follow_topics(&look)? {
-            look = Look::of(&mut self.sides)?;
+        let mut snapshot = Snapshot::of(&mut self.sides)?;
+        if self.follow_topics(&snapshot)? {
+            snapshot = Snapshot::of(&mut self.sides)?;
         }
-        *self.shared.backlog_limits.lock().unwrap_or_else(PoisonError::into_inner) = look.backlog_limits();
-        self.assign(&look);
-        let places = look.places();
+        *self.shared.backlog_limits.lock().unwrap_or_else(PoisonError::into_inner) = snapshot.backlog_limits();
+        self.assign(&snapshot);
+        let places = snapshot.places();
         let Sides { source, target, .. } = &mut self.sides;
-        let ends = target.offsets(&look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-        let source_ends = source.offsets(&look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = target.offsets(&snapshot.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let source_ends = source.offsets(&snapshot.source, &places, At::Latest, Isolation::ReadUncommitted)?;
         let lag = ends.iter().filter_map(|(place, end)| Some((source_ends.get(place)? - end).max(0))).sum();
-        self.report(&look, lag, io);
-        self.follow_starts(&look, &ends)?;
-        groups::copy(&mut self.sides, &ends, true)?.failed.iter().for_each(|error| self.tell(error.to_string()));
+        self.report(&snapshot, lag, io);
+        self.follow_starts(&snapshot, &ends)?;
+        groups::copy(&mut self.sides, &ends, true)?.failed.iter().for_each(|error| self.notify(error.to_string()));
         Ok(())
     }
 
     /// Creates and updates the copies. Returns whether the target has new partitions.
-    fn follow_topics(&mut self, look: &Look) -> Result<bool, Error> {
+    fn follow_topics(&mut self, snapshot: &Snapshot) -> Result<bool, Error> {
         let mut has_new = false;
-        look.unseen.iter().for_each(|(name, why)| self.tell(format!("{name} is not mirrored: {why}")));
-        for pair in &look.pairs {
+        snapshot.unseen.iter().for_each(|(name, why)| self.notify(format!("{name} is not mirrored: {why}")));
+        for pair in &snapshot.pairs {
             let name = pair.name();
-            if let standing @ (Standing::Own | Standing::OfAnother) = pair.standing() {
-                self.tell(format!("{name} is not mirrored: {}", standing.trouble().unwrap_or_default()));
+            if let state @ (MirrorState::Writable | MirrorState::OtherSource) = pair.state() {
+                self.notify(format!("{name} is not mirrored: {}", state.problem().unwrap_or_default()));
                 continue;
             }
-            let replicas =
-                pair.source.topic.partitions.first().map_or(1, |it| it.replicas.len()).min(look.target.brokers.len());
+            let replicas = pair
+                .source
+                .topic
+                .partitions
+                .first()
+                .map_or(1, |it| it.replicas.len())
+                .min(snapshot.target.brokers.len());
             let mut refused =
-                |key: &str, error: &Error| _ = self.shared.troubles.send(format!("{key} is not copied: {error}"));
+                |key: &str, error: &Error| _ = self.shared.notices.send(format!("{key} is not copied: {error}"));
             match topics::reconcile(
                 &mut self.sides.target,
                 pair,
@@ -144,7 +149,7 @@ impl Mirror<'_> {
                 &mut refused,
             ) {
                 Ok(has_grown) => has_new |= has_grown,
-                Err(error @ Error::Refused { .. }) => self.tell(error.to_string()),
+                Err(error @ Error::Refused { .. }) => self.notify(error.to_string()),
                 Err(error) => return Err(error),
             }
         }
@@ -152,9 +157,12 @@ impl Mirror<'_> {
     }
 
     /// Distributes the partitions over lanes. A lane whose partitions are unchanged keeps running.
-    fn assign(&mut self, look: &Look) {
-        let by_broker = client::grouped(look.places().into_iter().filter_map(|(topic, index)| {
-            Some((look.source.leader(topic, index).ok()?, ((topic.to_owned(), index), look.target.topic(topic)?.id)))
+    fn assign(&mut self, snapshot: &Snapshot) {
+        let by_broker = client::grouped(snapshot.places().into_iter().filter_map(|(topic, index)| {
+            Some((
+                snapshot.source.leader(topic, index).ok()?,
+                ((topic.to_owned(), index), snapshot.target.topic(topic)?.id),
+            ))
         }));
         let mut wanted: HashMap<(i32, usize), Vec<(Place, Uuid)>> = HashMap::new();
         for (broker, places) in by_broker {
@@ -178,34 +186,36 @@ impl Mirror<'_> {
     }
 
     /// Advances the copies' log start offsets to those of the source.
-    fn follow_starts(&mut self, look: &Look, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
-        let places = look.places();
-        let here = self.sides.target.offsets(&look.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
-        let there = self.sides.source.offsets(&look.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
+    fn follow_starts(&mut self, snapshot: &Snapshot, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
+        let places = snapshot.places();
+        let here = self.sides.target.offsets(&snapshot.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let there = self.sides.source.offsets(&snapshot.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
         let due = there
             .into_iter()
             .filter(|(place, start)| here.get(place).is_some_and(|own| own < start) && ends.get(place) >= Some(start));
         let plan: Vec<Until> = due.map(|((topic, partition), offset)| Until { topic, partition, offset }).collect();
         let purged = if plan.is_empty() { Vec::new() } else { purge(&mut self.sides.target, &plan)? };
-        purged.into_iter().filter_map(|row| row.result.err()).for_each(|error| self.tell(error.to_string()));
+        purged.into_iter().filter_map(|row| row.result.err()).for_each(|error| self.notify(error.to_string()));
         Ok(())
     }
 
     /// Prints a progress line if something has changed, at most once per [`REPORT_INTERVAL`].
-    fn report(&mut self, look: &Look, lag: i64, io: &mut Io<'_>) {
-        let (then, before, said) = &self.reported;
+    fn report(&mut self, snapshot: &Snapshot, lag: i64, io: &mut Io<'_>) {
+        let (then, before, last_text) = &self.reported;
         let copied = self.shared.copied_bytes.load(Ordering::Relaxed);
-        let (topics, partitions) =
-            (counted(look.mirrored().count() as u64, "topic"), counted(look.places().len() as u64, "partition"));
-        let words = format!(
+        let (topics, partitions) = (
+            counted(snapshot.mirrored().count() as u64, "topic"),
+            counted(snapshot.places().len() as u64, "partition"),
+        );
+        let text = format!(
             "mirroring {topics} with {partitions}: {} copied, lag {}",
             bytes(copied),
             counted(lag.unsigned_abs(), "record")
         );
-        if words != *said && (said.is_empty() || then.elapsed() >= REPORTS) {
+        if text != *last_text && (last_text.is_empty() || then.elapsed() >= REPORT_INTERVAL) {
             let rate = (copied - before) as f64 / then.elapsed().as_secs_f64();
-            let _ = writeln!(io.out, "{words}, {}/s", bytes(rate as u64)).and_then(|()| io.out.flush());
-            self.reported = (Instant::now(), copied, words);
+            let _ = writeln!(io.out, "{text}, {}/s", bytes(rate as u64)).and_then(|()| io.out.flush());
+            self.reported = (Instant::now(), copied, text);
         }
     }
 }

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 const SOURCE: &str = "mirror.source";
 /// The configs that decide which records a topic holds. Even default values are copied, because the target's defaults
 /// may differ.
-const ALWAYS: [&str; 5] =
+const ALWAYS_COPIED: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
 /// Prefixes of the configs that are not copied, because they depend on the source's machines. See also [`tiering`].
-const NEVER: [&str; 8] =
+const NEVER_COPIED: [&str; 8] =
     ["compression.validate", "durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
 
 /// A source topic, and the target's topic of the same name.
@@ -29,24 +29,24 @@ pub(super) struct Pair {
 
 /// Whether a topic is being mirrored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum MirrorState {
     /// The target does not have it yet.
     Missing,
     Mirrored,
     /// The target has a regular topic of that name: it was never a copy, or was cut over.
-    Own,
+    Writable,
     /// The target has a copy of another topic of that name.
-    OfAnother,
+    OtherSource,
 }
 
-impl Standing {
+impl MirrorState {
     /// Why the topic is not being mirrored.
-    pub(super) fn trouble(self) -> Option<&'static str> {
+    pub(super) fn problem(self) -> Option<&'static str> {
         match self {
-            Standing::Mirrored => None,
-            Standing::Missing => Some("it has no copy yet"),
-            Standing::Own => Some("it takes records at the target, as it does after a cut-over"),
-            Standing::OfAnother => Some(
+            MirrorState::Mirrored => None,
+            MirrorState::Missing => Some("it has no copy yet"),
+            MirrorState::Writable => Some("it takes records at the target, as it does after a cut-over"),
+            MirrorState::OtherSource => Some(
                 "the copy is of another cluster's topic, or of one that was deleted and made again. To copy it anew, delete it at the target",
             ),
         }
@@ -58,12 +58,12 @@ impl Pair {
         &self.source.topic.name
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn state(&self) -> MirrorState {
         match self.copy.as_ref().map(|copy| copy.value(SOURCE).unwrap_or_default()) {
-            None => Standing::Missing,
-            Some("") => Standing::Own,
-            Some(mark) if is_same(mark, &self.mark) => Standing::Mirrored,
-            Some(_) => Standing::OfAnother,
+            None => MirrorState::Missing,
+            Some("") => MirrorState::Writable,
+            Some(mark) if is_same_source(mark, &self.mark) => MirrorState::Mirrored,
+            Some(_) => MirrorState::OtherSource,
         }
     }
 
@@ -75,9 +75,9 @@ impl Pair {
             // A broker-level `min.insync.replicas` depends on the source's broker count, so it is not copied.
             let is_chosen = it.source == Source::TOPIC || it.source != Source::DEFAULT && name != "min.insync.replicas";
             names::TOPIC.contains(&name)
-                && !NEVER.iter().any(|front| name.starts_with(front))
+                && !NEVER_COPIED.iter().any(|front| name.starts_with(front))
                 && (is_chosen
-                    || ALWAYS.contains(&name)
+                    || ALWAYS_COPIED.contains(&name)
                     || of_copy(name).is_some_and(|own| own.source == Source::TOPIC && name != "min.insync.replicas"))
                 && of_copy(name).is_none_or(|own| own.value != it.value)
         };
@@ -91,12 +91,12 @@ impl Pair {
 }
 
 /// Compares two `mirror.source` values. Kafka before 2.8 has no topic ids, and assigns them when it is upgraded.
-fn is_same(mark: &str, now: &str) -> bool {
+fn is_same_source(mark: &str, now: &str) -> bool {
     mark == now || mark.strip_suffix(&protocol::Uuid::ZERO.to_string()).is_some_and(|cluster| now.starts_with(cluster))
 }
 
 /// The topics of both clusters at one moment.
-pub(super) struct Look {
+pub(super) struct Snapshot {
     pub(super) source: Cluster,
     pub(super) target: Cluster,
     pub(super) pairs: Vec<Pair>,
@@ -104,8 +104,8 @@ pub(super) struct Look {
     pub(super) unseen: Vec<(String, String)>,
 }
 
-impl Look {
-    pub(super) fn of(sides: &mut Sides) -> Result<Look, Error> {
+impl Snapshot {
+    pub(super) fn of(sides: &mut Sides) -> Result<Snapshot, Error> {
         let (source, target) = (sides.source.metadata(Topics::All)?, sides.target.metadata(Topics::All)?);
         let wanted = source
             .topics
@@ -132,11 +132,11 @@ impl Look {
         };
         let (originals, refused) = described(&mut sides.source, &names)?;
         let pairs = originals.into_iter().map(pair).collect();
-        Ok(Look { source, target, pairs, unseen: [unseen, refused].concat() })
+        Ok(Snapshot { source, target, pairs, unseen: [unseen, refused].concat() })
     }
 
     pub(super) fn mirrored(&self) -> impl Iterator<Item = &Pair> {
-        self.pairs.iter().filter(|pair| pair.standing() == Standing::Mirrored)
+        self.pairs.iter().filter(|pair| pair.state() == MirrorState::Mirrored)
     }
 
     /// The [limits](tiering::backlog_limit) of the copies that are tiered, by topic.
@@ -157,10 +157,10 @@ impl Look {
 }
 
 /// Skipped topics, each with the reason.
-type Left = Vec<(String, String)>;
+type Skipped = Vec<(String, String)>;
 
 /// Describes topics. It bisects a rejected request, so that one topic does not fail the others.
-fn described(client: &mut Client, names: &[&str]) -> Result<(Vec<Described>, Left), Error> {
+fn described(client: &mut Client, names: &[&str]) -> Result<(Vec<Described>, Skipped), Error> {
     // Brokers treat an empty list as all topics.
     let outcome = if names.is_empty() { Ok(Vec::new()) } else { read::without_controller(client, names) };
     match (outcome, names) {

@@ -54,7 +54,7 @@ fn chosen<'a>(names: &[String], cluster: &'a Cluster) -> Result<Vec<(&'a str, i3
     Ok(partitions)
 }
 
-fn ask(
+fn list_offsets(
     client: &mut Client,
     cluster: &Cluster,
     partitions: &[(&str, i32)],
@@ -74,7 +74,7 @@ fn one_point(
 ) -> Outcome {
     let mut table = Table::new(&["TOPIC", "PARTITION", "OFFSET", "TIMESTAMP"]);
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
-    for FoundOffset { topic, partition, result } in ask(client, cluster, partitions, at)? {
+    for FoundOffset { topic, partition, result } in list_offsets(client, cluster, partitions, at)? {
         match result {
             Ok((offset, timestamp)) => {
                 let known = |number: i64| Some(number).filter(|number| *number >= 0);
@@ -98,8 +98,8 @@ fn both_ends(
     output: Output,
     io: &mut Io<'_>,
 ) -> Outcome {
-    let first = ask(client, cluster, partitions, At::Earliest)?;
-    let end = ask(client, cluster, partitions, At::Latest)?;
+    let first = list_offsets(client, cluster, partitions, At::Earliest)?;
+    let end = list_offsets(client, cluster, partitions, At::Latest)?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "FIRST", "END", "RECORDS"]);
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
     // Both lists have the same order, and contain every requested partition.

@@ -20,15 +20,15 @@ pub(super) fn point(text: &str) -> Result<At, Failure> {
         return Ok(*at);
     }
     let names = NAMES.map(|(name, _)| name);
-    let wrong = || {
+    let invalid = || {
         let text = format!(
             "--time {text}: expected {}, a number from -1 to -6 for them, or milliseconds since 1970",
             names.join(", ")
         );
         Failure::usage(text)
     };
-    let number = text.parse().map_err(|_| wrong().did_you_mean(text, names))?;
-    At::from_code(number).ok_or_else(wrong)
+    let number = text.parse().map_err(|_| invalid().did_you_mean(text, names))?;
+    At::from_code(number).ok_or_else(invalid)
 }
 
 /// A pattern that selects partitions of topics.
@@ -49,11 +49,11 @@ enum Partitions {
 impl Rule {
     /// `--topic` and `--partitions`, either of which may be missing.
     pub(super) fn of(topic: Option<&str>, partitions: Option<&str>) -> Result<Rule, Failure> {
-        let wrong = |text: &str| Failure::usage(format!("--partitions {text}: expected comma-separated numbers"));
+        let invalid = |text: &str| Failure::usage(format!("--partitions {text}: expected comma-separated numbers"));
         let listed = match partitions.filter(|text| !text.is_empty()) {
             None => Vec::new(),
             Some(text) => {
-                text.split(',').map(|number| number.parse().map_err(|_| wrong(text))).collect::<Result<_, _>>()?
+                text.split(',').map(|number| number.parse().map_err(|_| invalid(text))).collect::<Result<_, _>>()?
             }
         };
         let topic = TopicFilter::new("--topic", topic.unwrap_or(".*"))?;
@@ -67,14 +67,14 @@ impl Rule {
 
     fn one(text: &str) -> Result<Rule, Failure> {
         let (topic, range) = text.split_once(':').unwrap_or((text, ""));
-        let wrong = || {
+        let invalid = || {
             Failure::usage(format!("--topic-partitions: `{text}` is not a valid pattern"))
                 .hint("expected TOPIC, TOPIC:3, TOPIC:0-3 (without 3), TOPIC:2- or TOPIC:-3; TOPIC is a regular expression or missing")
         };
         let number = |digits: &str, default: i32| match digits {
             "" => Ok(default),
-            digits if digits.bytes().all(|digit| digit.is_ascii_digit()) => digits.parse().map_err(|_| wrong()),
-            _ => Err(wrong()),
+            digits if digits.bytes().all(|digit| digit.is_ascii_digit()) => digits.parse().map_err(|_| invalid()),
+            _ => Err(invalid()),
         };
         let partitions = match range.split_once('-') {
             Some((from, to)) => Partitions::Range(number(from, 0)?, number(to, i32::MAX)?),
@@ -85,7 +85,7 @@ impl Rule {
         Ok(Rule { topic, partitions })
     }
 
-    fn takes(&self, topic: &str, partition: i32) -> bool {
+    fn selects(&self, topic: &str, partition: i32) -> bool {
         let fits = match &self.partitions {
             Partitions::Listed(listed) => listed.is_empty() || listed.contains(&partition),
             Partitions::Range(from, to) => (*from..*to).contains(&partition),
@@ -98,7 +98,7 @@ impl Rule {
 pub(super) fn partitions<'a>(cluster: &'a Cluster, rules: &[Rule], internal: bool) -> Vec<(&'a str, i32)> {
     let topics = cluster.topics.iter().filter(|topic| internal || !topic.is_internal);
     let all = topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.index)));
-    all.filter(|(topic, partition)| rules.iter().any(|rule| rule.takes(topic, *partition))).collect()
+    all.filter(|(topic, partition)| rules.iter().any(|rule| rule.selects(topic, *partition))).collect()
 }
 
 #[cfg(test)]
@@ -137,8 +137,8 @@ mod tests {
             ("a.*:0,b", &[("ax", 0), ("b", 5)], &[("ax", 1)]),
         ] {
             let rules = Rule::list(text).expect(text);
-            let takes = |(topic, partition): &(&str, i32)| rules.iter().any(|rule| rule.takes(topic, *partition));
-            assert!(yes.iter().all(takes) && !no.iter().any(takes), "{text}");
+            let selects = |(topic, partition): &(&str, i32)| rules.iter().any(|rule| rule.selects(topic, *partition));
+            assert!(yes.iter().all(selects) && !no.iter().any(selects), "{text}");
         }
         for text in ["a:x", "a:1-x", "a:1:2", "a:+1"] {
             assert!(Rule::list(text).is_err(), "{text}");

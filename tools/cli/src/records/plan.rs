@@ -19,7 +19,7 @@ fn plan(document: &Value) -> Result<Vec<Until>, String> {
     let rows = file::array(document, "partitions")?.iter().enumerate();
     let plan = rows.map(|(at, row)| until(row).map_err(|why| format!("partitions[{at}].{why}")));
     let plan = plan.collect::<Result<Vec<_>, _>>()?;
-    refuse_doubles(&plan)?;
+    check_duplicates(&plan)?;
     Ok(plan)
 }
 
@@ -29,7 +29,7 @@ fn until(row: &Value) -> Result<Until, String> {
     Ok(Until { topic, partition, offset: file::field(row, "offset", "an offset, or -1 for the end", offset)? })
 }
 
-fn refuse_doubles(plan: &[Until]) -> Result<(), String> {
+fn check_duplicates(plan: &[Until]) -> Result<(), String> {
     let mut names: Vec<String> = plan.iter().map(|until| format!("{}-{}", until.topic, until.partition)).collect();
     client::sort::ascending(&mut names);
     let mut twice: Vec<String> =
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_no_plans() {
+    fn invalid_files_are_rejected() {
         for (text, expect) in [
             ("{", "invalid JSON: "),
             (" \n", "invalid JSON: the file is empty"),

@@ -86,8 +86,8 @@ fn compare(kind: &str, read: Read, follower: &mut Client, primary: &mut Client) 
 
 fn read_groups(client: &mut Client) -> Result<Items, Error> {
     let resource_type = Kind::Groups.code();
-    let answer = client.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] })?;
-    let listed = answer.read();
+    let reply = client.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] })?;
+    let listed = reply.read();
     Error::check(listed.error_code, None, || "the list of groups".to_owned())?;
 
     let mut items = Items::new();
@@ -97,8 +97,8 @@ fn read_groups(client: &mut Client) -> Result<Items, Error> {
             resource_name: it.resource_name.clone(),
             configuration_keys: None,
         });
-        let answer = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
-        for result in answer.read().results {
+        let reply = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
+        for result in reply.read().results {
             let group = format!("group {:?}", &*result.resource_name);
             Error::check(result.error_code, result.error_message.as_deref(), || group.clone())?;
             for it in result.configs.iter().filter(|it| it.config_source == GROUP_SOURCE) {
@@ -134,8 +134,8 @@ fn read_users(client: &mut Client) -> Result<Items, Error> {
 }
 
 fn read_quotas(client: &mut Client) -> Result<Items, Error> {
-    let answer = client.any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false })?;
-    let response = answer.read();
+    let reply = client.any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false })?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
 
     let mut items = Items::new();

@@ -1,7 +1,7 @@
 //! Waits while the controller brings the region to a consistent cut, and reports the outcome.
 
 use super::state::{self, CUT, ROLE, State};
-use super::{PAUSE, set_aside, watch};
+use super::{POLL_INTERVAL, set_aside, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -64,7 +64,7 @@ pub(super) fn await_promotion(client: &mut Client, if_stuck: IfStuck, io: &mut I
         if if_stuck == IfStuck::Promote && statuses.len() > FAILURES_MAX {
             break;
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     skip(client, &why)?;
     await_promotion(client, IfStuck::Fail, io)

@@ -18,8 +18,8 @@ const SWITCH: &str = "`ringlog region switchover` swaps the roles without loss";
 
 /// Promotes the region if neither the command nor the controller gets a response from the primary.
 pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
-    let silence = match primary {
-        Primary::Silent(failure) => failure,
+    let unreachable = match primary {
+        Primary::Unreachable(failure) => failure,
         Primary::Alive(_) => {
             return Err(Failure::failed("not promoted: the followed region's quorum still responds")
                 .hint(SWITCH)
@@ -33,7 +33,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
 
     state::set(client, &[(ROLE, "promoting")])?;
     io.notice("contacting the other region's quorum, for five seconds at most");
-    let (asked, mut last) = (Instant::now(), before);
+    let (requested_at, mut last) = (Instant::now(), before);
     let (state, is_decided) = watch(client, |state| {
         if state.follows()
             && state.report().is_some() >= last.report().is_some()
@@ -43,7 +43,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
         }
         !state.follows()
             || state.pending_cut().is_some()
-            || (state.value(ROLE) == Some("follower") && asked.elapsed() > PROPAGATION)
+            || (state.value(ROLE) == Some("follower") && requested_at.elapsed() > PROPAGATION)
     })?;
     if !is_decided {
         return Err(
@@ -54,7 +54,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
         let mut failure = Failure::failed(text);
         failure.hints.extend(state.trouble().map(str::to_owned));
         return Err(failure
-            .hint(format!("this command does not reach it: {silence}"))
+            .hint(format!("this command does not reach it: {unreachable}"))
             .hint(HOW_TO_REACH)
             .hint(SWITCH)
             .hint(FORCE));

@@ -26,9 +26,9 @@ use std::time::{Duration, Instant};
 use verify::Tolerance;
 
 /// The poll interval while a region is expected to change.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for such a change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `ringlog region`.
 #[derive(Clone, Debug, Args)]
@@ -120,7 +120,7 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
                 Output::Json => print_json(io, &state.document())?,
                 Output::Table => state.print(*all, io)?,
             }
-            if state.is_well() { Ok(()) } else { Err(Failure::failed("")) }
+            if state.is_healthy() { Ok(()) } else { Err(Failure::failed("")) }
         }
         RegionCommand::Switchover { cluster, primary, keep_extra_topics } => {
             let tolerance = if *keep_extra_topics { Tolerance::ExtraTopics } else { Tolerance::Strict };
@@ -164,14 +164,14 @@ fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mu
         // If the follower has been promoted meanwhile, both regions would accept writes.
         Promotion::Switchover(_) | Promotion::Either if state.yields() => {
             match primary.reach(cluster, &state, io)? {
-                Primary::Silent(_) if how == Promotion::Either => {
+                Primary::Unreachable(_) if how == Promotion::Either => {
                     io.notice("the other region does not respond; make sure that it was not promoted")
                 }
                 other => switchover::check_still_follows(client, &mut *alive(other)?)?,
             }
-            switchover::take_back(client, io)
+            switchover::cancel_switchover(client, io)
         }
-        _ if state.yields() => switchover::take_back(client, io),
+        _ if state.yields() => switchover::cancel_switchover(client, io),
         _ if !state.follows() => {
             Err(Failure::failed("this region is already writable, and follows no other").hint("-b names the follower"))
         }
@@ -211,23 +211,23 @@ fn alive(primary: Primary) -> Result<Box<Client>, Failure> {
     match primary {
         Primary::Alive(client) => Ok(client),
         Primary::Rejects(failure) => Err(switchover::refusal(&failure).hint(HOW_TO_REACH)),
-        Primary::Silent(failure) => {
+        Primary::Unreachable(failure) => {
             Err(switchover::refusal(&failure).hint(HOW_TO_REACH).hint("if it is down, use `ringlog region failover`"))
         }
     }
 }
 
 /// Polls the region until `is_done` holds or the wait times out. Returns the last state, and whether it held.
-fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Result<(State, bool), Failure> {
-    let end = Instant::now() + PATIENCE;
+fn watch(client: &mut Client, mut is_done: impl FnMut(&State) -> bool) -> Result<(State, bool), Failure> {
+    let end = Instant::now() + WAIT_TIMEOUT;
     let _progress = Progress::begin(client.settings().signs, "waiting for the region's controller to apply the change");
     loop {
         let state = State::of(client)?;
-        let is_there = is_there(&state);
-        if is_there || Instant::now() > end {
-            return Ok((state, is_there));
+        let is_done = is_done(&state);
+        if is_done || Instant::now() > end {
+            return Ok((state, is_done));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -35,20 +35,20 @@ pub(super) enum Primary {
     /// A broker is running, and rejects the command.
     Rejects(Failure),
     /// It may be dead, or only out of the command's reach.
-    Silent(Failure),
+    Unreachable(Failure),
 }
 
 impl PrimaryArgs {
     pub(super) fn reach(&self, cluster: &ClusterArgs, state: &State, io: &mut Io<'_>) -> Result<Primary, Failure> {
         let addresses = self.from.clone().unwrap_or_else(|| state.peer_addresses().join(","));
         let (settings, _) = args_for(&addresses, self.from_config.as_ref(), cluster).settings(io, &[])?;
-        let mut verdict = Primary::Silent(Failure::failed("the other region's quorum does not respond"));
+        let mut verdict = Primary::Unreachable(Failure::failed("the other region's quorum does not respond"));
         let mut attempts = 0;
         for outcome in Client::connect_each(&settings) {
             attempts += usize::from(outcome.is_ok());
             match outcome.and_then(|mut client| check_quorum(&mut client, state).map(|()| client)) {
                 Ok(client) => return Ok(Primary::Alive(Box::new(client))),
-                Err(error) if matches!(verdict, Primary::Silent(_)) => verdict = classify(error),
+                Err(error) if matches!(verdict, Primary::Unreachable(_)) => verdict = classify(error),
                 Err(_) => {}
             }
             if attempts == ATTEMPTS_MAX {
@@ -71,19 +71,19 @@ fn classify(error: Error) -> Primary {
         |cause: &Cause| matches!(cause, Cause::Security(it) if it.to_string().contains("closed the connection"));
     let is_closed = matches!(&error, Error::Unreachable(it) if it.attempts.iter().all(|(_, cause)| is_eof(cause)));
     let failure = Failure::from(error);
-    if failure.exit == Exit::Denied && !is_closed { Primary::Rejects(failure) } else { Primary::Silent(failure) }
+    if failure.exit == Exit::Denied && !is_closed { Primary::Rejects(failure) } else { Primary::Unreachable(failure) }
 }
 
 fn check_quorum(client: &mut Client, state: &State) -> Result<(), Error> {
     let what = || "the other region's quorum".to_owned();
-    let answer = client.any_within(&quorum::request(), client.settings().connect_timeout)?;
+    let reply = client.any_within(&quorum::request(), client.settings().connect_timeout)?;
 
     let id = client.metadata(Topics::None)?.id;
     if id.as_deref() != state.value(PEER_ID) {
         let message = Some(format!("cluster {} responds in its place", id.unwrap_or_default()));
         return Err(Error::Refused { what: what(), code: ErrorCode::InconsistentClusterId, message });
     }
-    let response = answer.read();
+    let response = reply.read();
     Error::check(response.error_code, None, what)?;
     response.topics.iter().flat_map(|it| &it.partitions).try_for_each(|it| Error::check(it.error_code, None, what))
 }

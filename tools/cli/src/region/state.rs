@@ -68,15 +68,15 @@ pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
 }
 
 impl Copy {
-    fn end_there(&self) -> Option<i64> {
+    fn latest_peer_end(&self) -> Option<i64> {
         self.peer_end.max(self.measured_end)
     }
 
     fn lag(&self) -> Option<i64> {
-        self.end_there().filter(|_| self.tail.is_none() && !self.is_offline).map(|end| (end - self.end).max(0))
+        self.latest_peer_end().filter(|_| self.tail.is_none() && !self.is_offline).map(|end| (end - self.end).max(0))
     }
 
-    pub(super) fn is_cut_off(&self) -> bool {
+    pub(super) fn is_peer_unreachable(&self) -> bool {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
@@ -95,7 +95,7 @@ impl Copy {
                     .to_owned()
             }
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
-            _ if self.is_cut_off() => "the other region does not answer".to_owned(),
+            _ if self.is_peer_unreachable() => "the other region does not answer".to_owned(),
             _ if self.is_extra => "is deleted there, or was never there".to_owned(),
             (_, None) if self.measured_end.is_some() => "waits for its first fetch".to_owned(),
             (_, None) => "has no leader in the other region, or is not there or deleted there".to_owned(),
@@ -123,15 +123,15 @@ impl State {
         }
         for broker in &cluster.brokers {
             // The partitions that an unresponsive broker leads stay marked as offline.
-            let Ok(answer) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
-            for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
-                for told in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
-                    let found = copies.get_mut(&(topic.name.to_string(), told.partition_index));
+            let Ok(reply) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
+            for topic in reply.read().results.iter().flat_map(|dir| &dir.topics) {
+                for reported in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
+                    let found = copies.get_mut(&(topic.name.to_string(), reported.partition_index));
                     if let Some((_, copy)) = found.filter(|(leader, _)| *leader == Some(broker.id)) {
                         let known = |value: i64| Some(value).filter(|value| *value >= 0);
-                        (copy.is_offline, copy.end) = (false, told.observed_end);
+                        (copy.is_offline, copy.end) = (false, reported.observed_end);
                         (copy.peer_end, copy.tail, copy.silent_ms) =
-                            (known(told.peer_end), known(told.tail_start), known(told.peer_silent_ms));
+                            (known(reported.peer_end), known(reported.tail_start), known(reported.peer_silent_ms));
                     }
                 }
             }
@@ -194,11 +194,11 @@ impl State {
         self.follows() && self.value(GENERATION).is_some()
     }
 
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         let is_ready = (self.has_begun() || !self.follows()) && self.problems().next().is_none() && !self.yields();
         is_ready
             && self.pending_cut().is_none()
-            && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_cut_off()))
+            && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_peer_unreachable()))
     }
 
     /// It is read-only, so that its follower can be promoted.
@@ -234,7 +234,7 @@ impl State {
     }
 
     /// Describes the last contact with the other region.
-    fn heard(&self) -> String {
+    fn last_contact(&self) -> String {
         let silent_ms = self.copies.iter().filter_map(|copy| copy.silent_ms).min();
         silent_ms.map_or_else(
             || "not heard from since these brokers started".to_owned(),
@@ -280,7 +280,12 @@ impl State {
             )?);
         }
         let behind = self.missing();
-        writeln!(io.out, "{}, {behind} behind; {}", counted(self.copies.len() as u64, "partition"), self.heard())?;
+        writeln!(
+            io.out,
+            "{}, {behind} behind; {}",
+            counted(self.copies.len() as u64, "partition"),
+            self.last_contact()
+        )?;
         self.report().map_or(Ok(()), |it| report::print_times(it, io))?;
         let shown: Vec<&Copy> =
             self.copies.iter().filter(|copy| all || copy.lag() != Some(0) || copy.trouble().is_some()).collect();
@@ -293,18 +298,16 @@ impl State {
                 table.row(vec![
                     copy.name(),
                     or_dash(copy.known_end()),
-                    or_dash(copy.end_there()),
+                    or_dash(copy.latest_peer_end()),
                     or_dash(copy.lag()),
                     state,
                 ]);
             }
             table.print(io.out)?;
         }
-        if self
-            .copies
-            .iter()
-            .any(|copy| !copy.is_offline && !copy.is_cut_off() && copy.end_there().or(copy.tail).is_none())
-        {
+        if self.copies.iter().any(|copy| {
+            !copy.is_offline && !copy.is_peer_unreachable() && copy.latest_peer_end().or(copy.tail).is_none()
+        }) {
             writeln!(io.out, "\nwhat the other region does not have stays until you delete its topic here")?;
         }
         if self.copies.iter().any(Copy::has_tail) {
@@ -323,7 +326,7 @@ impl State {
             io.out,
             "lost: all that the other region has from the offsets below on, and topics that were not copied yet"
         )?;
-        writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
+        writeln!(io.out, "{known} known to be missing; it was {}", self.last_contact())?;
         writeln!(io.out, "that is a lower bound: its last writes were never reported to this region")?;
         self.problems().try_for_each(|problem| writeln!(io.out, "{}", escaped(problem)))?;
         if let Some(report) = self.report() {
@@ -357,7 +360,7 @@ impl State {
     pub(super) fn document(&self) -> Value {
         let copies = self.copies.iter().map(|copy| {
             json!({
-                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.end_there(), "lag": copy.lag(),
+                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.latest_peer_end(), "lag": copy.lag(),
                 "tail_from": copy.tail, "peer_silent_ms": copy.silent_ms, "trouble": copy.trouble(), "lag_ms": copy.lag_ms,
             })
         });

@@ -4,18 +4,18 @@
 use super::failover::FORCE;
 use super::state::{self, PEER, PEER_ID, ROLE, State};
 use super::verify::{self, Differences, Tolerance};
-use super::{PATIENCE, PAUSE, client_settings, watch};
+use super::{POLL_INTERVAL, WAIT_TIMEOUT, client_settings, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use std::time::{Duration, Instant};
 
 /// The regions must be equal in two comparisons this far apart, so that requests in flight have taken effect.
-const CONFIRM: Duration = Duration::from_secs(1);
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 /// The follower may report an obstacle for this long after the operator has removed it.
-const STALE: Duration = Duration::from_secs(2);
+const STALE_REPORT_MAX: Duration = Duration::from_secs(2);
 /// How long to wait for a recent change of group settings, ACLs, users or quotas to replicate.
-const FOLLOW: Duration = Duration::from_secs(2);
+const SETTINGS_LAG_MAX: Duration = Duration::from_secs(2);
 /// The most differences that are printed.
 const SHOWN_MAX: usize = 10;
 
@@ -24,7 +24,7 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Toleranc
     check_no_third(&before, here.id.as_deref())?;
     preflight(client, primary, tolerance).map_err(|failure| {
         // An interrupted run has left both regions read-only.
-        if before.yields() { give_back(primary, &failure) } else { refusal(&failure).hint("nothing was changed") }
+        if before.yields() { roll_back(primary, &failure) } else { refusal(&failure).hint("nothing was changed") }
     })?;
     let differences = compare_client_settings(client, primary);
 
@@ -39,7 +39,7 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Toleranc
     // Another follower's switchover may have begun at the same time.
     let after = State::of(primary);
     after.iter().try_for_each(|after| check_no_third(after, here.id.as_deref()))?;
-    let equal = equal.and_then(|equal| after.map(|_| equal)).map_err(|failure| give_back(primary, &failure))?;
+    let equal = equal.and_then(|equal| after.map(|_| equal)).map_err(|failure| roll_back(primary, &failure))?;
     equal.notices.iter().chain(&differences).for_each(|notice| io.notice(notice));
 
     state::set(client, &[(ROLE, "promoted")])
@@ -77,7 +77,7 @@ pub(super) fn check_still_follows(client: &mut Client, follower: &mut Client) ->
 }
 
 /// Makes a primary writable again after an interrupted switchover. Its controller then resumes with the same follower.
-pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
+pub(super) fn cancel_switchover(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     state::set(client, &[(ROLE, "promoted")])?;
     watch(client, |state| !state.yields())?;
     Ok(writeln!(io.out, "this region takes records again")?)
@@ -85,29 +85,29 @@ pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
 
 /// Finds the obstacles that waiting cannot fix, before the primary stops accepting writes.
 fn preflight(client: &mut Client, primary: &mut Client, tolerance: Tolerance) -> Outcome {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let obstacles = verify::compare(client, primary, tolerance)?.obstacles;
         if obstacles.is_empty() {
             return [client, primary].into_iter().try_for_each(verify::check_settings_readable);
-        } else if begun.elapsed() > STALE {
+        } else if started_at.elapsed() > STALE_REPORT_MAX {
             return Err(listed(&obstacles));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Runs while the primary still accepts writes. Differences may be permanent, so it waits only briefly for them to
 /// clear.
 fn compare_client_settings(client: &mut Client, primary: &mut Client) -> Vec<String> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let differences = client_settings::compare_replicable(client, primary);
-        if differences.is_empty() || begun.elapsed() > FOLLOW {
+        if differences.is_empty() || started_at.elapsed() > SETTINGS_LAG_MAX {
             let passwords = Vec::from_iter(client_settings::compare_passwords(client, primary));
             return [differences, passwords, client_settings::compare_local(client, primary)].concat();
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -121,7 +121,7 @@ fn await_equal(client: &mut Client, primary: &mut Client, tolerance: Tolerance) 
                 if std::mem::replace(&mut was_equal, true) {
                     return Ok(found);
                 }
-                std::thread::sleep(CONFIRM);
+                std::thread::sleep(CONFIRM_INTERVAL);
                 continue;
             }
             Ok(found) => {
@@ -133,16 +133,16 @@ fn await_equal(client: &mut Client, primary: &mut Client, tolerance: Tolerance) 
             Err(failure) => failure,
         };
 
-        if progressed.elapsed() > PATIENCE {
-            return Err(Failure::failed(format!("no progress in {} seconds: {failure}", PATIENCE.as_secs())));
+        if progressed.elapsed() > WAIT_TIMEOUT {
+            return Err(Failure::failed(format!("no progress in {} seconds: {failure}", WAIT_TIMEOUT.as_secs())));
         }
         was_equal = false;
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Makes the primary writable again after a `failure`.
-fn give_back(primary: &mut Client, failure: &Failure) -> Failure {
+fn roll_back(primary: &mut Client, failure: &Failure) -> Failure {
     let outcome = match state::set(primary, &[(ROLE, "promoted")]) {
         Ok(()) => "accepts writes again",
         Err(_) => "stays read-only until `ringlog region switchover` there or here",

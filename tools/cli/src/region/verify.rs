@@ -122,7 +122,9 @@ impl Differences {
             let name = copy.name();
             self.obstacles.push(format!("{name} has a divergent tail; run `ringlog region add --cut-tail` here first"));
         }
-        if !state.has_begun() || (!state.copies.is_empty() && state.copies.iter().all(|copy| copy.is_cut_off())) {
+        if !state.has_begun()
+            || (!state.copies.is_empty() && state.copies.iter().all(|copy| copy.is_peer_unreachable()))
+        {
             self.obstacles.push("this region's nodes do not reach the other region".to_owned());
         }
         let is_obstacle = |text: &&str| text.contains(" not copied") || text.contains("this region needs");

@@ -56,7 +56,7 @@ pub(super) fn run(target: &Registry, args: &ImportArgs, output: Output, io: &mut
     if !args.dry_run && !steps.is_empty() {
         progress.say(format!("making {}", counted(steps.len() as u64, "change")));
         let interrupt = Interrupt::watch();
-        apply(target, &steps, &|| interrupt.is_asked())?;
+        apply(target, &steps, &|| interrupt.is_requested())?;
     }
     drop(progress);
 

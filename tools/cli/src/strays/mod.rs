@@ -119,7 +119,7 @@ fn delete(args: &DeleteArgs, io: &mut Io<'_>) -> Outcome {
     }
     for (broker, stray) in &found {
         let what = escaped(format!("{} on broker {broker} ({})", stray.path, progress::bytes(stray.bytes)));
-        let (contents, needs_force) = judge(stray, &cluster);
+        let (contents, needs_force) = assess(stray, &cluster);
         if needs_force && !args.force {
             kept += 1;
             writeln!(io.out, "{} {what}: {contents}", if args.dry_run { "Would keep" } else { "Kept" })?;
@@ -144,7 +144,7 @@ fn delete(args: &DeleteArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 /// What a directory holds, and whether that may be the only copy of committed records.
-fn judge(stray: &Stray, cluster: &Cluster) -> (String, bool) {
+fn assess(stray: &Stray, cluster: &Cluster) -> (String, bool) {
     let StrayReason { cause, offset } = stray.label;
     let contents = match cause {
         _ if stray.bytes == 0 => return ("no records".to_owned(), false),

@@ -193,7 +193,7 @@ fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
 }
 
 fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Replica, io: &mut Io<'_>) -> Outcome {
-    let heads = [
+    let headers = [
         "ProducerId",
         "ProducerEpoch",
         "LatestCoordinatorEpoch",
@@ -211,7 +211,7 @@ fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Repl
             or_none(Some(producer.current_txn_start_offset).filter(|offset| *offset >= 0)),
         ]
     });
-    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
+    Ok(print_tabbed(&headers, rows.collect(), io.out)?)
 }
 
 fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
@@ -274,7 +274,7 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
     java::hash_order(&mut found.hanging, 16, |open| {
         (open.producer.producer_id ^ (open.producer.producer_id >> 32)) as i32
     });
-    let heads = [
+    let headers = [
         "Topic",
         "Partition",
         "ProducerId",
@@ -297,7 +297,7 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
             (open.idle_ms(now_ms) / MINUTE_MS).to_string(),
         ]
     });
-    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
+    Ok(print_tabbed(&headers, rows.collect(), io.out)?)
 }
 
 fn or_none(number: Option<i64>) -> String {

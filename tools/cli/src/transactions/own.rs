@@ -200,9 +200,9 @@ fn open_ms(transaction: &Transaction, now_ms: i64) -> Option<i64> {
 }
 
 fn table(transactions: &[Transaction], now_ms: i64) -> Table {
-    let heads =
+    let headers =
         ["TRANSACTIONAL-ID", "STATE", "PRODUCER", "EPOCH", "COORDINATOR", "TIMEOUT-MS", "OPEN-MS", "PARTITIONS"];
-    let mut table = Table::new(&heads);
+    let mut table = Table::new(&headers);
     for transaction in transactions {
         let places: Vec<String> = transaction.places.iter().map(TopicPartition::to_string).collect();
         table.row(vec![

@@ -29,17 +29,17 @@ fn ongoing(partitions: &[i32]) -> Model {
     Model { known: Some(("Ongoing", partitions.to_vec())), ..Model::default() }
 }
 
-fn answer(model: &mut Model, peer: &mut Peer, asked: &Asked) {
-    macro_rules! say {
+fn respond(model: &mut Model, peer: &mut Peer, received: &Asked) {
+    macro_rules! reply {
         ($response:expr) => {{
             let response = $response;
-            peer.answer(asked, |w, version| response.encode(w, version).unwrap())
+            peer.answer(received, |w, version| response.encode(w, version).unwrap())
         }};
     }
     let code = |error: Option<ErrorCode>| error.map_or(0, |error| error.code());
-    match asked.key {
+    match received.key {
         ApiKey::FindCoordinator => {
-            say!(FindCoordinatorResponse {
+            reply!(FindCoordinatorResponse {
                 node_id: 1,
                 host: "127.0.0.1".into(),
                 port: model.port,
@@ -58,7 +58,7 @@ fn answer(model: &mut Model, peer: &mut Peer, asked: &Asked) {
             };
             let partitions = vec![PartitionResponse { active_producers: vec![producer], ..Default::default() }];
             let topics = vec![TopicResponse { name: "t".into(), partitions }];
-            say!(DescribeProducersResponse { throttle_time_ms: 0, topics });
+            reply!(DescribeProducersResponse { throttle_time_ms: 0, topics });
         }
         ApiKey::ListTransactions => {
             model.has_ended |= model.ends_meanwhile;
@@ -68,7 +68,7 @@ fn answer(model: &mut Model, peer: &mut Peer, asked: &Asked) {
                 transaction_state: state.into(),
             });
             let error_code = code(model.list_error);
-            say!(ListTransactionsResponse { error_code, transaction_states: rows.collect(), ..Default::default() });
+            reply!(ListTransactionsResponse { error_code, transaction_states: rows.collect(), ..Default::default() });
         }
         ApiKey::DescribeTransactions => {
             let missing = model.known.is_none().then_some(ErrorCode::TransactionalIdNotFound);
@@ -83,22 +83,22 @@ fn answer(model: &mut Model, peer: &mut Peer, asked: &Asked) {
                 producer_epoch: 3,
                 topics: vec![describe_transactions::TopicData { topic: "t".into(), partitions }],
             };
-            say!(DescribeTransactionsResponse { throttle_time_ms: 0, transaction_states: vec![row] });
+            reply!(DescribeTransactionsResponse { throttle_time_ms: 0, transaction_states: vec![row] });
         }
         ApiKey::InitProducerId => {
             model.inits += 1;
             let error_code = code((model.inits < 3).then_some(ErrorCode::ConcurrentTransactions));
-            say!(InitProducerIdResponse { error_code, ..Default::default() });
+            reply!(InitProducerIdResponse { error_code, ..Default::default() });
         }
         ApiKey::WriteTxnMarkers => {
             use write_txn_markers::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
-            let request = WriteTxnMarkersRequest::decode(&mut asked.body(), asked.version).unwrap();
+            let request = WriteTxnMarkersRequest::decode(&mut received.body(), received.version).unwrap();
             let markers = request.markers.iter();
             model
                 .markers
                 .extend(markers.map(|m| (m.producer_id, m.producer_epoch, m.coordinator_epoch, m.transaction_result)));
             let topics = vec![WritableTxnMarkerTopicResult { name: "t".into(), partitions: vec![Default::default()] }];
-            say!(WriteTxnMarkersResponse { markers: vec![WritableTxnMarkerResult { producer_id: 7, topics }] });
+            reply!(WriteTxnMarkersResponse { markers: vec![WritableTxnMarkerResult { producer_id: 7, topics }] });
         }
         other => panic!("{other:?} was not expected"),
     }
@@ -124,8 +124,8 @@ fn run(model: Model, line: &str) -> Ran {
     let timeout_ms = if model.list_error == Some(ErrorCode::CoordinatorLoadInProgress) { 2000 } else { 30_000 };
     let model = Arc::new(Mutex::new(model));
     let shared = Arc::clone(&model);
-    let address = fake::serve("t", 1, move |peer, asked| {
-        answer(&mut shared.lock().unwrap(), peer, asked);
+    let address = fake::serve("t", 1, move |peer, received| {
+        respond(&mut shared.lock().unwrap(), peer, received);
         true
     });
     model.lock().unwrap().port = address.port.into();
@@ -147,7 +147,7 @@ const FIND: &str = "transactions find-hanging";
 const ABORT: &str = "transactions abort --topic t --partition 0 --start-offset 42";
 
 #[test]
-fn what_no_coordinator_will_end_hangs() {
+fn a_transaction_that_no_coordinator_will_end_is_hanging() {
     for model in [Model::default(), ongoing(&[1])] {
         let ran = run(model, FIND);
         assert_eq!(ran.code, 1, "{ran:?}");
@@ -157,7 +157,7 @@ fn what_no_coordinator_will_end_hangs() {
 }
 
 #[test]
-fn what_is_known_or_has_ended_or_is_young_does_not_hang() {
+fn known_ended_and_recent_transactions_are_not_hanging() {
     for (model, line) in [
         (ongoing(&[0]), FIND),
         (Model { ends_meanwhile: true, ..Model::default() }, FIND),
@@ -169,7 +169,7 @@ fn what_is_known_or_has_ended_or_is_young_does_not_hang() {
 }
 
 #[test]
-fn a_coordinator_that_does_not_answer_decides_nothing() {
+fn an_unavailable_coordinator_fails_the_check() {
     for (model, line) in [
         (Model { list_error: Some(ErrorCode::CoordinatorLoadInProgress), ..Model::default() }, FIND),
         (Model { describe_error: Some(ErrorCode::UnknownServerError), ..ongoing(&[1]) }, FIND),
@@ -182,7 +182,7 @@ fn a_coordinator_that_does_not_answer_decides_nothing() {
 }
 
 #[test]
-fn a_marker_is_written_for_what_hangs_or_by_force() {
+fn a_marker_is_written_for_a_hanging_transaction_or_by_force() {
     for (model, line) in [
         (Model::default(), ABORT),
         (ongoing(&[0]), &format!("{ABORT} --force")),
@@ -234,7 +234,7 @@ fn no_marker_is_written_for_anything_else() {
 }
 
 #[test]
-fn only_an_ongoing_transaction_costs_its_producer_the_id() {
+fn abort_fences_a_producer_only_for_an_ongoing_transaction() {
     let state = |state| Model { known: Some((state, vec![])), ..Model::default() };
     for (model, line, code, inits) in [
         (state("Ongoing"), "transactions abort ID", 0, 3),

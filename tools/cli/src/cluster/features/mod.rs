@@ -95,7 +95,7 @@ pub fn run(args: &FeaturesArgs, io: &mut Io<'_>) -> Outcome {
     if args.cluster.common.version {
         return crate::applet::print_version(io);
     }
-    let down = |may_lose: &bool| if *may_lose { Direction::DownWithLoss } else { Direction::Down };
+    let down = |allows_loss: &bool| if *allows_loss { Direction::DownWithLoss } else { Direction::Down };
     let mut update = match &args.action {
         None => return Err(Failure::usage("one of describe, upgrade, downgrade and disable is needed")),
         Some(Action::Describe { node_id }) => return describe(&mut args.cluster.connect(io)?, *node_id, io),
@@ -139,11 +139,11 @@ impl TargetLevels {
 
 fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome {
     let request = client::api_versions_request("ringlog");
-    let answer = match node {
+    let reply = match node {
         Some(id) => client.broker(id, &request)?,
         None => client.any(&request)?,
     };
-    let mut response = answer.read();
+    let mut response = reply.read();
     Error::check(response.error_code, None, || "features".to_owned())?;
     client::sort::by(&mut response.supported_features, |a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;

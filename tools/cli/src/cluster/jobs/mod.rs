@@ -8,7 +8,7 @@ mod report;
 
 pub use moves::MovesArgs;
 
-use super::{joined, patiently, require_node};
+use super::{joined, require_node, with_retries};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -135,7 +135,7 @@ impl JobArgs {
             return Report::new(&job, &Plan::default(), self.output).print_outcome(Phase::Cancelled, io);
         }
 
-        let (picture, plan) = patiently(client, |client| {
+        let (picture, plan) = with_retries(client, |client| {
             let mut picture = health::describe(client)?;
             balancing::preview(client, &mut picture, &status, &job).map(|plan| (picture, plan))
         })?;

@@ -3,7 +3,7 @@
 use super::estimate::Estimate;
 use super::report::{move_cells, move_json};
 use crate::client::Client;
-use crate::cluster::{POLL, joined, patiently};
+use crate::cluster::{POLL, joined, with_retries};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json, signs};
@@ -80,7 +80,7 @@ pub(super) fn cancel(client: &mut Client, status: &Status, io: &mut Io<'_>) -> O
     }
     follow(client, &Task::Cancel, io)?;
 
-    let spared = patiently(client, balancing::reassignments)?;
+    let spared = with_retries(client, balancing::reassignments)?;
     if let Some(Reassignment { change, .. }) = spared.first() {
         let count = counted(spared.len() as u64, "reassignment");
         io.notice(format!(
@@ -104,8 +104,8 @@ impl Tracker {
     }
 
     fn sample(&mut self, client: &mut Client) -> Outcome {
-        self.status = patiently(client, balancing::status)?;
-        self.running = patiently(client, balancing::reassignments)?;
+        self.status = with_retries(client, balancing::status)?;
+        self.running = with_retries(client, balancing::reassignments)?;
         if let Some((_, bytes_left)) = self.left() {
             self.estimate.record(self.start.elapsed(), bytes_left);
         }

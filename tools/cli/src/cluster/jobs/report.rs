@@ -149,10 +149,10 @@ impl<'a> Report<'a> {
     }
 
     fn count(&mut self, replicas: &[i32], when: usize, amount: i64) {
-        for (place, id) in replicas.iter().enumerate() {
+        for (position, id) in replicas.iter().enumerate() {
             let load = self.loads.entry(*id).or_default();
             load.replicas[when] += amount;
-            load.leaders[when] += if place == 0 { amount } else { 0 };
+            load.leaders[when] += if position == 0 { amount } else { 0 };
         }
     }
 }

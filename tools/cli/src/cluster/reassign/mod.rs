@@ -20,14 +20,14 @@ use crate::java;
 use crate::progress::Progress;
 use client::admin::log_dirs;
 use client::admin::reassignments::{self, Factor, Refused};
-use moves::Whereabouts;
-use plan::{Assignment, Folders, Plan, Replica};
+use moves::ReplicaDirs;
+use plan::{Assignment, DirsByReplica, Plan, Replica};
 use protocol::btree::CollectBTree;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The backoff before retrying a log directory move on a broker that does not have the replica yet.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Runs the tool.
 pub fn run(args: &ReassignArgs, io: &mut Io<'_>) -> Outcome {
@@ -78,7 +78,7 @@ fn generate(args: &ReassignArgs, path: &Path, io: &mut Io<'_>) -> Outcome {
     if racks.iter().any(|(_, rack)| rack.is_some()) && racks.iter().any(|(_, rack)| rack.is_none()) {
         return Err(Failure::failed("only some of these brokers have a broker.rack").hint("add --disable-rack-aware"));
     }
-    let current = with_folders(&mut client, &cluster, assignment(&cluster))?;
+    let current = with_log_dirs(&mut client, &cluster, assignment(&cluster))?;
     let proposed =
         Plan { replicas: propose::propose(&current.replicas, &racks).map_err(Failure::failed)?, ..Plan::default() };
     writeln!(io.out, "Current partition replica assignment\n{current}\n")?;
@@ -102,13 +102,13 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
     if let Some(missing) = plan.replicas.keys().find(|partition| !current.contains_key(partition)) {
         return Err(Failure::not_found(format!("topic `{}` has no partition {}", missing.topic, missing.partition)));
     }
-    let current = with_folders(client, &cluster, current)?;
+    let current = with_log_dirs(client, &cluster, current)?;
     writeln!(io.out, "Current partition replica assignment\n\n{current}\n")?;
     writeln!(io.out, "Save this to use as the --reassignment-json-file option during rollback")?;
 
-    let [rate, folder_rate] =
+    let [rate, log_dir_rate] =
         [args.throttle, args.replica_alter_log_dirs_throttle].map(|rate| rate.filter(|rate| *rate >= 0));
-    if rate.or(folder_rate).is_some() {
+    if rate.or(log_dir_rate).is_some() {
         let why = "until the reassignment completes, to ensure the throttle is removed";
         writeln!(io.out, "Warning: You must run --verify periodically, {why}.")?;
     }
@@ -116,18 +116,18 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
         change_throttles(client, &throttle::between_brokers(&ongoing, &current.replicas, &plan.replicas, rate), io)?;
         writeln!(io.out, "The inter-broker throttle limit was set to {rate} B/s")?;
     }
-    if let Some(rate) = folder_rate {
-        let brokers = plan.folders.keys().map(|replica| replica.broker).collect_set();
-        change_throttles(client, &throttle::between_folders(&brokers, rate), io)?;
+    if let Some(rate) = log_dir_rate {
+        let brokers = plan.dirs.keys().map(|replica| replica.broker).collect_set();
+        change_throttles(client, &throttle::between_log_dirs(&brokers, rate), io)?;
         writeln!(io.out, "The replica-alter-dir throttle limit was set to {rate} B/s")?;
     }
 
     let factor = if args.disallow_replication_factor_change { Factor::Fixed } else { Factor::Free };
     let targets = plan.replicas.iter().map(|(partition, brokers)| (partition, Some(brokers.clone())));
-    tell_refused("Error reassigning partition(s):", reassignments::alter(client, targets, factor)?, io)?;
+    report_refused("Error reassigning partition(s):", reassignments::alter(client, targets, factor)?, io)?;
     let (s, partitions) = (plural(plan.replicas.len()), joined(plan.replicas.keys(), ","));
     writeln!(io.out, "Successfully started partition reassignment{s} for {partitions}")?;
-    move_to_folders(client, plan.folders.clone(), Duration::from_millis(args.timeout), io)
+    move_to_log_dirs(client, plan.dirs.clone(), Duration::from_millis(args.timeout), io)
 }
 
 fn verify(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>) -> Outcome {
@@ -145,22 +145,18 @@ fn verify(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
             writeln!(io.out, "There is no active reassignment of partition {partition}, but {differs}.")?;
         }
     }
-    let found = moves::whereabouts(client, plan.folders.keys().map(|replica| replica.broker))?;
-    writeln!(
-        io.out,
-        "{}",
-        joined(plan.folders.iter().map(|(replica, wanted)| progress(replica, wanted, &found)), "\n")
-    )?;
-    let rests = |replica| found.present.contains_key(replica) && !found.future.contains_key(replica);
+    let found = moves::replica_dirs(client, plan.dirs.keys().map(|replica| replica.broker))?;
+    writeln!(io.out, "{}", joined(plan.dirs.iter().map(|(replica, wanted)| progress(replica, wanted, &found)), "\n"))?;
+    let is_settled = |replica| found.present.contains_key(replica) && !found.future.contains_key(replica);
     // Throttle rates are per broker, so they must stay while any reassignment is active, even one from another file.
-    if ongoing.is_empty() && plan.folders.keys().all(rests) && !args.preserve_throttles {
+    if ongoing.is_empty() && plan.dirs.keys().all(is_settled) && !args.preserve_throttles {
         clear_throttles(client, plan, io)?;
     }
     Ok(())
 }
 
 /// Describes the state of a replica's move to the log directory `wanted`.
-fn progress(replica: &Replica, wanted: &str, found: &Whereabouts) -> String {
+fn progress(replica: &Replica, wanted: &str, found: &ReplicaDirs) -> String {
     let Replica { broker, partition } = replica;
     let subject = format!("Partition {partition} on broker {broker}");
     match (found.present.get(replica), found.future.get(replica)) {
@@ -178,7 +174,7 @@ fn progress(replica: &Replica, wanted: &str, found: &Whereabouts) -> String {
 }
 
 fn cancel(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>) -> Outcome {
-    if client.endpoints() == Endpoints::Controllers && !plan.folders.is_empty() {
+    if client.endpoints() == Endpoints::Controllers && !plan.dirs.is_empty() {
         return Err(Failure::usage("the file names log_dirs, which only brokers know").hint("use --bootstrap-server"));
     }
     let mut active = moves::ongoing(client)?;
@@ -187,42 +183,42 @@ fn cancel(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
         writeln!(io.out, "None of the specified partition reassignments are active.")?;
     } else {
         let refused = reassignments::alter(client, active.keys().map(|partition| (partition, None)), Factor::Free)?;
-        tell_refused(&format!("Error cancelling partition reassignment{} for:", plural(refused.len())), refused, io)?;
+        report_refused(&format!("Error cancelling partition reassignment{} for:", plural(refused.len())), refused, io)?;
         let (s, partitions) = (plural(active.len()), joined(active.keys(), ","));
         writeln!(io.out, "Successfully cancelled partition reassignment{s} for: {partitions}")?;
     }
     // Moving a replica to its current log directory cancels the move in progress.
-    let Whereabouts { mut present, future } =
-        moves::whereabouts(client, plan.folders.keys().map(|replica| replica.broker))?;
-    present.retain(|replica, _| plan.folders.contains_key(replica) && future.contains_key(replica));
+    let ReplicaDirs { mut present, future } =
+        moves::replica_dirs(client, plan.dirs.keys().map(|replica| replica.broker))?;
+    present.retain(|replica, _| plan.dirs.contains_key(replica) && future.contains_key(replica));
     if present.is_empty() {
         // Kafka's tool prints no newline here.
         write!(io.out, "None of the specified partition moves are active.")?;
     }
-    move_to_folders(client, present, Duration::from_millis(args.timeout), io)?;
+    move_to_log_dirs(client, present, Duration::from_millis(args.timeout), io)?;
     if args.preserve_throttles { Ok(()) } else { clear_throttles(client, plan, io) }
 }
 
-fn move_to_folders(client: &mut Client, mut waiting: Folders, within: Duration, io: &mut Io<'_>) -> Outcome {
-    let begun = Instant::now();
+fn move_to_log_dirs(client: &mut Client, mut waiting: DirsByReplica, within: Duration, io: &mut Io<'_>) -> Outcome {
+    let start = Instant::now();
     let _progress = Progress::begin(client.settings().signs, "waiting for the brokers to create the replicas to move");
     loop {
-        for (replica, folder) in std::mem::take(&mut waiting) {
-            if log_dirs::move_replica(client, replica.broker, &replica.partition, &folder)? {
+        for (replica, log_dir) in std::mem::take(&mut waiting) {
+            if log_dirs::move_replica(client, replica.broker, &replica.partition, &log_dir)? {
                 let which = format!("replica {} with broker {}", replica.partition, replica.broker);
-                writeln!(io.out, "Successfully started moving log directory to {folder} for {which} ")?;
+                writeln!(io.out, "Successfully started moving log directory to {log_dir} for {which} ")?;
             } else {
-                waiting.insert(replica, folder);
+                waiting.insert(replica, log_dir);
             }
         }
         if waiting.is_empty() {
             return Ok(());
         }
-        if begun.elapsed() >= within {
+        if start.elapsed() >= within {
             let text = format!("their brokers do not have these replicas yet: {}", joined(waiting.keys(), ", "));
             return Err(Failure::new(Exit::TimedOut, text).hint("increase --timeout to wait longer"));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_BACKOFF);
     }
 }
 
@@ -244,7 +240,7 @@ fn change_throttles(client: &mut Client, changes: &throttle::Changes, io: &mut I
     Ok(())
 }
 
-fn tell_refused(head: &str, refused: Refused, io: &mut Io<'_>) -> Outcome {
+fn report_refused(head: &str, refused: Refused, io: &mut Io<'_>) -> Outcome {
     if !refused.is_empty() {
         let lines = refused.iter().map(|(partition, error)| format!("{partition}: {}", error.words()));
         writeln!(io.out, "{head}\n{}", joined(lines, "\n"))?;
@@ -258,9 +254,9 @@ fn assignment(cluster: &Cluster) -> Assignment {
 }
 
 /// Adds to an assignment the log directory of each replica whose broker is running.
-fn with_folders(client: &mut Client, cluster: &Cluster, replicas: Assignment) -> Result<Plan, Error> {
+fn with_log_dirs(client: &mut Client, cluster: &Cluster, replicas: Assignment) -> Result<Plan, Error> {
     let brokers = replicas.values().flatten().copied().filter(|id| live(cluster, *id).is_ok());
-    Ok(Plan { folders: moves::whereabouts(client, brokers)?.present, replicas })
+    Ok(Plan { dirs: moves::replica_dirs(client, brokers)?.present, replicas })
 }
 
 fn live(cluster: &Cluster, id: i32) -> Result<&Broker, Error> {

@@ -16,13 +16,13 @@ const ANY: &str = "any";
 /// The replicas of each partition, with the preferred leader first.
 pub(super) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 /// The log directory of each replica.
-pub(super) type Folders = BTreeMap<Replica, String>;
+pub(super) type DirsByReplica = BTreeMap<Replica, String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     pub replicas: Assignment,
     /// Replicas whose log directory is `any` have no entry.
-    pub folders: Folders,
+    pub dirs: DirsByReplica,
 }
 
 /// A partition on one broker. It is shown as `orders-0-2`.
@@ -35,12 +35,12 @@ pub(super) struct Replica {
 impl Plan {
     pub(super) fn parse(document: &Value) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let rows = file::rows(document, "partitions", |row| Ok((file::partition(row)?, places(row)?)))?;
-        for (partition, places) in rows {
-            plan.replicas.insert(partition.clone(), places.iter().map(|(broker, _)| *broker).collect());
-            let named = places.into_iter().filter(|(_, folder)| folder != ANY);
-            plan.folders
-                .extend(named.map(|(broker, folder)| (Replica { broker, partition: partition.clone() }, folder)));
+        let rows = file::rows(document, "partitions", |row| Ok((file::partition(row)?, placements(row)?)))?;
+        for (partition, placements) in rows {
+            plan.replicas.insert(partition.clone(), placements.iter().map(|(broker, _)| *broker).collect());
+            let named = placements.into_iter().filter(|(_, log_dir)| log_dir != ANY);
+            plan.dirs
+                .extend(named.map(|(broker, log_dir)| (Replica { broker, partition: partition.clone() }, log_dir)));
         }
         Ok(plan)
     }
@@ -57,29 +57,28 @@ impl Plan {
 }
 
 /// Parses the replicas of a row, each as its broker and log directory.
-fn places(row: &Value) -> Result<Vec<(i32, String)>, String> {
+fn placements(row: &Value) -> Result<Vec<(i32, String)>, String> {
     let brokers = file::field(row, "replicas", "ids of brokers, at least one and none twice", |list| {
         let ids: Vec<i32> = list.as_array()?.iter().map(file::number).collect::<Option<_>>()?;
         (!ids.is_empty() && ids.iter().copied().collect_set().len() == ids.len()).then_some(ids)
     })?;
-    let folders = match row.get("log_dirs") {
+    let dirs = match row.get("log_dirs") {
         None => vec![ANY; brokers.len()],
         Some(_) => file::field(row, "log_dirs", "a path or \"any\" for each replica", |list| {
             list.as_array().filter(|list| list.len() == brokers.len())?.iter().map(Value::as_str).collect()
         })?,
     };
-    Ok(brokers.into_iter().zip(folders.into_iter().map(str::to_owned)).collect())
+    Ok(brokers.into_iter().zip(dirs.into_iter().map(str::to_owned)).collect())
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.replicas.iter().map(|(partition, brokers)| {
-            let folder = |&broker| {
-                self.folders.get(&Replica { broker, partition: partition.clone() }).map_or(ANY, String::as_str)
-            };
-            let folders: Value = brokers.iter().map(folder).collect();
+            let log_dir =
+                |&broker| self.dirs.get(&Replica { broker, partition: partition.clone() }).map_or(ANY, String::as_str);
+            let dirs: Value = brokers.iter().map(log_dir).collect();
             let (topic, index, brokers) = (json!(partition.topic), partition.partition, json!(brokers));
-            format!(r#"{{"topic":{topic},"partition":{index},"replicas":{brokers},"log_dirs":{folders}}}"#)
+            format!(r#"{{"topic":{topic},"partition":{index},"replicas":{brokers},"log_dirs":{dirs}}}"#)
         });
         write!(f, r#"{{"version":1,"partitions":[{}]}}"#, joined(rows, ","))
     }
@@ -100,11 +99,11 @@ mod tests {
         let text =
             r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[2,1],"log_dirs":["any","/\"b"]}]}"#;
         let plan = Plan::parse(&text.parse().unwrap()).unwrap();
-        assert_eq!((plan.to_string().as_str(), plan.folders.len()), (text, 1));
+        assert_eq!((plan.to_string().as_str(), plan.dirs.len()), (text, 1));
     }
 
     #[test]
-    fn mistakes_are_named_with_their_place() {
+    fn errors_include_their_json_path() {
         let good = json!({"topic": "a", "partition": 0, "replicas": [1]});
         for (field, value, expect) in [
             ("topic", json!(1), "partitions[1].topic: expected a topic's name, got 1"),

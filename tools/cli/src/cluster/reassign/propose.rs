@@ -7,7 +7,7 @@ use super::plan::Assignment;
 /// racks.
 pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> Result<Assignment, String> {
     let count = brokers.len();
-    let mut follows = vec![0usize; count];
+    let mut follower_counts = vec![0usize; count];
     let mut proposed = Assignment::new();
     for (turn, (partition, replicas)) in current.iter().enumerate() {
         if replicas.len().max(1) > count {
@@ -19,8 +19,10 @@ pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> 
             // Shift the followers by one in each round, so that a failed broker's leaderships go to several others.
             let others = (0..count - 1).map(|step| (leader + 1 + (turn / count + step) % (count - 1)) % count);
             let in_rack = |at: usize| chosen.iter().filter(|other| brokers[**other].1 == brokers[at].1).count();
-            if let Some(at) = others.filter(|at| !chosen.contains(at)).min_by_key(|at| (in_rack(*at), follows[*at])) {
-                follows[at] += 1;
+            if let Some(at) =
+                others.filter(|at| !chosen.contains(at)).min_by_key(|at| (in_rack(*at), follower_counts[*at]))
+            {
+                follower_counts[at] += 1;
                 chosen.push(at);
             }
         }
@@ -54,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn racks_count_before_shares() {
+    fn rack_awareness_takes_precedence_over_balance() {
         let racks = [(1, Some("a")), (2, Some("a")), (3, Some("a")), (4, Some("b"))];
         assert!(propose(&topic(2), &racks).unwrap().values().all(|ids| ids.contains(&4)));
         assert_eq!(propose(&topic(5), &racks).unwrap_err(), "t-0 has 5 replicas, and --broker-list names only 4");

@@ -8,11 +8,11 @@ use client::admin::configs::resource::{Kind, Resource};
 use client::admin::reassignments::set_throttle;
 use std::collections::{BTreeMap, BTreeSet};
 
-const SENDERS: &str = "leader.replication.throttled.replicas";
-const RECEIVERS: &str = "follower.replication.throttled.replicas";
-const SEND_RATE: &str = "leader.replication.throttled.rate";
-const RECEIVE_RATE: &str = "follower.replication.throttled.rate";
-const FOLDER_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
 /// The resource that a config belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,21 +45,22 @@ pub(super) fn between_brokers(ongoing: &Ongoing, current: &Assignment, wanted: &
     let topics = lists.into_iter().map(|(topic, [senders, receivers])| {
         (
             Owner::Topic(topic.to_owned()),
-            vec![(SENDERS, Some(joined(senders, ","))), (RECEIVERS, Some(joined(receivers, ",")))],
+            vec![(LEADER_REPLICAS, Some(joined(senders, ","))), (FOLLOWER_REPLICAS, Some(joined(receivers, ",")))],
         )
     });
-    let rates = [SEND_RATE, RECEIVE_RATE].map(|name| (name, Some(rate.to_string())));
+    let rates = [LEADER_RATE, FOLLOWER_RATE].map(|name| (name, Some(rate.to_string())));
     topics.chain(brokers.into_iter().map(|id| (Owner::Broker(id), rates.to_vec()))).collect()
 }
 
-pub(super) fn between_folders(brokers: &BTreeSet<i32>, rate: i64) -> Changes {
-    brokers.iter().map(|id| (Owner::Broker(*id), vec![(FOLDER_RATE, Some(rate.to_string()))])).collect()
+pub(super) fn between_log_dirs(brokers: &BTreeSet<i32>, rate: i64) -> Changes {
+    brokers.iter().map(|id| (Owner::Broker(*id), vec![(LOG_DIR_RATE, Some(rate.to_string()))])).collect()
 }
 
 pub(super) fn cleared(brokers: &[i32], topics: &[&str]) -> Changes {
-    let rates = [SEND_RATE, RECEIVE_RATE, FOLDER_RATE].map(|name| (name, None));
-    let topics =
-        topics.iter().map(|topic| (Owner::Topic((*topic).to_owned()), vec![(SENDERS, None), (RECEIVERS, None)]));
+    let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIR_RATE].map(|name| (name, None));
+    let topics = topics
+        .iter()
+        .map(|topic| (Owner::Topic((*topic).to_owned()), vec![(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)]));
     brokers.iter().map(|id| (Owner::Broker(*id), rates.to_vec())).chain(topics).collect()
 }
 
@@ -102,7 +103,10 @@ mod tests {
         let current = Assignment::from([(at(1), vec![2, 1]), (at(2), vec![1, 2])]);
         let wanted = Assignment::from([(at(1), vec![3]), (at(2), vec![2, 4])]);
         let changes = between_brokers(&ongoing, &current, &wanted, 9);
-        assert_eq!(changes[0].1, [(SENDERS, Some("0:1,1:1,2:1,2:2".into())), (RECEIVERS, Some("0:2,1:3,2:4".into()))]);
+        assert_eq!(
+            changes[0].1,
+            [(LEADER_REPLICAS, Some("0:1,1:1,2:1,2:2".into())), (FOLLOWER_REPLICAS, Some("0:2,1:3,2:4".into()))]
+        );
         assert!(changes[1..].iter().map(|(owner, _)| owner.clone()).eq((1..=4).map(Owner::Broker)));
     }
 }

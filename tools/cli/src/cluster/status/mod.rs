@@ -42,12 +42,12 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     one_cluster::check(client.settings())?;
 
-    let mut is_well = true;
+    let mut is_healthy = true;
     args.watch.run(args.output == Output::Json, io, |io| {
         let status = health::status(&mut client)?;
         let picture = &status.picture;
         let findings = picture.findings();
-        is_well = findings.is_empty() && status.problems().is_empty();
+        is_healthy = findings.is_empty() && status.problems().is_empty();
         match args.output {
             Output::Json => print_json(io, &json::status(&status)),
             Output::Table => {
@@ -61,7 +61,7 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
             }
         }
     })?;
-    if is_well { Ok(()) } else { Err(Failure::failed("")) }
+    if is_healthy { Ok(()) } else { Err(Failure::failed("")) }
 }
 
 fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {

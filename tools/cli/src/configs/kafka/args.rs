@@ -234,11 +234,11 @@ impl ConfigsArgs {
         let name = entity.name.filter(|name| !name.is_empty() || entity.kind == Kind::Brokers);
         let missing = || Failure::usage(format!("--alter of {} needs a name", entity.kind.plural()));
         let resource = Resource::new(entity.kind, name.ok_or_else(missing)?);
-        Ok((resource, self.asked()?))
+        Ok((resource, self.requested_changes()?))
     }
 
     /// The requested changes.
-    pub(super) fn asked(&self) -> Result<Vec<Change>, Failure> {
+    pub(super) fn requested_changes(&self) -> Result<Vec<Change>, Failure> {
         let add = match (&self.add_config, &self.add_config_file) {
             (Some(_), Some(_)) => {
                 return Err(Failure::usage("--add-config and --add-config-file are mutually exclusive"));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn entities_that_make_no_sense() {
+    fn invalid_entities_are_usage_errors() {
         for line in [
             "",
             "--entity-type topic",
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn alterations_that_make_no_sense() {
+    fn invalid_alterations_are_usage_errors() {
         for line in [
             "--topic a",
             "--topic a --add-config x=1 --add-config-file f",
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_and_what_is_taken_back() {
+    fn additions_and_deletions_become_changes() {
         let args = args("--topic a --add-config x=[1,2],y=3 --delete-config p,q");
         let (resource, changes) = args.changes(args.entity().unwrap()).unwrap();
         assert_eq!(resource, Resource::new(Kind::Topics, "a"));

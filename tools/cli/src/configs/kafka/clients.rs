@@ -20,7 +20,7 @@ pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcom
     } else if parts.iter().any(|(_, name)| name.is_none()) {
         return Err(Failure::usage("--alter needs --entity-name or --entity-default for each --entity-type"));
     }
-    let changes = args.asked()?;
+    let changes = args.requested_changes()?;
     let hash = |change: &Change| {
         if let Some(Mechanism::Scram(hash)) = Mechanism::named(change.name()) { Some(hash) } else { None }
     };
@@ -61,8 +61,8 @@ fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outc
 /// two mechanisms.
 fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)]) -> Outcome {
     let parse = |&(hash, change): &(Hash, &Change)| match change {
-        Change::Set(key, words) => {
-            let (_, credential) = Salted::parse(hash, words).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
+        Change::Set(key, text) => {
+            let (_, credential) = Salted::parse(hash, text).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
             Ok((hash, Some(credential)))
         }
         _ => Ok((hash, None)),
@@ -87,12 +87,12 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     });
     for mut entry in entries {
         client::sort::by(&mut entry.entity, |one, other| other.0.cmp(&one.0));
-        let whose = entry.entity.iter().map(|(kind, name)| {
+        let entities = entry.entity.iter().map(|(kind, name)| {
             let kind = if kind == "user" { "user-principal" } else { kind.as_str() };
             name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
         let values = entry.values.iter().map(|(key, value)| format!("{key}={}", numbers::text(*value)));
-        writeln!(io.out, "Quota configs for {} are {}", escaped(joined(whose, ", ")), joined(values, ", "))?;
+        writeln!(io.out, "Quota configs for {} are {}", escaped(joined(entities, ", ")), joined(values, ", "))?;
     }
     let name = match parts {
         [("user", name)] if name.as_deref() != Some("") => name.as_deref(),

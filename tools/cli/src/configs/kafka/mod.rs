@@ -47,11 +47,11 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
         Some(name) => {
             let resource = Resource::new(entity.kind, name.clone());
             if !all && !resource.exists(client)? {
-                return absent(client, &resource, io);
+                return report_missing(client, &resource, io);
             }
             vec![name.clone()]
         }
-        None => every(client, entity.kind)?,
+        None => list_resources(client, entity.kind)?,
     };
     for name in names {
         let resource = Resource::new(entity.kind, name);
@@ -64,7 +64,7 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
 }
 
 /// Lists all resources of a type in the order of Kafka's tool, with the broker defaults last.
-fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+fn list_resources(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     let mut names = resource::list(client, kind)?;
     match kind {
         Kind::Topics => java::hash_order(&mut names, 16, |name| java::string_hash(name)),
@@ -76,7 +76,7 @@ fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
 }
 
 /// Reports a missing resource on standard output in the words of Kafka's tool. That exits with 0, whereas this fails.
-fn absent(client: &mut Client, resource: &Resource, io: &mut Io<'_>) -> Outcome {
+fn report_missing(client: &mut Client, resource: &Resource, io: &mut Io<'_>) -> Outcome {
     writeln!(
         io.out,
         "The {} '{}' doesn't exist and doesn't have dynamic config.",
@@ -133,8 +133,8 @@ fn check_loggers(client: &mut Client, resource: &Resource, changes: &[Change]) -
     match unknown {
         None => Ok(()),
         Some(name) => {
-            let words = format!("broker {} has no logger `{name}`", resource.name);
-            Err(Failure::not_found(words).did_you_mean(name, known.iter().map(String::as_str)))
+            let message = format!("broker {} has no logger `{name}`", resource.name);
+            Err(Failure::not_found(message).did_you_mean(name, known.iter().map(String::as_str)))
         }
     }
 }

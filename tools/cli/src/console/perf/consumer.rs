@@ -121,7 +121,7 @@ pub fn run(args: &ConsumerPerfArgs, io: &mut Io<'_>) -> Outcome {
     interrupt.end_line(io);
     if end.records < wanted {
         end.at = Instant::now();
-        if !interrupt.is_asked() {
+        if !interrupt.is_requested() {
             writeln!(
                 io.out,
                 "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. \

@@ -85,7 +85,7 @@ pub fn run(args: &EndToEndArgs, io: &mut Io<'_>) -> Outcome {
     let mut tail = Tail::new(admin, topic)?;
 
     let (mut stats, mut random) = (Stats::new(Instant::now()), Random::default());
-    for index in (0..records).take_while(|_| !interrupt.is_asked()) {
+    for index in (0..records).take_while(|_| !interrupt.is_requested()) {
         record.key.iter_mut().chain(&mut record.value).for_each(|bytes| random.fill_with_letters(bytes.to_mut()));
 
         let begin = Instant::now();

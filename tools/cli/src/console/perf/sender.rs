@@ -91,7 +91,7 @@ pub(super) fn check(producer: &mut Producer, io: &mut Io<'_>) -> Outcome {
 impl Sender<'_, '_> {
     fn send_all(&mut self, mut payloads: Payloads, interrupt: &Interrupt) -> Outcome {
         let (mut random, mut transaction_since, mut index) = (Random::default(), None, 0);
-        while index < self.workload.records && !interrupt.is_asked() {
+        while index < self.workload.records && !interrupt.is_requested() {
             let now = Instant::now();
             let age = transaction_since.map(|since| now - since);
             if age.zip(self.workload.transaction_duration).is_some_and(|(age, duration)| age >= duration) {

@@ -17,14 +17,14 @@ use std::time::Duration;
 /// Why an action failed. `Printed` has the text that Kafka's tool prints on standard output, and the failure that sets
 /// the exit code.
 pub(super) enum Stop {
-    Said(String, Failure),
+    Printed(String, Failure),
     Other(Failure),
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         match error.code() {
-            Some(_) => Stop::Said(print::exception_of(&error), error.into()),
+            Some(_) => Stop::Printed(print::exception_of(&error), error.into()),
             None => Stop::Other(error.into()),
         }
     }
@@ -34,12 +34,12 @@ impl From<ResetError> for Stop {
     fn from(error: ResetError) -> Self {
         match error {
             ResetError::Client(Error::Refused { what, code: code @ ErrorCode::UnknownTopicOrPartition, .. }) => {
-                Stop::Said(print::message(code, None), Failure::not_found(format!("{what} does not exist")))
+                Stop::Printed(print::message(code, None), Failure::not_found(format!("{what} does not exist")))
             }
             ResetError::Client(error) => error.into(),
             ResetError::NothingToShift { .. } => Stop::Other(Failure::failed(error.to_string())),
-            ResetError::NoSuchPartitions(_) => Stop::Said(error.to_string(), Failure::not_found(error.to_string())),
-            ResetError::NoLeader(_) => Stop::Said(error.to_string(), Failure::failed(error.to_string())),
+            ResetError::NoSuchPartitions(_) => Stop::Printed(error.to_string(), Failure::not_found(error.to_string())),
+            ResetError::NoLeader(_) => Stop::Printed(error.to_string(), Failure::failed(error.to_string())),
         }
     }
 }
@@ -64,18 +64,18 @@ impl Stop {
         };
         // Before DescribeGroups had an error message, Kafka's clients generated this one.
         let message = message.clone().unwrap_or_else(|| format!("Group {name} not found."));
-        Stop::Said(print::exception(*code, Some(&message)), explain(client, name, error))
+        Stop::Printed(print::exception(*code, Some(&message)), explain(client, name, error))
     }
 
     pub(super) fn report(self, kind: Kind, io: &mut Io<'_>) -> Outcome {
         match self {
             Stop::Other(failure) => Err(failure),
-            Stop::Said(words, failure) => {
+            Stop::Printed(message, failure) => {
                 writeln!(
                     io.out,
                     "\nError: Executing {} group command failed due to {}",
                     type_name(kind),
-                    escaped(words)
+                    escaped(message)
                 )?;
                 Err(failure.already_said())
             }
@@ -111,8 +111,9 @@ pub(super) fn filter(text: Option<&str>, what: &str, known: &[&str]) -> Result<V
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let find = |name: &str| known.iter().find(|known| known.eq_ignore_ascii_case(name.trim()));
     let named = |name| {
-        let wrong = || Failure::usage(format!("Invalid {what} list '{text}'. Valid {what} are: {}", known.join(", ")));
-        find(name).map(|name| (*name).to_owned()).ok_or_else(|| wrong().did_you_mean(name, known.iter().copied()))
+        let invalid =
+            || Failure::usage(format!("Invalid {what} list '{text}'. Valid {what} are: {}", known.join(", ")));
+        find(name).map(|name| (*name).to_owned()).ok_or_else(|| invalid().did_you_mean(name, known.iter().copied()))
     };
     text.split(',').map(named).collect()
 }
@@ -148,17 +149,20 @@ pub(super) fn delete(
         let outcome = match listed.iter().find(|group| group.id == *name) {
             None => {
                 let message = format!("Group '{}' {or_missing}is not a {type_name} group.", escaped(name));
-                Err(Stop::Said(format!("java.lang.IllegalArgumentException: {message}"), Failure::not_found(message)))
+                Err(Stop::Printed(
+                    format!("java.lang.IllegalArgumentException: {message}"),
+                    Failure::not_found(message),
+                ))
             }
             Some(group) if group.state != "Empty" => {
                 let message = format!("{kind:?} group '{name}' is not EMPTY.");
-                Err(Stop::Said(print::exception(ErrorCode::NonEmptyGroup, Some(&message)), Failure::failed(message)))
+                Err(Stop::Printed(print::exception(ErrorCode::NonEmptyGroup, Some(&message)), Failure::failed(message)))
             }
             Some(_) => change::delete(client, name).map_err(Stop::from),
         };
         match outcome {
             Ok(()) => deleted.push(name.clone()),
-            Err(Stop::Said(exception, failure)) => failed.push((name, exception, failure)),
+            Err(Stop::Printed(exception, failure)) => failed.push((name, exception, failure)),
             Err(stop) => return Err(stop),
         }
     }

@@ -156,12 +156,12 @@ fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
     for name in names {
         let group = if_found(read::describe(client, &name))?;
         let Some(scenario) = reset.admit(&name, group.as_ref(), io)? else { continue };
-        let places = if args.all_topics {
+        let topic_partitions = if args.all_topics {
             read::committed(client, &name)?.into_keys().collect()
         } else {
             reset::existing(client, &plan::parse_topics(&args.topic)?)?
         };
-        reset.apply(&name, &places, &scenario, client, io)?;
+        reset.apply(&name, &topic_partitions, &scenario, client, io)?;
     }
 
     let (results, failure) = reset.finish();

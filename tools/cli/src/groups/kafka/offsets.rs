@@ -72,15 +72,15 @@ impl Reset {
     pub(super) fn apply(
         &mut self,
         name: &str,
-        places: &[Place],
+        topic_partitions: &[Place],
         scenario: &Scenario,
         client: &mut Client,
         io: &mut Io<'_>,
     ) -> Result<(), Stop> {
-        let prepared = reset::prepare(client, self.kind, name, places, scenario)?;
+        let prepared = reset::prepare(client, self.kind, name, topic_partitions, scenario)?;
         prepared.moved.iter().for_each(|moved| io.notice(moved));
 
-        let offsets = in_order(places, &prepared, io)?;
+        let offsets = in_order(topic_partitions, &prepared, io)?;
         if self.execute && !offsets.is_empty() {
             any::set_offsets(client, self.kind, name, &offsets).map_err(|error| match error {
                 // Kafka's message omits the cause, so that becomes a hint.
@@ -89,7 +89,7 @@ impl Reset {
                     let message =
                         format!("Failed altering group offsets for the following partitions: [{}]", names.join(", "));
                     let cause = error.to_string();
-                    Stop::Said(message, Failure::from(error).hint(cause))
+                    Stop::Printed(message, Failure::from(error).hint(cause))
                 }
                 error => error.into(),
             })?;
@@ -109,28 +109,34 @@ impl Reset {
 pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let names: Vec<&str> = parsed.iter().map(|(topic, _)| topic.as_str()).collect();
     let cluster = client.metadata(Topics::Named(&names))?;
-    let (mut places, mut missing): (Vec<Place>, Vec<String>) = (Vec::new(), Vec::new());
+    let (mut topic_partitions, mut missing): (Vec<Place>, Vec<String>) = (Vec::new(), Vec::new());
     for (topic, partitions) in parsed {
         match (partitions, cluster.topic(topic)) {
-            (Some(partitions), _) => places.extend(partitions.iter().map(|partition| (topic.clone(), *partition))),
-            (None, Some(found)) => places.extend(found.partitions.iter().map(|p| (topic.clone(), p.index))),
+            (Some(partitions), _) => {
+                topic_partitions.extend(partitions.iter().map(|partition| (topic.clone(), *partition)))
+            }
+            (None, Some(found)) => topic_partitions.extend(found.partitions.iter().map(|p| (topic.clone(), p.index))),
             (None, None) => missing.push(topic.clone()),
         }
     }
-    let outcome = if places.is_empty() { Ok(BTreeMap::new()) } else { change::delete_offsets(client, group, &places) };
+    let outcome = if topic_partitions.is_empty() {
+        Ok(BTreeMap::new())
+    } else {
+        change::delete_offsets(client, group, &topic_partitions)
+    };
     let outcome = match outcome {
         Err(error) if error.code().is_none() => return Err(error.into()),
         outcome => outcome,
     };
-    let failed = print::deleted_offsets(group, &places, &missing, outcome, io.out)?;
+    let failed = print::deleted_offsets(group, &topic_partitions, &missing, outcome, io.out)?;
     failed.map_or(Ok(()), |failure| Err(Stop::Other(failure)))
 }
 
 /// Returns the offsets in the hash map order in which Kafka's tool prints them. It first prints a warning for each
 /// partition that has no record at or after the requested timestamp.
-fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
+fn in_order(topic_partitions: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
     let mut offsets: Vec<_> = prepared.offsets.iter().map(|(place, offset)| (place.clone(), *offset)).collect();
-    let at = |place: &Place| places.iter().position(|other| other == place);
+    let at = |place: &Place| topic_partitions.iter().position(|other| other == place);
     client::sort::by_key(&mut offsets, |(place, _)| at(place));
     java::hash_order(&mut offsets, 16, |((topic, partition), _)| java::topic_partition_hash(topic, *partition));
     for ((topic, partition), _) in offsets.iter().filter(|(place, _)| prepared.without_record.contains(place)) {

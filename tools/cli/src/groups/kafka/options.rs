@@ -181,12 +181,12 @@ impl ScenarioArgs {
 
     /// The scenario, unless it comes from a file, which names groups.
     pub(super) fn scenario(&self) -> Result<Option<Scenario>, Failure> {
-        let wrong = |error: time::TimeError| Failure::usage(error.to_string());
+        let invalid = |error: time::TimeError| Failure::usage(error.to_string());
         Ok(Some(match self {
             ScenarioArgs { to_offset: Some(offset), .. } => Scenario::Offset(*offset),
             ScenarioArgs { shift_by: Some(by), .. } => Scenario::ShiftBy(*by),
-            ScenarioArgs { to_datetime: Some(text), .. } => Scenario::Moment(time::moment(text).map_err(wrong)?),
-            ScenarioArgs { by_duration: Some(text), .. } => Scenario::ago(text).map_err(wrong)?,
+            ScenarioArgs { to_datetime: Some(text), .. } => Scenario::Moment(time::moment(text).map_err(invalid)?),
+            ScenarioArgs { by_duration: Some(text), .. } => Scenario::ago(text).map_err(invalid)?,
             ScenarioArgs { to_earliest: true, .. } => Scenario::Earliest,
             ScenarioArgs { to_latest: true, .. } => Scenario::Latest,
             ScenarioArgs { to_current: true, .. } => Scenario::Current,

@@ -201,12 +201,12 @@ fn reset_offsets(args: &ShareGroupsArgs, client: &mut Client, io: &mut Io<'_>) -
             .into());
     }
     if let Some(scenario) = reset.admit(name, None, io)? {
-        let places = if args.topic.is_empty() {
+        let topic_partitions = if args.topic.is_empty() {
             share::offsets(client, name)?.into_keys().collect()
         } else {
             reset::existing(client, &plan::parse_topics(&args.topic)?)?
         };
-        reset.apply(name, &places, &scenario, client, io)?;
+        reset.apply(name, &topic_partitions, &scenario, client, io)?;
     }
 
     let (results, failure) = reset.finish();

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_go_together() {
+    fn valid_combinations_are_accepted() {
         for (line, expect) in [
             ("--list", Action::List),
             ("--list --topic a.* --exclude-internal", Action::List),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_do_not() {
+    fn invalid_combinations_are_usage_errors() {
         for line in [
             "--topic a",
             "--list --describe",
@@ -272,14 +272,14 @@ mod tests {
         }
     }
 
-    fn words(stop: Stop) -> String {
-        let Stop::Said(words, _) = stop else { panic!("Kafka's tool prints this") };
-        words
+    fn message(stop: Stop) -> String {
+        let Stop::Printed(message, _) = stop else { panic!("Kafka's tool prints this") };
+        message
     }
 
     #[test]
-    fn brokers_by_hand() {
-        let parsed = |text| parse_assignment(text).map_err(words);
+    fn manual_replica_assignments() {
+        let parsed = |text| parse_assignment(text).map_err(message);
         assert_eq!(parsed("1:2,2:1"), Ok(vec![vec![1, 2], vec![2, 1]]));
         assert_eq!(parsed("1 : 2"), Ok(vec![vec![1, 2]]));
         assert_eq!(parsed("1:1"), Err("Partition replica lists may not contain duplicate entries: 1".to_owned()));
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn settings() {
-        let parsed = |text| parse_config(text).map_err(words);
+        let parsed = |text| parse_config(text).map_err(message);
         assert_eq!(parsed(" a = b "), Ok(("a".to_owned(), "b".to_owned())));
         for text in ["a", "a=", "a=b=c"] {
             assert!(parsed(text).is_err(), "{text}");

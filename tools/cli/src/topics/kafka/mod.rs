@@ -22,13 +22,13 @@ use show::print_topic;
 /// Why an action failed. `Printed` has the text that Kafka's tool prints on standard output, and the failure that sets
 /// the exit code.
 enum Stop {
-    Said(String, Failure),
+    Printed(String, Failure),
     Other(Failure),
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        if error.code().is_some() { Stop::Said(error.words(), error.into()) } else { Stop::Other(error.into()) }
+        if error.code().is_some() { Stop::Printed(error.words(), error.into()) } else { Stop::Other(error.into()) }
     }
 }
 
@@ -45,9 +45,9 @@ impl From<std::io::Error> for Stop {
 }
 
 /// An error that Kafka's tool raises on the client side, with its message.
-fn stop(words: impl Into<String>) -> Stop {
-    let words = words.into();
-    Stop::Said(words.clone(), Failure::failed(words))
+fn stop(message: impl Into<String>) -> Stop {
+    let message = message.into();
+    Stop::Printed(message.clone(), Failure::failed(message))
 }
 
 /// Runs the tool.
@@ -67,8 +67,8 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
     };
     done.or_else(|stop| match stop {
         Stop::Other(failure) => Err(failure),
-        Stop::Said(words, failure) => {
-            writeln!(io.out, "Error while executing topic command : {words}")?;
+        Stop::Printed(message, failure) => {
+            writeln!(io.out, "Error while executing topic command : {message}")?;
             Err(failure.already_said())
         }
     })
@@ -112,8 +112,8 @@ fn check_names(configs: &[(String, String)]) -> Result<(), Stop> {
     match configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         None => Ok(()),
         Some((name, _)) => {
-            let words = format!("Unknown topic config name: {name}");
-            Err(Stop::Said(words.clone(), Failure::failed(words).did_you_mean(name, known.iter().copied())))
+            let message = format!("Unknown topic config name: {name}");
+            Err(Stop::Printed(message.clone(), Failure::failed(message).did_you_mean(name, known.iter().copied())))
         }
     }
 }
@@ -133,9 +133,9 @@ fn required(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Stop> {
     let names = selected(args, cluster)?;
     match args.topic.as_deref() {
         Some(wanted) if names.is_empty() && !wanted.is_empty() && !args.if_exists => {
-            let words = format!("Topic '{wanted}' does not exist as expected");
+            let message = format!("Topic '{wanted}' does not exist as expected");
             let known = cluster.topics.iter().map(|topic| topic.name.as_str());
-            Err(Stop::Said(words.clone(), Failure::not_found(words).did_you_mean(wanted, known)))
+            Err(Stop::Printed(message.clone(), Failure::not_found(message).did_you_mean(wanted, known)))
         }
         _ => Ok(names),
     }
@@ -178,8 +178,8 @@ fn described(
             Some(topic) => Ok(vec![topic]),
             None if args.if_exists => Ok(Vec::new()),
             None => {
-                let words = format!("TopicId '{id}' does not exist as expected");
-                Err(Stop::Said(words.clone(), Failure::not_found(words)))
+                let message = format!("TopicId '{id}' does not exist as expected");
+                Err(Stop::Printed(message.clone(), Failure::not_found(message)))
             }
         };
     }
@@ -191,8 +191,8 @@ fn described(
         java::hash_order(&mut names, capacity, |name| java::string_hash(name));
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let per_answer = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
-    Ok(read::by_name(client, &names, per_answer)?)
+    let per_response = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
+    Ok(read::by_name(client, &names, per_response)?)
 }
 
 fn alter(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {

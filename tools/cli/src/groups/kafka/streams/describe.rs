@@ -95,11 +95,11 @@ fn tasks(prefix: &str, tasks: &Tasks) -> String {
 fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let rows = lag::of_group(client, group)?.into_iter().map(|row| (row.place.clone(), row));
     let rows = HashMap::<_, _>::from_iter(rows);
-    let mut places = Vec::from_iter(group.members.iter().flat_map(|member| &member.assigned));
-    java::hash_order(&mut places, 16, |(topic, partition)| java::topic_partition_hash(topic, *partition));
+    let mut topic_partitions = Vec::from_iter(group.members.iter().flat_map(|member| &member.assigned));
+    java::hash_order(&mut topic_partitions, 16, |(topic, partition)| java::topic_partition_hash(topic, *partition));
 
     let cluster = client.metadata(Topics::All)?;
-    let wanted = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    let wanted = Vec::from_iter(topic_partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let starts = client.offsets(&cluster, &wanted, At::Earliest, Isolation::ReadUncommitted)?;
 
     let columns = [
@@ -111,7 +111,7 @@ fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut
         ("LOG-END-OFFSET", Fixed(15).shown_if(args.verbose)),
         ("OFFSET-LAG", if args.verbose { Fixed(15) } else { Unpadded }),
     ];
-    let cells = places.into_iter().map(|place| {
+    let cells = topic_partitions.into_iter().map(|place| {
         let row = &rows[place];
         vec![
             group.id.clone(),

@@ -146,19 +146,19 @@ fn reset_offsets(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>)
         let group = if_found(streams::describe(client, &name))?;
         let Some(scenario) = reset.admit(&name, group.as_ref().map(|it| &it.group), io)? else { continue };
 
-        let places = if args.all_input_topics {
+        let topic_partitions = if args.all_input_topics {
             input_partitions(client, &name)?
         } else {
             reset::existing(client, &plan::parse_topics(&args.input_topic)?)?
         };
         let committed = read::committed(client, &name)?;
-        if !places.iter().all(|place| committed.contains_key(place)) {
+        if !topic_partitions.iter().all(|place| committed.contains_key(place)) {
             let message = format!("One or more topics are not part of the group '{name}'.");
             reset.skip(&name, Failure::not_found(message), io)?;
             continue;
         }
 
-        reset.apply(&name, &places, &scenario, client, io)?;
+        reset.apply(&name, &topic_partitions, &scenario, client, io)?;
         if let Some(group) = group.filter(|_| args.common.execute) {
             deletion_failure = delete_after_reset(args, &group, client, io)?.or(deletion_failure);
         }
@@ -210,7 +210,9 @@ fn delete_offsets(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>
 /// The partitions of source topics that have a committed offset.
 fn input_partitions(client: &mut Client, name: &str) -> Result<Vec<Place>, Stop> {
     let group = streams::describe(client, name).map_err(|error| match Stop::describing(client, name, error) {
-        Stop::Said(cause, failure) => Stop::Said(format!("java.util.concurrent.ExecutionException: {cause}"), failure),
+        Stop::Printed(cause, failure) => {
+            Stop::Printed(format!("java.util.concurrent.ExecutionException: {cause}"), failure)
+        }
         stop => stop,
     })?;
     Ok(read::committed(client, name)?.into_keys().filter(|(topic, _)| group.input_topics.contains(topic)).collect())

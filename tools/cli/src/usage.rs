@@ -1,10 +1,10 @@
-//! What to write in place of options and commands that users of other tools expect, where the parser only knows that they are not there.
+//! Tips for options and commands that users of other tools expect, where clap would only report them as unknown.
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Error, Subcommand};
 use std::ffi::OsString;
 
-/// A command, with its sub-command if it matters; the word that is not there; what to do.
+/// The command or subcommand, the unknown word, and the tip.
 type Advice = (&'static str, &'static str, &'static str);
 
 /// The command "" starts a broker.
@@ -61,7 +61,7 @@ const ADVICE: &[Advice] = &[
     ("groups", "--describe", "ringlog groups describe GROUP; kafka-consumer-groups takes --describe"),
 ];
 
-/// The command that other programs call `word`.
+/// Ringlog's equivalent of a command that other programs call `word`.
 pub fn command_for(word: &str) -> Option<&'static str> {
     match word {
         "status" | "health" => Some("cluster status"),
@@ -72,15 +72,16 @@ pub fn command_for(word: &str) -> Option<&'static str> {
     }
 }
 
-/// What is wrong with a line, in clap's words.
-const WRONG: [ContextKind; 3] = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
+/// The kinds of clap error context that hold the offending word.
+const INVALID_CONTEXTS: [ContextKind; 3] =
+    [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
 
-/// The same error with advice that fits, if there is some. `line` begins with the program's name.
+/// Adds a tip to the error, if one applies. `line` begins with the program's name.
 pub fn explain(mut error: Error, line: &[OsString]) -> Error {
-    let wrong: Vec<String> = WRONG.iter().filter_map(|kind| said(&error, *kind)).collect();
+    let invalid: Vec<String> = INVALID_CONTEXTS.iter().filter_map(|kind| context_word(&error, *kind)).collect();
     let has_near = error.get(ContextKind::SuggestedArg).is_some();
-    let Some(advice) = wrong.iter().find_map(|wrong| advice(wrong, line, has_near)) else {
-        // That a word with a dash could be meant as a value is true and helps nobody who mistyped an option.
+    let Some(advice) = invalid.iter().find_map(|invalid| advice(invalid, line, has_near)) else {
+        // clap's tip on passing the word as a value only misleads a user who mistyped an option.
         let is_misleading = matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips))
             if tips.iter().any(|tip| tip.to_string().contains("as a value")));
         if is_misleading {
@@ -96,48 +97,48 @@ pub fn explain(mut error: Error, line: &[OsString]) -> Error {
     error
 }
 
-/// What to write in place of a word. `has_near` says that the parser knows an option like it.
-fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
-    if let Some(advice) = in_front(wrong, line) {
+/// The tip for an unknown word. `has_near` means that clap already suggests a similar option.
+fn advice(invalid: &str, line: &[OsString], has_near: bool) -> Option<String> {
+    if let Some(advice) = misplaced_option(invalid, line) {
         return Some(advice);
     }
-    if wrong == "--json" {
+    if invalid == "--json" {
         return Some("--output json".to_owned());
     }
     let mut words = line.iter().skip(1).filter_map(|word| word.to_str()).filter(|word| !word.starts_with('-'));
     let (command, action) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    if (command, action) == ("topics", "add-partitions") && wrong.parse::<u32>().is_ok() {
-        return Some(format!("--total {wrong} sets the total number of partitions"));
+    if (command, action) == ("topics", "add-partitions") && invalid.parse::<u32>().is_ok() {
+        return Some(format!("--total {invalid} sets the total number of partitions"));
     }
-    let begins = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
-    let is_start = begins.starts_with('-') || begins == "start" || begins.contains('.');
-    // What is said of an action counts more than what is said of its command.
-    let of = [action, command, ""].map(|place| {
-        let is_meant = !place.is_empty() || is_start;
-        ADVICE.iter().filter(|(known, ..)| is_meant && *known == place).collect::<Vec<_>>()
+    let first_word = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
+    let is_start = first_word.starts_with('-') || first_word == "start" || first_word.contains('.');
+    // A tip for the subcommand takes precedence over one for its command.
+    let of = [action, command, ""].map(|scope| {
+        let applies = !scope.is_empty() || is_start;
+        ADVICE.iter().filter(|(known, ..)| applies && *known == scope).collect::<Vec<_>>()
     });
     let rows = of.concat();
     let find = |word: &str| rows.iter().find(|(_, known, _)| *known == word).map(|(.., advice)| (*advice).to_owned());
-    let near = || find(crate::suggest::nearest(wrong, rows.iter().map(|(_, known, _)| *known))?);
-    let is_long = wrong.starts_with("--") && !has_near;
-    find(wrong).or_else(|| is_long.then(near).flatten())
+    let near = || find(crate::suggest::nearest(invalid, rows.iter().map(|(_, known, _)| *known))?);
+    let is_long = invalid.starts_with("--") && !has_near;
+    find(invalid).or_else(|| is_long.then(near).flatten())
 }
 
-/// An option of a command that stands in front of it: the line as it should be.
-fn in_front(wrong: &str, line: &[OsString]) -> Option<String> {
+/// If an option precedes its command, returns a tip with the corrected command line.
+fn misplaced_option(invalid: &str, line: &[OsString]) -> Option<String> {
     let words: Vec<&str> = line.iter().skip(1).map(|word| word.to_str()).collect::<Option<_>>()?;
     let at = words.iter().position(|word| crate::Command::has_subcommand(word))?;
     let (options, command) = words.split_at(at);
-    if !options.iter().any(|word| word.starts_with(wrong)) || !wrong.starts_with('-') {
+    if !options.iter().any(|word| word.starts_with(invalid)) || !invalid.starts_with('-') {
         return None;
     }
     let is_plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:,=/@+".contains(c));
     let all = [command, options].concat();
-    let line = if all.iter().all(is_plain) { all.join(" ") } else { format!("{} {wrong} …", command[0]) };
+    let line = if all.iter().all(is_plain) { all.join(" ") } else { format!("{} {invalid} …", command[0]) };
     Some(format!("options go after the command: ringlog {line}"))
 }
 
-fn said(error: &Error, kind: ContextKind) -> Option<String> {
+fn context_word(error: &Error, kind: ContextKind) -> Option<String> {
     match error.get(kind)? {
         ContextValue::String(word) => Some(word.clone()),
         _ => None,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_tools_call_it_finds_what_it_is_called_here() {
+    fn options_of_other_tools_get_a_tip() {
         for (line, expect) in [
             ("produce --topic t", "  tip: name the topic without an option: ringlog produce TOPIC\n"),
             ("consume t --from-beginning", "  tip: it reads from the start anyway"),

@@ -1,4 +1,5 @@
-//! Reads all input files once before the first record is sent, so that a corrected file can be produced again without duplicates.
+//! Reads all input files once before the first record is sent, so that a corrected file can be produced again without
+//! duplicates.
 //!
 //! The check holds one record at a time. It leaves out pipes and terminals, which cannot be read twice.
 
@@ -39,11 +40,13 @@ impl Check<'_> {
             Input::LinesOf { form, encoding, files } => {
                 self.each(files, |path| self.lines(File::open(path).map_err(failed)?, form, *encoding))
             }
-            Input::Whole { files, like } => self.each(files, |path| self.item(&self.encoder.whole(path, like)?)),
+            Input::Whole { files, template } => {
+                self.each(files, |path| self.item(&self.encoder.whole(path, template)?))
+            }
         }
     }
 
-    /// Skips a FIFO without opening it, because closing it again would end its writer.
+    /// Skips a FIFO without opening it, because closing it again would break its writer's pipe.
     fn each(&self, files: &[PathBuf], check: impl Fn(&Path) -> Outcome) -> Outcome {
         for path in files.iter().filter(|path| path.is_file()) {
             self.stop_if_interrupted().and_then(|()| check(path)).map_err(|failure| failure.within(path))?;
@@ -79,6 +82,10 @@ impl Check<'_> {
     }
 
     fn stop_if_interrupted(&self) -> Outcome {
-        if self.interrupt.is_asked() { Err(Failure::failed("the check was interrupted".to_owned())) } else { Ok(()) }
+        if self.interrupt.is_requested() {
+            Err(Failure::failed("the check was interrupted".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! A table as records: `ringlog produce --input csv`. The first row names the columns, each row below it is a record, and its value a
-//! JSON object of its cells, which stay text: `007` is no number.
+//! CSV input for `ringlog produce --input csv`. The first row names the columns, and each later row is a record whose
+//! value is a JSON object of its cells. Cells stay strings, so `007` keeps its zeros.
 //!
 //! ```text
 //! id;name            {"id":"7","name":"Ann"}
@@ -14,22 +14,22 @@ use client::input::Rows;
 use client::record::Typed;
 use std::borrow::Cow;
 
-/// What the user says of a table.
+/// The CSV options from the command line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
-    /// What stands between the columns; found out if it is none.
+    /// The column separator. `None` detects it.
     pub(super) separator: Option<u8>,
-    /// The column of the keys.
+    /// The key column.
     pub(super) key: Option<String>,
-    /// The column of the values; all of them as an object if it is none.
+    /// The value column. With `None`, the value is an object of all columns.
     pub(super) value: Option<String>,
     /// The cell that stands for null.
     pub(super) null: Option<String>,
-    /// Key and headers of records whose rows do not say them.
-    pub(super) like: Typed<'static>,
+    /// The default key and headers, for rows that do not supply them.
+    pub(super) template: Typed<'static>,
 }
 
-/// A table as it is read.
+/// The parser state of one CSV input.
 pub(super) struct Table<'l> {
     layout: &'l Layout,
     rows: Rows,
@@ -40,19 +40,19 @@ pub(super) struct Table<'l> {
     json: Vec<u8>,
 }
 
-/// What the first row says.
+/// The parsed header row.
 #[derive(Debug)]
 struct Header {
     line: u64,
     names: Vec<String>,
-    /// The names as JSON has them.
+    /// The names as JSON strings.
     quoted: Vec<String>,
     key: Option<usize>,
     value: Option<usize>,
 }
 
-/// What to do where the first row is none of names.
-const ABOVE: &str = "the first row must name the columns: remove the lines above it";
+/// The hint for a first row that is not a header.
+const NO_HEADER_HINT: &str = "the first row must name the columns: remove the lines above it";
 
 impl<'l> Table<'l> {
     pub(super) fn new(layout: &'l Layout, row_bytes_max: usize) -> Self {
@@ -82,10 +82,10 @@ impl<'l> Table<'l> {
         self.rows.end()
     }
 
-    /// Takes a line without its end; a record if one ends here.
+    /// Takes a line without its terminator. Returns a record if the line completes one.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Result<Option<Line<'_>>, Failure> {
         let Some(line) = self.rows.take(line, number)? else { return Ok(None) };
-        let cells = self.rows.cells().map_err(|column| not_utf_8(&place(line, column, self.header.as_ref())))?;
+        let cells = self.rows.cells().map_err(|column| not_utf_8(&location(line, column, self.header.as_ref())))?;
         let Some(header) = &self.header else {
             self.header = Some(Header::new(&cells, line, self.layout)?);
             return Ok(None);
@@ -96,11 +96,11 @@ impl<'l> Table<'l> {
         }
         self.has_rows = true;
         let null = self.layout.null.as_deref();
-        let like = &self.layout.like;
+        let template = &self.layout.template;
         let cell = |at: usize| Some(cells[at]).filter(|cell| Some(*cell) != null);
         let key = match header.key {
             Some(at) => cell(at).map(|cell| Cow::Owned(cell.as_bytes().to_vec())),
-            None => like.key.clone(),
+            None => template.key.clone(),
         };
         self.json.clear();
         let text = header.value.map(cell);
@@ -109,26 +109,26 @@ impl<'l> Table<'l> {
             None => header.object(cell, &mut self.json),
         }
         let value = (text != Some(None)).then_some(Cow::Borrowed(self.json.as_slice()));
-        let typed = Typed { key, value, headers: like.headers.clone() };
+        let typed = Typed { key, value, headers: template.headers.clone() };
         Ok(Some(Line { typed, timestamp_ms: None }))
     }
 }
 
 impl Header {
     fn new(cells: &[&str], line: u64, layout: &Layout) -> Result<Self, Failure> {
-        let wrong = |what: String| Failure::failed(format!("line {line}: {what}"));
+        let invalid = |what: String| Failure::failed(format!("line {line}: {what}"));
         if cells.iter().any(|cell| cell.contains('\0')) {
-            return Err(wrong("there are NUL bytes between the characters, as in UTF-16".to_owned())
+            return Err(invalid("there are NUL bytes between the characters, as in UTF-16".to_owned())
                 .hint("--encoding utf-16le reads it, or utf-16be"));
         }
         let mut names: Vec<String> = cells.iter().map(|cell| cell.trim().to_owned()).collect();
         names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
         for (at, name) in names.iter().enumerate() {
             if name.is_empty() {
-                return Err(wrong(format!("column {} has no name", at + 1)).hint(ABOVE));
+                return Err(invalid(format!("column {} has no name", at + 1)).hint(NO_HEADER_HINT));
             }
             if let Some(first) = names[..at].iter().position(|other| other == name) {
-                return Err(wrong(format!("columns {} and {} are both called `{name}`", first + 1, at + 1)));
+                return Err(invalid(format!("columns {} and {} are both called `{name}`", first + 1, at + 1)));
             }
         }
         let position = |name: &str| {
@@ -137,15 +137,15 @@ impl Header {
         };
         let find = |name: &String| {
             position(name).ok_or_else(|| {
-                let failure = wrong(format!("there is no column `{name}`; the columns are {}", names.join(", ")));
+                let failure = invalid(format!("there is no column `{name}`; the columns are {}", names.join(", ")));
                 let failure = failure.did_you_mean(name, names.iter().map(String::as_str));
-                if failure.hints.is_empty() { failure.hint(ABOVE) } else { failure }
+                if failure.hints.is_empty() { failure.hint(NO_HEADER_HINT) } else { failure }
             })
         };
         let (mut key, mut value) =
             (layout.key.as_ref().map(find).transpose()?, layout.value.as_ref().map(find).transpose()?);
-        // Who calls the only two columns so means a record's.
-        if names.len() == 2 && key.is_none() && value.is_none() && layout.like.key.is_none() {
+        // If the only two columns are `key` and `value`, they are the record's key and value.
+        if names.len() == 2 && key.is_none() && value.is_none() && layout.template.key.is_none() {
             let both = ["key", "value"].map(position);
             if let [Some(_), Some(_)] = both {
                 [key, value] = both;
@@ -172,13 +172,13 @@ impl Header {
         let failure =
             Failure::failed(format!("line {line}: {got}, where line {} names {expected}: {names}", self.line));
         Err(match (columns, beyond) {
-            (1, true) => failure.hint(ABOVE),
+            (1, true) => failure.hint(NO_HEADER_HINT),
             (_, true) => failure.hint("a cell that holds a separator must be quoted"),
             (_, false) => failure,
         })
     }
 
-    /// Writes the cells under their names.
+    /// Writes the row as a JSON object, keyed by column name.
     fn object<'c>(&self, cell: impl Fn(usize) -> Option<&'c str>, json: &mut Vec<u8>) {
         for (at, name) in self.quoted.iter().enumerate() {
             json.push(if at == 0 { b'{' } else { b',' });
@@ -191,7 +191,7 @@ impl Header {
     }
 }
 
-fn place(line: u64, column: usize, header: Option<&Header>) -> String {
+fn location(line: u64, column: usize, header: Option<&Header>) -> String {
     let name = header.and_then(|header| header.names.get(column));
     let name = name.map_or_else(String::new, |name| format!(" (`{name}`)"));
     format!("line {line}, column {}{name}", column + 1)
@@ -205,7 +205,7 @@ mod tests {
         bytes.as_ref().map_or("~".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned())
     }
 
-    /// Each record as `key value`, with `~` for null; at the end what is wrong.
+    /// Returns each record as `key value`, with `~` for null, followed by any error or notices.
     fn read(layout: &Layout, table: &str) -> Vec<String> {
         let mut reader = Table::new(layout, 100);
         let mut all = Vec::new();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_is_said_with_its_line() {
+    fn errors_name_their_line() {
         for (table, expect) in [
             ("a,b\n1,2\n3\n", "line 3: 1 cell, where line 1 names 2 columns: a, b"),
             ("a,b\n1,2,3\n", "line 2: 3 cells, where line 1 names 2 columns: a, b"),
@@ -320,7 +320,7 @@ mod tests {
         assert!(table.take(b"id,name", 1).expect("a header").is_none());
         let failure = table.take(b"7,J\xfcrgen", 2).expect_err("no UTF-8");
         assert_eq!(failure.message, "line 2, column 2 (`name`): this is not UTF-8");
-        // Together they would be a letter.
+        // Without the separator, these two bytes would be valid UTF-8.
         let mut table = Table::new(&layout, 100);
         let failure = table.take(b"\xc3,\xbc", 1).expect_err("no UTF-8");
         assert_eq!(failure.message, "line 1, column 1: this is not UTF-8");

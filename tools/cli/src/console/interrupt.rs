@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM as a question that loops ask: shall I stop? One that follows later ends the process at once.
+//! Turns SIGINT and SIGTERM into a flag that loops poll. A later second signal exits the process at once.
 
 use crate::client::Client;
 use crate::io::Io;
@@ -8,63 +8,63 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// What shells expect of a program that a signal ended, for SIGINT.
+/// The exit code that shells expect after SIGINT.
 const EXIT_BY_SIGINT: i32 = 130;
 
-/// Signals within this time are one: `timeout` sends its signal to the process and to its group, and a group member that was ended
-/// in between would not have left its group.
-const ONE_WISH: Duration = Duration::from_millis(500);
+/// Signals within this window count as one. `timeout` signals both the process and its process group, and exiting on
+/// the second signal would keep a consumer from leaving its group.
+const DEBOUNCE_WINDOW: Duration = Duration::from_millis(500);
 
-/// Whether the user wants an end.
+/// Whether the user has asked the command to stop.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt {
-    asked: Arc<AtomicBool>,
+    requested: Arc<AtomicBool>,
 }
 
 impl Interrupt {
-    /// Watches from now on. Threads that are started later inherit that they do not take these signals; hence this is called
-    /// before any is.
+    /// Starts watching for the signals. Call this before spawning any thread, because only later threads inherit the
+    /// mask that blocks them.
     pub(crate) fn watch() -> Self {
         let interrupt = Interrupt::default();
         let mut signals = SigSet::empty();
         signals.add(Signal::SIGINT);
         signals.add(Signal::SIGTERM);
         if signals.thread_block().is_err() {
-            // Then the signals end the process as they always do.
+            // The signals keep their default action, which ends the process.
             return interrupt;
         }
-        let asked = Arc::clone(&interrupt.asked);
+        let requested = Arc::clone(&interrupt.requested);
         std::thread::spawn(move || {
             let mut first = None;
             while signals.wait().is_ok() {
-                if first.get_or_insert_with(Instant::now).elapsed() > ONE_WISH {
+                if first.get_or_insert_with(Instant::now).elapsed() > DEBOUNCE_WINDOW {
                     process::exit(EXIT_BY_SIGINT);
                 }
-                asked.store(true, Ordering::Relaxed);
+                requested.store(true, Ordering::Relaxed);
             }
         });
         interrupt
     }
 
-    /// Begins a line behind the `^C` that a terminal shows, for what comes next there.
+    /// Ends the line on which the terminal echoed `^C`, so that further output starts on a new one.
     pub(crate) fn end_line(&self, io: &mut Io<'_>) {
-        if self.is_asked() && io.watched {
+        if self.is_requested() && io.watched {
             let _ = writeln!(io.err);
         }
     }
 
     /// Makes a signal end the retries of `client`.
     pub(crate) fn attach(&self, client: &mut Client) {
-        client.stop_retrying_on(Arc::clone(&self.asked));
+        client.stop_retrying_on(Arc::clone(&self.requested));
     }
 
     /// The flag that a signal sets.
     pub(crate) fn flag(&self) -> &AtomicBool {
-        &self.asked
+        &self.requested
     }
 
-    /// Whether it was asked for.
-    pub(crate) fn is_asked(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    /// Whether a signal has arrived.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested.load(Ordering::Relaxed)
     }
 }

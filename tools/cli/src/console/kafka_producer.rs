@@ -1,7 +1,8 @@
 //! `kafka-console-producer`: Kafka 4.3.1's options.
 //!
-//! Deviations: a record that was not written, for which Kafka's tool leaves a line in its log and ends with 0, ends with
-//! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
+//! Differences from Kafka's tool: a record that fails sets the exit code and prints the reason, where Kafka's logs it
+//! and exits with 0. An unreachable broker is reported after 3 s instead of 60 s. Deprecation notices go to standard
+//! error.
 
 use super::encode::SchemaReader;
 use super::input::{Form, Input};
@@ -111,7 +112,7 @@ pub(super) const KNOWN: &[&str] = &[
     "retry.backoff.ms",
 ];
 
-/// Requests on their way to one broker; an idempotent producer may not have more, because brokers remember so many batches.
+/// The most in-flight requests per broker for an idempotent producer, because brokers cache that many batches for it.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
 
 /// The only reader without a schema.
@@ -133,7 +134,7 @@ pub fn run(args: &ProducerArgs, io: &mut Io<'_>) -> Outcome {
     let settings = args.settings(topic, &keys)?;
     let client = Client::connect(client)?;
     let serializers = schema_reader.map(|it| it.serializers(&settings.topic)).transpose()?;
-    // As Kafka's tool: a person at a terminal gets a prompt, a pipe does not.
+    // As in Kafka's tool, only a terminal gets a prompt.
     let prompts = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     // Documents to encode are text, in whatever encoding their editor chose.
     let form = if serializers.is_some() { Form::Typed(reader) } else { Form::Exact(reader) };
@@ -175,7 +176,7 @@ impl ProducerArgs {
         Ok((LineReader::new(&properties)?, schema_reader))
     }
 
-    /// An option counts more than a property, a property more than the option's default.
+    /// An option overrides a property, which overrides the option's default.
     pub(super) fn settings(&self, topic: String, keys: &Keys) -> Result<ProducerSettings, Failure> {
         let ms = |option: Option<u64>, key: &str, default: u64| -> Result<Duration, Failure> {
             let option = option.map(Duration::from_millis);
@@ -215,13 +216,13 @@ impl ProducerArgs {
     }
 }
 
-/// Idempotent unless acknowledgements or retries rule it out; asked for in so many words, that is an error.
-fn is_idempotent(asked: Option<bool>, acks: i16, retries: u32) -> Result<bool, Failure> {
-    let can = acks == -1 && retries > 0;
-    if asked == Some(true) && !can {
+/// Idempotence is on unless `acks` or `retries` rule it out. If it was enabled explicitly, that conflict is an error.
+fn is_idempotent(configured: Option<bool>, acks: i16, retries: u32) -> Result<bool, Failure> {
+    let is_possible = acks == -1 && retries > 0;
+    if configured == Some(true) && !is_possible {
         return Err(Failure::usage("enable.idempotence=true needs acks=all and at least one retry"));
     }
-    Ok(asked.unwrap_or(true) && can)
+    Ok(configured.unwrap_or(true) && is_possible)
 }
 
 fn in_flight_max(keys: &Keys) -> Result<usize, Failure> {
@@ -254,8 +255,8 @@ pub(super) fn parse_codec(text: &str) -> Result<Codec, Failure> {
     let known = Codec::ALL.into_iter().find(|codec| codec.name() == text);
     known.ok_or_else(|| {
         let names = Codec::ALL.map(Codec::name);
-        let text_ = format!("there is no codec {text}: expected {}", names.join(", "));
-        Failure::usage(text_).did_you_mean(text, names)
+        let message = format!("there is no codec {text}: expected {}", names.join(", "));
+        Failure::usage(message).did_you_mean(text, names)
     })
 }
 
@@ -264,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idempotence_gives_way_unless_it_was_asked_for() {
+    fn conflicting_settings_disable_idempotence_unless_it_is_explicit() {
         assert!(is_idempotent(None, -1, 3).expect("fine"));
         assert!(!is_idempotent(None, 1, 3).expect("fine"));
         assert!(!is_idempotent(Some(false), -1, 3).expect("fine"));

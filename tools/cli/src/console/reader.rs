@@ -5,10 +5,10 @@ use client::record::{Headers, Typed, TypedHeader};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// What is before and behind a separator.
-type Cut<'a> = (&'a [u8], &'a [u8]);
+/// The bytes before and after a separator.
+type Split<'a> = (&'a [u8], &'a [u8]);
 
-/// How a line is taken apart.
+/// How a line is split into headers, key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LineReader {
     parse_key: bool,
@@ -19,8 +19,8 @@ pub(crate) struct LineReader {
     headers_key_separator: String,
     ignore_error: bool,
     null_marker: Option<String>,
-    /// Key and headers of records whose line does not say them.
-    like: Typed<'static>,
+    /// The default key and headers, for lines that do not supply them.
+    template: Typed<'static>,
 }
 
 /// The properties, in Kafka's spelling.
@@ -36,7 +36,7 @@ const KNOWN: &[&str] = &[
 ];
 
 impl LineReader {
-    /// Takes the properties; those that are missing have Kafka's defaults.
+    /// Creates a reader. Missing properties get Kafka's defaults.
     pub(crate) fn new(properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
         if let Some(name) = properties.keys().find(|name| !KNOWN.contains(&name.as_str()) && *name != "topic") {
             return Err(Failure::usage(format!("the reader has no property '{name}'; it knows {}", KNOWN.join(", "))));
@@ -52,15 +52,15 @@ impl LineReader {
             headers_key_separator: text("headers.key.separator", ":"),
             ignore_error: is("ignore.error"),
             null_marker: properties.get("null.marker").cloned(),
-            like: Typed::default(),
+            template: Typed::default(),
         };
         reader.check()?;
         Ok(reader)
     }
 
-    /// Records whose lines have no key, or no headers, get these.
-    pub(crate) fn like(self, like: Typed<'static>) -> Self {
-        LineReader { like, ..self }
+    /// Sets the default key and headers.
+    pub(crate) fn template(self, template: Typed<'static>) -> Self {
+        LineReader { template, ..self }
     }
 
     fn check(&self) -> Result<(), Failure> {
@@ -82,22 +82,24 @@ impl LineReader {
         }
     }
 
-    /// Takes line number `line`, without its end, apart.
+    /// Parses a line without its terminator. `line` is its number, for error messages.
     pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, Failure> {
-        let headers = self.cut(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
+        let headers =
+            self.split_field(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
         let rest = headers.map_or(text, |(_, rest)| rest);
-        let key = self.cut(self.parse_key, rest, &self.key_separator, "key separator", line, text)?;
+        let key = self.split_field(self.parse_key, rest, &self.key_separator, "key separator", line, text)?;
         let value = key.map_or(rest, |(_, rest)| rest);
         let headers = match headers {
             Some((headers, _)) if !self.is_null(headers) => self.headers(headers, line)?,
-            _ => self.like.headers.clone(),
+            _ => self.template.headers.clone(),
         };
-        let key = key.map_or_else(|| self.like.key.clone(), |(key, _)| self.bytes(key));
+        let key = key.map_or_else(|| self.template.key.clone(), |(key, _)| self.bytes(key));
         Ok(Typed { key, value: self.bytes(value), headers })
     }
 
-    /// `(before, after)` the separator; none when it is not looked for, or is missing and that is to be ignored.
-    fn cut<'a>(
+    /// Splits `text` at the separator. Returns `None` unless `wanted`, or if the separator is missing and
+    /// `ignore.error` is set.
+    fn split_field<'a>(
         &self,
         wanted: bool,
         text: &'a [u8],
@@ -105,7 +107,7 @@ impl LineReader {
         what: &'static str,
         line: u64,
         whole: &[u8],
-    ) -> Result<Option<Cut<'a>>, Failure> {
+    ) -> Result<Option<Split<'a>>, Failure> {
         if !wanted {
             return Ok(None);
         }
@@ -118,7 +120,7 @@ impl LineReader {
 
     fn headers<'a>(&self, text: &'a [u8], line: u64) -> Result<Headers<'a>, Failure> {
         let mut pairs = split(text, &self.headers_separator);
-        // As Java's split does: what is empty at the end is no header.
+        // Drop trailing empty items, as Java's `split` does.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
             pairs.pop();
         }
@@ -149,13 +151,12 @@ impl LineReader {
     }
 }
 
-/// Names of headers and pieces of error messages are text.
+/// Converts bytes to text for an error message.
 fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What is before and behind the first separator. A line is bytes: what is no UTF-8 stays what it is, where Kafka's tool
-/// replaces it.
+/// Splits at the first separator. Invalid UTF-8 is preserved, where Kafka's tool replaces it.
 fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8])> {
     if separator.is_empty() {
         return Some((&[], text));

@@ -1,4 +1,5 @@
-//! From an input to a topic: takes lines or files as they come, sends what has waited, says what was not written.
+//! The send loop of the console producers: reads lines or files as they arrive, produces them, and reports failed
+//! records.
 
 use super::check::Check;
 use super::encode::Serializers;
@@ -18,15 +19,15 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a user who wants an end waits for it.
-const STEP: Duration = Duration::from_millis(100);
+/// The longest wait before an interrupt is noticed.
+const WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long records that cannot be written are still retried after an interrupt.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 
-/// Writes everything the input has; how many records were written. With `rules`, its files are checked first.
+/// Produces the whole input, and returns the number of records written. With `rules`, its files are checked first.
 ///
 /// # Errors
-/// What keeps the input from being read, or the last reason for which records were not written.
+/// The input cannot be read, or records failed. In that case the error is based on the last failure.
 pub(super) fn run(
     mut client: Client,
     settings: ProducerSettings,
@@ -38,7 +39,8 @@ pub(super) fn run(
 ) -> Result<u64, Failure> {
     let (topic, signs) = (settings.topic.clone(), client.settings().signs);
     interrupt.attach(&mut client);
-    let no_topic = |failure: Failure| if interrupt.is_asked() { failure.hint("nothing was written") } else { failure };
+    let no_topic =
+        |failure: Failure| if interrupt.is_requested() { failure.hint("nothing was written") } else { failure };
     let producer = Producer::start(client, settings).map_err(no_topic)?;
     let encoder = Encoder { serializers, record_bytes_max: producer.record_bytes_max() };
     if let Some(rules) = rules {
@@ -46,10 +48,10 @@ pub(super) fn run(
         Check { encoder, rules, interrupt }.run(input).map_err(|failure| failure.hint("nothing was written"))?;
     }
 
-    // A prompt is on the same line, and a person who types knows how far he is.
+    // A counter would overwrite the prompt, and a user who types the records does not need one.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
-    let mut typing = Typing {
+    let mut sender = Sender {
         producer,
         encoder,
         topic,
@@ -60,25 +62,25 @@ pub(super) fn run(
         stuck: None,
         lost: Lost::default(),
     };
-    typing.report(io);
-    let read = typing.read(input, io);
-    // An input that ends without a record leaves an empty topic, as one that was asked for.
-    let read = read.and_then(|()| if interrupt.is_asked() { Ok(()) } else { typing.prepare() });
-    // What was read before a line that cannot be read is written all the same.
-    typing.finish(io);
-    let written = typing.producer.written();
+    sender.report(io);
+    let read = sender.read(input, io);
+    // Even an input without records creates the topic.
+    let read = read.and_then(|()| if interrupt.is_requested() { Ok(()) } else { sender.prepare() });
+    // Records that precede an unreadable line are still written.
+    sender.finish(io);
+    let written = sender.producer.written();
     match read {
         Ok(()) => {}
         Err(Halt::Topic(failure)) => return Err(no_topic(failure)),
-        // Without words it is no failure of the input.
+        // A failure without a message is not an error in the input.
         Err(Halt::Input(failure)) if failure.message.is_empty() => return Err(failure),
         Err(Halt::Input(failure)) if written == 0 => return Err(failure.hint("nothing was written")),
-        // Who begins anew from the first line would write these twice.
+        // Report the count, because a rerun from the first line would duplicate these records.
         Err(Halt::Input(failure)) => {
             return Err(failure.hint(format!("{} written before that, nothing after it", records_were(written))));
         }
     }
-    let Typing { lost: Lost { records: lost, last, .. }, .. } = typing;
+    let Sender { lost: Lost { records: lost, last, .. }, .. } = sender;
     match last {
         None => Ok(written),
         Some(failure) => {
@@ -89,21 +91,21 @@ pub(super) fn run(
     }
 }
 
-/// What was not written, in the words of the last failure.
+/// The records that failed, and the last failure.
 #[derive(Debug, Default)]
 struct Lost {
     records: u64,
     last: Option<Failure>,
-    /// Records that were lost for the reason that was said last, and are not told yet.
-    untold: u64,
+    /// Records that failed for the last reported reason, and are not reported yet.
+    unreported: u64,
 }
 
-struct Typing<'i> {
+struct Sender<'i> {
     producer: Producer,
     encoder: Encoder<'i>,
     topic: String,
     signs: Signs,
-    /// Tells a person how far it is, whatever is waited for.
+    /// Shows the record count on a terminal, during any wait.
     counter: Option<Progress>,
     interrupt: &'i Interrupt,
     /// When a wait for the producer first saw the interrupt.
@@ -119,7 +121,7 @@ fn records_were(count: u64) -> String {
 
 /// Why the input was not read to its end.
 enum Halt {
-    /// The input itself, or the user's outputs.
+    /// Reading the input or writing the output failed.
     Input(Failure),
     /// There is no topic to write to.
     Topic(Failure),
@@ -131,7 +133,7 @@ impl From<Failure> for Halt {
     }
 }
 
-impl Typing<'_> {
+impl Sender<'_> {
     fn read(&mut self, input: &Input, io: &mut Io<'_>) -> Result<(), Halt> {
         match input {
             Input::Lines { form, encoding, prompts } => {
@@ -147,26 +149,26 @@ impl Typing<'_> {
                     topic @ Halt::Topic(_) => topic,
                 })
             }),
-            Input::Whole { files, like } => files.iter().try_for_each(|file| self.whole(file, like, io)),
+            Input::Whole { files, template } => files.iter().try_for_each(|file| self.whole(file, template, io)),
         }
     }
 
-    /// Makes the topic if it is missing.
+    /// Creates the topic if it is missing.
     fn prepare(&mut self) -> Result<(), Halt> {
         self.producer.prepare().map_err(Halt::Topic)
     }
 
-    /// Takes lines until the end of the input or until the user wants one.
+    /// Sends lines until the end of the input or an interrupt.
     fn lines(
         &mut self,
         mut lines: Lines<Decoded>,
         mut records: Records<'_>,
         io: &mut Io<'_>,
-        wrong: &dyn Fn(std::io::Error) -> Failure,
+        read_failure: &dyn Fn(std::io::Error) -> Failure,
     ) -> Result<(), Halt> {
         let (mut number, prompts) = (0, records.is_interactive);
         prompt(prompts, io)?;
-        while !self.interrupt.is_asked() && !lines.is_done() {
+        while !self.interrupt.is_requested() && !lines.is_done() {
             while let Some(line) = lines.next() {
                 number += 1;
                 if let Some(item) = records.take(line, number)? {
@@ -179,43 +181,43 @@ impl Typing<'_> {
             }
             self.producer.pump();
             self.report(io);
-            if lines.input().is_malformed() || self.producer.wait(Some(lines.fd()), STEP) {
-                lines.read().map_err(wrong)?;
+            if lines.input().is_malformed() || self.producer.wait(Some(lines.fd()), WAIT_MAX) {
+                lines.read().map_err(read_failure)?;
             }
         }
-        if !self.interrupt.is_asked() {
+        if !self.interrupt.is_requested() {
             records.end()?.into_iter().for_each(|notice| io.notice(notice));
         }
         Ok(())
     }
 
-    fn whole(&mut self, path: &Path, like: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
+    fn whole(&mut self, path: &Path, template: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
         // Without backpressure, all remaining files would be read into memory.
         if self.stuck.is_some() {
             return Ok(());
         }
 
-        let item = self.encoder.whole(path, like).map_err(|failure| failure.within(path))?;
+        let item = self.encoder.whole(path, template).map_err(|failure| failure.within(path))?;
         self.send(item, None, io)?;
         self.report(io);
         Ok(())
     }
 
-    /// A record that is too large is lost alone: a stream cannot be read again, so the rest of it is still written.
+    /// An oversized record fails on its own: a stream cannot be read again, so the rest of it is still written.
     fn send(&mut self, item: Item<'_>, line: Option<u64>, io: &mut Io<'_>) -> Result<(), Halt> {
         match item {
             Item::TooLarge(bytes) => self.producer.too_large(bytes, line),
             Item::Record(record) => {
                 self.prepare()?;
                 self.producer.send(&record.typed, record.timestamp_ms);
-                self.make_room(io);
+                self.wait_for_room(io);
             }
         }
         Ok(())
     }
 
-    /// Waits until another record may be given: what waits is bounded, and with `--sync` nothing may.
-    fn make_room(&mut self, io: &mut Io<'_>) {
+    /// Applies backpressure: waits until the producer's buffer has room or, with `--sync`, is empty.
+    fn wait_for_room(&mut self, io: &mut Io<'_>) {
         if self.producer.has_room() || self.stuck.is_some() {
             return;
         }
@@ -226,22 +228,22 @@ impl Typing<'_> {
         }
     }
 
-    /// Waits until everything was written or given up.
+    /// Waits until every record is acknowledged or has failed.
     fn finish(&mut self, io: &mut Io<'_>) {
         self.producer.complete();
         if !self.producer.is_idle() {
-            // One that has ended the input is no wish to lose what was typed.
-            let was_asked = self.interrupt.is_asked();
-            let again = if was_asked { " again" } else { "" };
-            let text = |typing: &Self| {
-                let waiting = counted(typing.producer.waiting(), "record");
-                let why = typing.producer.trouble().map_or_else(String::new, |why| format!(": {}", why.message));
-                format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", typing.topic)
+            // An interrupt that ended the input does not discard the records already read. Only a further one does.
+            let was_interrupted = self.interrupt.is_requested();
+            let again = if was_interrupted { " again" } else { "" };
+            let text = |sender: &Self| {
+                let waiting = counted(sender.producer.waiting(), "record");
+                let why = sender.producer.trouble().map_or_else(String::new, |why| format!(": {}", why.message));
+                format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", sender.topic)
             };
             let progress = self.counter.take().unwrap_or_else(|| Progress::begin(self.signs, text(self)));
             while !self.producer.is_idle() && self.stuck.is_none() {
                 progress.say(text(self));
-                if !was_asked && self.interrupt.is_asked() {
+                if !was_interrupted && self.interrupt.is_requested() {
                     self.producer.give_up();
                     break;
                 }
@@ -258,20 +260,21 @@ impl Typing<'_> {
             let hint = format!("{} not acknowledged before the interrupt", records_were(waiting));
             self.lost.last = Some(why.hint(hint));
         }
-        self.tell_rest(io);
+        self.report_repeats(io);
     }
 
     fn step(&mut self, io: &mut Io<'_>) {
         self.producer.pump();
-        if self.interrupt.is_asked() && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
+        if self.interrupt.is_requested()
+            && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
         {
             self.stuck = self.producer.trouble().cloned();
         }
         self.report(io);
-        self.producer.wait(None, STEP);
+        self.producer.wait(None, WAIT_MAX);
     }
 
-    /// Says what was lost since the last time, and what else there is to know. What was lost for the same reason again is told at the end.
+    /// Reports new failures and notices. Repeats of the same failure are counted, and summarized later.
     fn report(&mut self, io: &mut Io<'_>) {
         if let Some(counter) = &self.counter {
             counter.say(format!("{} written to `{}`", counted(self.producer.written(), "record"), self.topic));
@@ -282,10 +285,10 @@ impl Typing<'_> {
         for (records, failure) in self.producer.take_lost() {
             self.lost.records += records;
             if self.lost.last.as_ref().is_some_and(|last| last.message == failure.message) {
-                self.lost.untold += records;
+                self.lost.unreported += records;
                 continue;
             }
-            self.tell_rest(io);
+            self.report_repeats(io);
             let verb = if records == 1 { "was" } else { "were" };
             let what = counted(records, "record");
             let _ = writeln!(
@@ -298,8 +301,8 @@ impl Typing<'_> {
         }
     }
 
-    fn tell_rest(&mut self, io: &mut Io<'_>) {
-        let more = std::mem::take(&mut self.lost.untold);
+    fn report_repeats(&mut self, io: &mut Io<'_>) {
+        let more = std::mem::take(&mut self.lost.unreported);
         if more > 0 {
             let (what, verb) = (counted(more, "record"), if more == 1 { "was" } else { "were" });
             let _ = writeln!(io.err, "error: {what} more {verb} not written for the same reason");

@@ -20,7 +20,7 @@ pub(crate) fn exception(code: ErrorCode, message: Option<&str>) -> String {
     format!("{}: {}", java::exception_class(code), self::message(code, message))
 }
 
-/// The broker's words, or what Kafka's clients say by themselves.
+/// The broker's error message, or else the default message of Kafka's Java client.
 pub(crate) fn message(code: ErrorCode, message: Option<&str>) -> String {
     message.map(escaped).unwrap_or_else(|| match code {
         ErrorCode::GroupIdNotFound => "The group id does not exist.".to_owned(),
@@ -61,8 +61,8 @@ pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &m
     table::print(&columns, rows.collect(), out)
 }
 
-/// Says on standard error what the state means for what follows. False if nothing follows.
-fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
+/// Warns on standard error if the group is empty or rebalancing.
+fn warn_about_state(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
     io.out.flush()?;
     match group.state.as_str() {
         "Empty" => writeln!(io.err, "\nConsumer group '{}' has no active members.", escaped(&group.id)),
@@ -75,7 +75,7 @@ fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
 
 /// `--describe --offsets`.
 pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     if rows.is_empty() {
         return Ok(());
     }
@@ -113,7 +113,7 @@ pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_
 
 /// `--describe --members`.
 pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     let with_instance = group.members.iter().any(|member| member.instance.is_some());
     let with_upgraded =
         verbose && group.kind == Kind::Consumer && group.members.iter().any(|member| member.is_upgraded == Some(false));
@@ -151,8 +151,8 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
 }
 
 /// `topic:0,1;other:2`.
-pub(crate) fn assignment(places: &[Place]) -> String {
-    let topics = client::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+pub(crate) fn assignment(topic_partitions: &[Place]) -> String {
+    let topics = client::grouped(topic_partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let mut parts = Vec::from_iter(topics.into_iter().map(|(topic, mut partitions)| {
         client::sort::ascending(&mut partitions);
         format!("{topic}:{}", joined(partitions, ","))
@@ -163,7 +163,7 @@ pub(crate) fn assignment(places: &[Place]) -> String {
 
 /// `--describe --state`.
 pub(crate) fn state(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
-    announce(group, io)?;
+    warn_about_state(group, io)?;
     let columns = [
         ("GROUP", AtLeast(15)),
         ("COORDINATOR (ID)", AtLeast(25)),
@@ -204,8 +204,8 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
     }
     writeln!(out, "\nError: Deletion of some consumer groups failed:")?;
     for (group, error) in failed {
-        let (group, words) = (escaped(group), exception_of(error));
-        writeln!(out, "* Group '{group}' could not be deleted due to: {words}")?;
+        let (group, text) = (escaped(group), exception_of(error));
+        writeln!(out, "* Group '{group}' could not be deleted due to: {text}")?;
     }
     if deleted.is_empty() {
         return Ok(());
@@ -213,17 +213,17 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
     writeln!(out, "\nThese consumer groups were deleted successfully: '{}'", escaped(deleted.join("', '")))
 }
 
-/// `--delete-offsets`; the failure that the command ends with, if anything failed.
+/// Prints the result of `--delete-offsets`. Returns the failure to exit with, if any.
 pub(crate) fn deleted_offsets(
     group: &str,
-    places: &[Place],
+    topic_partitions: &[Place],
     missing: &[String],
     outcome: Result<BTreeMap<Place, Result<(), Error>>, Error>,
     out: &mut dyn Write,
 ) -> io::Result<Option<Failure>> {
     let mut rows: BTreeMap<Place, Result<(), Error>> = BTreeMap::new();
-    let not_there = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
-    rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(not_there(topic)))));
+    let unknown_topic = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
+    rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(unknown_topic(topic)))));
     let mut top = None;
     match outcome {
         Ok(outcome) => {
@@ -235,12 +235,12 @@ pub(crate) fn deleted_offsets(
             let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
             top = Some(message(code, None)).or(top);
             let of = |place: &Place| (place.clone(), Err(Error::refused(code, group)));
-            rows.extend(places.iter().map(of));
+            rows.extend(topic_partitions.iter().map(of));
         }
     }
     match top {
         None => writeln!(out, "Request succeeded for deleting offsets from group {}.", escaped(group))?,
-        Some(words) => writeln!(out, "\nError: {words}")?,
+        Some(text) => writeln!(out, "\nError: {text}")?,
     }
     let columns = [("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))];
     writeln!(out)?;
@@ -257,13 +257,13 @@ fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<Strin
     vec![topic.clone(), partition, status]
 }
 
-/// What a reset does.
+/// Prints the new offsets of `--reset-offsets`.
 pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write) -> io::Result<()> {
     writeln!(out)?;
     if groups.is_empty() {
         return Ok(());
     }
-    // Also of groups without a row.
+    // Groups without rows also count toward the width.
     let width = groups.iter().map(|(group, _)| length(&escaped(group))).fold(15, usize::max);
     let columns = [("GROUP", Fixed(width)), ("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("NEW-OFFSET", Unpadded)];
     table::print(&columns, reset_rows(groups), out)
@@ -277,7 +277,8 @@ pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<Stri
     groups.iter().flat_map(|(group, offsets)| offsets.iter().map(move |offset| row(group, offset))).collect()
 }
 
-/// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must keep them.
+/// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must
+/// keep them.
 pub(crate) fn export(groups: &[(String, Vec<(Place, i64)>)], is_single: bool, out: &mut dyn Write) -> io::Result<()> {
     let is_terminal = io::stdout().is_terminal();
     for (group, offsets) in groups {
@@ -311,8 +312,8 @@ mod tests {
 
     #[test]
     fn assignments() {
-        let places = [("b", 1), ("a", 10), ("a", 2)].map(|(topic, partition)| (topic.to_owned(), partition));
-        assert_eq!(assignment(&places), "a:2,10;b:1");
+        let topic_partitions = [("b", 1), ("a", 10), ("a", 2)].map(|(topic, partition)| (topic.to_owned(), partition));
+        assert_eq!(assignment(&topic_partitions), "a:2,10;b:1");
         assert_eq!(assignment(&[]), "-");
     }
 }

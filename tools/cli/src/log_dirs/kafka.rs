@@ -1,7 +1,7 @@
-//! `kafka-log-dirs`: Kafka 4.3.1's options and standard output, two lines and a line of JSON.
+//! `kafka-log-dirs`: Kafka 4.3.1's options and standard output, which is two status lines and one line of JSON.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, a broker that is not there
-//! with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and an unknown broker
+//! with 5, and there are no stack traces.
 
 use crate::client::Topics;
 use crate::failure::{Failure, Outcome};
@@ -39,9 +39,10 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         return Err(Failure::usage("--describe is missing"));
     }
     let parts = |list: &str| list.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect::<Vec<_>>();
-    let wrong = |id: &str| Failure::usage(format!("--broker-list: {id} is not a valid broker id; expected an integer"));
+    let invalid =
+        |id: &str| Failure::usage(format!("--broker-list: {id} is not a valid broker id; expected an integer"));
     let wanted: Vec<i32> =
-        parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| wrong(id))).collect::<Result<_, _>>()?;
+        parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| invalid(id))).collect::<Result<_, _>>()?;
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
     let all = cluster.brokers.iter().map(|broker| broker.id);
@@ -67,14 +68,14 @@ fn document(brokers: &[i32], dirs: Vec<LogDir>) -> String {
         let mut dirs: Vec<&LogDir> = dirs.iter().filter(|dir| dir.broker == *id).collect();
         let count = dirs.len();
         java::hash_order(&mut dirs, count, |dir| java::string_hash(&dir.path));
-        let dirs: Vec<String> = dirs.into_iter().map(folder).collect();
+        let dirs: Vec<String> = dirs.into_iter().map(dir_json).collect();
         format!(r#"{{"broker":{id},"logDirs":[{}]}}"#, dirs.join(","))
     };
     let brokers: Vec<String> = brokers.iter().map(of_broker).collect();
     format!(r#"{{"brokers":[{}],"version":1}}"#, brokers.join(","))
 }
 
-fn folder(dir: &LogDir) -> String {
+fn dir_json(dir: &LogDir) -> String {
     let mut replicas: Vec<&Replica> = dir.replicas.iter().collect();
     java::hash_order(&mut replicas, 16, |replica| java::topic_partition_hash(&replica.topic, replica.partition));
     let replica = |replica: &&Replica| {

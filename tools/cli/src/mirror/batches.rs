@@ -1,23 +1,25 @@
-//! What becomes of a source's batches: the same bytes, but for the leader epoch and the producer id.
+//! Rewrites the source's batches for the target. The bytes stay the same, except for the leader epoch and the producer
+//! id.
 
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, Limits, Marker, NO_TIMESTAMP, patch, set_producer_id};
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Set in every copied producer id. The target counts its own from 0, and a producer there must not meet the sequence numbers and
-/// transactions of a stranger.
-const FOREIGN: i64 = 1 << 62;
+/// This bit is set in every mirrored producer id. The target allocates its own ids from 0, and its producers must not
+/// collide with the sequence numbers and transactions of a mirrored one.
+const MIRRORED_PRODUCER_BIT: i64 = 1 << 62;
 
-/// A record, as far as it shows that two logs are the same one.
+/// A record's offset and content hash, which are compared to check that two logs have not diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Witness {
+pub(super) struct Fingerprint {
     offset: i64,
     hash: u64,
 }
 
-/// What was fetched of a partition, as whole batches of the present format. None joins old messages from both sides of `cut`.
-pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
+/// Converts fetched bytes to complete batches in the current format. No converted batch has legacy messages from both
+/// sides of the offset `cut`.
+pub(super) fn complete(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
     let upgraded = match upgrade_fetched(&records, cut).map_err(|error| error.to_string())? {
         Cow::Owned(upgraded) => Some(upgraded),
         Cow::Borrowed(_) => None,
@@ -35,17 +37,18 @@ pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
     Ok(records)
 }
 
-/// The record at an offset of [`whole`] batches, unless compaction has taken it.
-pub(super) fn witness(batches: &[u8], offset: i64) -> Option<Witness> {
+/// Fingerprints the record at `offset` in the first of the [`complete`] batches, unless compaction has removed it.
+pub(super) fn fingerprint(batches: &[u8], offset: i64) -> Option<Fingerprint> {
     let (batch, _) = BatchView::parse(batches).ok().filter(|(batch, _)| batch.base_offset() <= offset)?;
     let records = batch.records(&Limits::default()).ok()?;
     let record = records.iter().flatten().find(|record| record.offset == offset)?;
     let mut hasher = DefaultHasher::new();
     (record.timestamp, record.key, record.value).hash(&mut hasher);
-    Some(Witness { offset, hash: hasher.finish() })
+    Some(Fingerprint { offset, hash: hasher.finish() })
 }
 
-/// Makes [`whole`] batches what a copy that ends at `end` takes in `leader_epoch`; where it ends then.
+/// Prepares [`complete`] batches for a copy that ends at `end`: drops those that it already has, and sets
+/// `leader_epoch` and the producer ids. Returns the new log end offset.
 pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32) -> Result<i64, String> {
     let (mut at, mut known) = (0, 0);
     while let Ok((batch, _)) = BatchView::parse(&batches[at..]) {
@@ -57,9 +60,10 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
         } else if base < end {
             return Err(format!("a batch of the source begins at offset {base}, and the copy ends at {end}"));
         } else if producer_id >= 0 {
-            // A new checksum would hide it. The target proves the others.
+            // Recomputing the checksum would hide corruption, so verify it first. The target verifies the other
+            // batches.
             batch.check_crc().map_err(|error| format!("the source's batch at offset {base} is damaged: {error}"))?;
-            set_producer_id(&mut batches[at..at + size], producer_id | FOREIGN);
+            set_producer_id(&mut batches[at..at + size], producer_id | MIRRORED_PRODUCER_BIT);
         }
         patch(&mut batches[at..at + size], base, leader_epoch);
         (at, end) = (at + size, next);
@@ -68,12 +72,12 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
     Ok(end)
 }
 
-/// The offset at which [`whole`] batches begin.
+/// The base offset of the first of the [`complete`] batches.
 pub(super) fn base_offset(batches: &[u8]) -> Option<i64> {
     BatchView::parse(batches).ok().map(|(batch, _)| batch.base_offset())
 }
 
-/// A [marker](Marker::GAP_PRODUCER_ID) that lets a log go on at `next`.
+/// A [marker](Marker::GAP_PRODUCER_ID) that advances the log end offset to `next`.
 pub(super) fn gap(next: i64) -> Vec<u8> {
     let mut marker =
         Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(Marker::GAP_PRODUCER_ID, 0, NO_TIMESTAMP);
@@ -95,26 +99,26 @@ mod tests {
     #[test]
     fn batches_keep_their_offsets_and_gaps_and_none_comes_twice() {
         let fetched = [batch(0, 7, b"a"), batch(2, 7, b"b"), batch(10, -1, b"c"), batch(12, -1, b"d")].concat();
-        let mut batches = whole(fetched[..fetched.len() - 1].to_vec(), 2).expect("whole but for the last");
+        let mut batches = complete(fetched[..fetched.len() - 1].to_vec(), 2).expect("whole but for the last");
         assert_eq!(for_target(&mut batches.clone(), 3, 1).map_err(|why| why.contains("ends at 3")), Err(true));
         assert_eq!(for_target(&mut batches, 2, 1), Ok(12));
         let seen = iter_batches(&batches)
             .flatten()
             .map(|it| (it.base_offset(), it.leader_epoch(), it.producer_id(), it.check_crc().is_ok()));
-        assert_eq!(Vec::from_iter(seen), [(2, 1, 7 | FOREIGN, true), (10, 1, -1, true)]);
+        assert_eq!(Vec::from_iter(seen), [(2, 1, 7 | MIRRORED_PRODUCER_BIT, true), (10, 1, -1, true)]);
     }
 
     #[test]
-    fn damage_gets_no_new_checksum() {
+    fn a_corrupt_batch_gets_no_new_checksum() {
         let mut damaged = batch(0, 7, b"a");
         *damaged.last_mut().expect("it has bytes") ^= 1;
         assert!(for_target(&mut damaged, 0, 0).is_err_and(|why| why.contains("damaged")));
     }
 
     #[test]
-    fn a_witness_is_a_records_content() {
-        assert_eq!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7 | FOREIGN, b"a"), 5));
-        assert_ne!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7, b"b"), 5));
-        assert_eq!(witness(&batch(6, 7, b"a"), 5), None);
+    fn a_fingerprint_depends_only_on_the_record() {
+        assert_eq!(fingerprint(&batch(4, 7, b"a"), 5), fingerprint(&batch(4, 7 | MIRRORED_PRODUCER_BIT, b"a"), 5));
+        assert_ne!(fingerprint(&batch(4, 7, b"a"), 5), fingerprint(&batch(4, 7, b"b"), 5));
+        assert_eq!(fingerprint(&batch(6, 7, b"a"), 5), None);
     }
 }

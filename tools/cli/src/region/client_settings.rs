@@ -1,4 +1,5 @@
-//! Compares what clients depend on besides topics: group settings, ACLs, users, quotas, broker defaults and feature levels.
+//! Compares what clients depend on besides topics: group settings, ACLs, users, quotas, broker defaults and feature
+//! levels.
 //!
 //! A difference may be intended, so it does not stop a switchover.
 
@@ -12,18 +13,18 @@ use protocol::messages::{DescribeClientQuotasRequest, DescribeConfigsRequest, Li
 use security::printable;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Differences of each kind that are named.
+/// The most differences of each kind that are listed.
 const SHOWN_MAX: usize = 20;
 /// Groups per request.
 const BATCH: usize = 200;
-/// Kafka's number for the source of a group's own setting.
+/// Kafka's `ConfigSource` id for a dynamic group config.
 const GROUP_SOURCE: i8 = 8;
 /// Broker defaults that hold one cluster's own state.
 const STATE_PREFIXES: [&str; 6] = ["region.", "balancer.", "ringlog.", "zookeeper.", "maintenance.", "decommissioned."];
 /// The features that decide which APIs clients can use.
 const FEATURES: [&str; 4] = ["group.version", "share.version", "streams.version", "transaction.version"];
 
-/// Values by a name that says what they are. An ACL has an empty value.
+/// Values by a descriptive name. An ACL has an empty value.
 type Items = BTreeMap<String, String>;
 type Read = fn(&mut Client) -> Result<Items, Error>;
 
@@ -34,13 +35,14 @@ pub(super) fn compare_replicable(follower: &mut Client, primary: &mut Client) ->
     kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
 }
 
-/// The differences among those that never are.
+/// The differences among the kinds that are never replicated.
 pub(super) fn compare_local(follower: &mut Client, primary: &mut Client) -> Vec<String> {
     let kinds: [(&str, Read); 2] = [("broker defaults", read_defaults), ("features", read_features)];
     kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
 }
 
-/// Names the users whose credentials are not copies of each other. With different salts, equal passwords cannot be recognized.
+/// Names the users whose credentials are not copies of each other. With different salts, equal passwords cannot be
+/// recognized.
 pub(super) fn compare_passwords(follower: &mut Client, primary: &mut Client) -> Option<String> {
     let (own, theirs) = match (region::salts(follower), region::salts(primary)) {
         (Ok(own), Ok(theirs)) => (own, theirs),
@@ -84,8 +86,8 @@ fn compare(kind: &str, read: Read, follower: &mut Client, primary: &mut Client) 
 
 fn read_groups(client: &mut Client) -> Result<Items, Error> {
     let resource_type = Kind::Groups.code();
-    let answer = client.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] })?;
-    let listed = answer.read();
+    let reply = client.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] })?;
+    let listed = reply.read();
     Error::check(listed.error_code, None, || "the list of groups".to_owned())?;
 
     let mut items = Items::new();
@@ -95,8 +97,8 @@ fn read_groups(client: &mut Client) -> Result<Items, Error> {
             resource_name: it.resource_name.clone(),
             configuration_keys: None,
         });
-        let answer = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
-        for result in answer.read().results {
+        let reply = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
+        for result in reply.read().results {
             let group = format!("group {:?}", &*result.resource_name);
             Error::check(result.error_code, result.error_message.as_deref(), || group.clone())?;
             for it in result.configs.iter().filter(|it| it.config_source == GROUP_SOURCE) {
@@ -132,8 +134,8 @@ fn read_users(client: &mut Client) -> Result<Items, Error> {
 }
 
 fn read_quotas(client: &mut Client) -> Result<Items, Error> {
-    let answer = client.any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false })?;
-    let response = answer.read();
+    let reply = client.any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false })?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
 
     let mut items = Items::new();

@@ -1,7 +1,7 @@
 //! Waits while the controller brings the region to a consistent cut, and reports the outcome.
 
 use super::state::{self, CUT, ROLE, State};
-use super::{PAUSE, set_aside, watch};
+use super::{POLL_INTERVAL, set_aside, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -9,7 +9,7 @@ use client::text::escaped;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::collections::BTreeSet;
 
-/// A forced failover skips the cut after so many failed attempts, which are at least a second apart.
+/// A forced failover skips the cut after this many failed attempts, which are at least a second apart.
 const FAILURES_MAX: usize = 20;
 
 /// What to do if the controller cannot make the cut.
@@ -19,7 +19,7 @@ pub(super) enum IfStuck {
     Promote,
 }
 
-/// Begins a failover without asking the primary.
+/// Begins a failover without contacting the primary.
 pub(super) fn force(client: &mut Client) -> Outcome {
     let shadow = client.metadata(Topics::Named(&[SHADOW_TRANSACTIONS]))?;
     if shadow.topics.iter().any(|topic| !topic.partitions.is_empty()) {
@@ -64,13 +64,13 @@ pub(super) fn await_promotion(client: &mut Client, if_stuck: IfStuck, io: &mut I
         if if_stuck == IfStuck::Promote && statuses.len() > FAILURES_MAX {
             break;
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     skip(client, &why)?;
     await_promotion(client, IfStuck::Fail, io)
 }
 
-/// A region without shadow topics has no outcome.
+/// Prints the outcome of the cut. A region without shadow topics has none.
 pub(super) fn print_outcome(client: &mut Client, promoted: &State, io: &mut Io<'_>) -> Outcome {
     match promoted.value(CUT) {
         None => {

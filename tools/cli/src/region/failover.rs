@@ -1,4 +1,4 @@
-//! `ringlog region failover`: promotes a follower without its primary, and states the loss.
+//! `ringlog region failover`: promotes a follower without its primary, and reports the data loss.
 
 use super::cut::{self, IfStuck};
 use super::primary::{HOW_TO_REACH, Primary};
@@ -10,7 +10,7 @@ use crate::io::Io;
 use client::admin::region::inherited_ends;
 use std::time::{Duration, Instant};
 
-/// By then a healthy broker knows of a changed role.
+/// The time within which a healthy broker learns of a role change.
 const PROPAGATION: Duration = Duration::from_secs(3);
 
 pub(super) const FORCE: &str = "`ringlog region failover --force` promotes it as it is, and loses unreplicated records";
@@ -18,8 +18,8 @@ const SWITCH: &str = "`ringlog region switchover` swaps the roles without loss";
 
 /// Promotes the region if neither the command nor the controller gets a response from the primary.
 pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
-    let silence = match primary {
-        Primary::Silent(failure) => failure,
+    let unreachable = match primary {
+        Primary::Unreachable(failure) => failure,
         Primary::Alive(_) => {
             return Err(Failure::failed("not promoted: the followed region's quorum still responds")
                 .hint(SWITCH)
@@ -33,7 +33,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
 
     state::set(client, &[(ROLE, "promoting")])?;
     io.notice("contacting the other region's quorum, for five seconds at most");
-    let (asked, mut last) = (Instant::now(), before);
+    let (requested_at, mut last) = (Instant::now(), before);
     let (state, is_decided) = watch(client, |state| {
         if state.follows()
             && state.report().is_some() >= last.report().is_some()
@@ -43,7 +43,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
         }
         !state.follows()
             || state.pending_cut().is_some()
-            || (state.value(ROLE) == Some("follower") && asked.elapsed() > PROPAGATION)
+            || (state.value(ROLE) == Some("follower") && requested_at.elapsed() > PROPAGATION)
     })?;
     if !is_decided {
         return Err(
@@ -54,7 +54,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
         let mut failure = Failure::failed(text);
         failure.hints.extend(state.trouble().map(str::to_owned));
         return Err(failure
-            .hint(format!("this command does not reach it: {silence}"))
+            .hint(format!("this command does not reach it: {unreachable}"))
             .hint(HOW_TO_REACH)
             .hint(SWITCH)
             .hint(FORCE));
@@ -62,7 +62,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck
     finish(client, last, if_stuck, io)
 }
 
-/// Fails unless the loss can be stated.
+/// Fails unless the data loss can be determined.
 pub(super) fn check_known(state: &State) -> Outcome {
     if !state.has_begun() {
         return Err(Failure::failed(
@@ -77,7 +77,7 @@ pub(super) fn check_known(state: &State) -> Outcome {
     Err(Failure::failed(text).hint("bring its node back, or promote with --force"))
 }
 
-/// Waits for a failover that is granted, and states the loss.
+/// Waits for a granted failover to complete, and reports the data loss.
 pub(super) fn finish(client: &mut Client, mut last: State, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
     let promoted = cut::await_promotion(client, if_stuck, io)?;
     writeln!(io.out, "promoted: this region takes records")?;

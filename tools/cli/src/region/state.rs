@@ -1,4 +1,4 @@
-//! How a region stands: its keys, and what the leader of each partition knows of the other region.
+//! The state of a region: its `region.*` configs, and what each partition leader knows of the other region.
 
 use super::report;
 use crate::client::{Client, Topics};
@@ -23,7 +23,7 @@ pub(super) const CUT: &str = "region.cut";
 const PEER_BROKERS: &str = "region.peer.brokers";
 const GENERATION: &str = "region.generation";
 
-/// A peer that has been silent for so many milliseconds is taken for cut off.
+/// A peer that has not responded for this many milliseconds counts as unreachable.
 pub(super) const SILENT_MS: i64 = 10_000;
 
 /// One partition of a follower.
@@ -31,12 +31,12 @@ pub(super) const SILENT_MS: i64 = 10_000;
 pub(super) struct Copy {
     pub(super) topic: String,
     pub(super) partition: i32,
-    /// No leader has said how it stands.
+    /// No leader has reported its state.
     pub(super) is_offline: bool,
     pub(super) end: i64,
-    /// The high watermark in the other region, as it was last told.
+    /// The last high watermark received from the other region.
     pub(super) peer_end: Option<i64>,
-    /// From this offset on it has what the other region lacks.
+    /// The start of its divergent tail: the records that the other region lacks.
     pub(super) tail: Option<i64>,
     silent_ms: Option<i64>,
     /// The high watermark there, as the controller measured it. On a saturated link this is far newer than `peer_end`.
@@ -46,46 +46,47 @@ pub(super) struct Copy {
     is_extra: bool,
 }
 
-/// One look.
+/// A snapshot of a region.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     values: BTreeMap<String, String>,
-    /// In order; none unless it follows.
+    /// Sorted by topic and partition. Empty unless the region is a follower.
     pub(super) copies: Vec<Copy>,
     /// A follower's own, or those of a primary's followers.
     reports: Vec<Report>,
 }
 
-/// Sets keys of all brokers.
+/// Sets cluster-wide broker configs.
 pub(super) fn set(client: &mut Client, values: &[(&str, &str)]) -> Outcome {
     Ok(region::set(client, values)?)
 }
 
-/// Whether this broker knows that its region yields.
+/// Whether this broker knows that its region is read-only for a switchover.
 pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
     let timeout = client.settings().request_timeout;
     BROKER_DEFAULTS.value_on(client, broker, ROLE, timeout).is_some_and(|role| role == "yielding")
 }
 
 impl Copy {
-    fn end_there(&self) -> Option<i64> {
+    fn latest_peer_end(&self) -> Option<i64> {
         self.peer_end.max(self.measured_end)
     }
 
     fn lag(&self) -> Option<i64> {
-        self.end_there().filter(|_| self.tail.is_none() && !self.is_offline).map(|end| (end - self.end).max(0))
+        self.latest_peer_end().filter(|_| self.tail.is_none() && !self.is_offline).map(|end| (end - self.end).max(0))
     }
 
-    pub(super) fn is_cut_off(&self) -> bool {
+    pub(super) fn is_peer_unreachable(&self) -> bool {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
-    /// Whether it has records that the other region lacks. A tail that was cut or has expired is reported until a fetch succeeds.
+    /// Whether it has records that the other region lacks. A tail that was truncated or has expired is reported until a
+    /// fetch succeeds.
     pub(super) fn has_tail(&self) -> bool {
         self.tail.is_some_and(|tail| tail < self.end)
     }
 
-    /// What keeps it from copying.
+    /// Why it is not replicating.
     fn trouble(&self) -> Option<String> {
         Some(match (self.tail, self.peer_end) {
             _ if self.is_offline => "no leader answers".to_owned(),
@@ -94,7 +95,7 @@ impl Copy {
                     .to_owned()
             }
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
-            _ if self.is_cut_off() => "the other region does not answer".to_owned(),
+            _ if self.is_peer_unreachable() => "the other region does not answer".to_owned(),
             _ if self.is_extra => "is deleted there, or was never there".to_owned(),
             (_, None) if self.measured_end.is_some() => "waits for its first fetch".to_owned(),
             (_, None) => "has no leader in the other region, or is not there or deleted there".to_owned(),
@@ -121,16 +122,16 @@ impl State {
             }
         }
         for broker in &cluster.brokers {
-            // What a broker that does not answer leads is shown as such.
-            let Ok(answer) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
-            for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
-                for told in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
-                    let found = copies.get_mut(&(topic.name.to_string(), told.partition_index));
+            // The partitions that an unresponsive broker leads stay marked as offline.
+            let Ok(reply) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
+            for topic in reply.read().results.iter().flat_map(|dir| &dir.topics) {
+                for reported in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
+                    let found = copies.get_mut(&(topic.name.to_string(), reported.partition_index));
                     if let Some((_, copy)) = found.filter(|(leader, _)| *leader == Some(broker.id)) {
                         let known = |value: i64| Some(value).filter(|value| *value >= 0);
-                        (copy.is_offline, copy.end) = (false, told.observed_end);
+                        (copy.is_offline, copy.end) = (false, reported.observed_end);
                         (copy.peer_end, copy.tail, copy.silent_ms) =
-                            (known(told.peer_end), known(told.tail_start), known(told.peer_silent_ms));
+                            (known(reported.peer_end), known(reported.tail_start), known(reported.peer_silent_ms));
                     }
                 }
             }
@@ -188,16 +189,16 @@ impl State {
         self.value(CUT).filter(|status| status.starts_with(CUT_PENDING) && self.value(ROLE) == Some("promoting"))
     }
 
-    /// Its controller has heard from the other region.
+    /// Whether it is a follower whose controller has reached the other region.
     pub(super) fn has_begun(&self) -> bool {
         self.follows() && self.value(GENERATION).is_some()
     }
 
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         let is_ready = (self.has_begun() || !self.follows()) && self.problems().next().is_none() && !self.yields();
         is_ready
             && self.pending_cut().is_none()
-            && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_cut_off()))
+            && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_peer_unreachable()))
     }
 
     /// It is read-only, so that its follower can be promoted.
@@ -205,7 +206,7 @@ impl State {
         self.value(ROLE) == Some("yielding")
     }
 
-    /// What its controller says is wrong with the other region.
+    /// The problem with the other region that its controller reports.
     pub(super) fn trouble(&self) -> Option<&str> {
         self.value(TROUBLE).filter(|text| !text.is_empty() && self.value(ROLE).is_some() && !self.yields())
     }
@@ -222,7 +223,8 @@ impl State {
         self.copies.binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition)).ok()
     }
 
-    /// The offsets that are known to be missing, including those of divergent partitions and of topics that were never created.
+    /// The offsets that are known to be missing, including those of divergent partitions and of topics that were never
+    /// created.
     fn missing(&self) -> String {
         let is_counted = |topic, partition| self.copy(topic, partition).and_then(Copy::lag).is_some();
         let lagging = self.report().into_iter().flat_map(|report| &report.lagging);
@@ -231,8 +233,8 @@ impl State {
         counted(lags.fold(0, u64::saturating_add), "offset")
     }
 
-    /// When the other region was last heard from.
-    fn heard(&self) -> String {
+    /// Describes the last contact with the other region.
+    fn last_contact(&self) -> String {
         let silent_ms = self.copies.iter().filter_map(|copy| copy.silent_ms).min();
         silent_ms.map_or_else(
             || "not heard from since these brokers started".to_owned(),
@@ -278,7 +280,12 @@ impl State {
             )?);
         }
         let behind = self.missing();
-        writeln!(io.out, "{}, {behind} behind; {}", counted(self.copies.len() as u64, "partition"), self.heard())?;
+        writeln!(
+            io.out,
+            "{}, {behind} behind; {}",
+            counted(self.copies.len() as u64, "partition"),
+            self.last_contact()
+        )?;
         self.report().map_or(Ok(()), |it| report::print_times(it, io))?;
         let shown: Vec<&Copy> =
             self.copies.iter().filter(|copy| all || copy.lag() != Some(0) || copy.trouble().is_some()).collect();
@@ -291,18 +298,16 @@ impl State {
                 table.row(vec![
                     copy.name(),
                     or_dash(copy.known_end()),
-                    or_dash(copy.end_there()),
+                    or_dash(copy.latest_peer_end()),
                     or_dash(copy.lag()),
                     state,
                 ]);
             }
             table.print(io.out)?;
         }
-        if self
-            .copies
-            .iter()
-            .any(|copy| !copy.is_offline && !copy.is_cut_off() && copy.end_there().or(copy.tail).is_none())
-        {
+        if self.copies.iter().any(|copy| {
+            !copy.is_offline && !copy.is_peer_unreachable() && copy.latest_peer_end().or(copy.tail).is_none()
+        }) {
             writeln!(io.out, "\nwhat the other region does not have stays until you delete its topic here")?;
         }
         if self.copies.iter().any(Copy::has_tail) {
@@ -314,14 +319,14 @@ impl State {
         Ok(())
     }
 
-    /// What a promotion from this state loses.
+    /// Prints the data loss of a promotion from this state.
     pub(super) fn print_loss(&self, io: &mut Io<'_>) -> Outcome {
         let known = self.missing();
         writeln!(
             io.out,
             "lost: all that the other region has from the offsets below on, and topics that were not copied yet"
         )?;
-        writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
+        writeln!(io.out, "{known} known to be missing; it was {}", self.last_contact())?;
         writeln!(io.out, "that is a lower bound: its last writes were never reported to this region")?;
         self.problems().try_for_each(|problem| writeln!(io.out, "{}", escaped(problem)))?;
         if let Some(report) = self.report() {
@@ -355,7 +360,7 @@ impl State {
     pub(super) fn document(&self) -> Value {
         let copies = self.copies.iter().map(|copy| {
             json!({
-                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.end_there(), "lag": copy.lag(),
+                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.latest_peer_end(), "lag": copy.lag(),
                 "tail_from": copy.tail, "peer_silent_ms": copy.silent_ms, "trouble": copy.trouble(), "lag_ms": copy.lag_ms,
             })
         });

@@ -1,6 +1,7 @@
 //! `ringlog schemas import`: copies another registry with its ids, so that existing records stay readable.
 //!
-//! The plan is the difference between the two registries. So it needs no state to resume, and finds conflicts before any write.
+//! The plan is the difference between the two registries. So it needs no state to resume, and finds conflicts before
+//! any write.
 
 use super::Registry;
 use super::connection::setting_path;
@@ -55,7 +56,7 @@ pub(super) fn run(target: &Registry, args: &ImportArgs, output: Output, io: &mut
     if !args.dry_run && !steps.is_empty() {
         progress.say(format!("making {}", counted(steps.len() as u64, "change")));
         let interrupt = Interrupt::watch();
-        apply(target, &steps, &|| interrupt.is_asked())?;
+        apply(target, &steps, &|| interrupt.is_requested())?;
     }
     drop(progress);
 
@@ -203,7 +204,8 @@ fn reference_order(versions: &BTreeMap<Key, Stored>) -> Result<Vec<Key>, Failure
     Ok(order)
 }
 
-/// Sends the requests in `IMPORT` mode, which also keeps clients from taking the ids. Then it restores the mode, whatever happened.
+/// Sends the requests in `IMPORT` mode, which also keeps clients from taking the ids. Then it restores the mode,
+/// whatever happened.
 pub(super) fn apply(target: &Registry, steps: &[Step], is_interrupted: &dyn Fn() -> bool) -> Outcome {
     let previous = mode(target)?;
     let set_mode = |mode: &str| {

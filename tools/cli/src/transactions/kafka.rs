@@ -1,8 +1,8 @@
 //! `kafka-transactions`: Kafka 4.3.1's sub-commands, options, standard output and exit codes.
 //!
-//! Deviations: a command line that the parser refuses ends with 2; the words of errors are ours; a topic or partition that does
-//! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging;
-//! `abort` warns if the transaction does not hang, and at a terminal waits for confirmation.
+//! Differences from Kafka's tool: a parse error exits with 2, and error messages are Ringlog's. A missing topic or
+//! partition is reported at once. `find-hanging` fails while a coordinator is down, where Kafka's reports that
+//! coordinator's transactions as hanging. `abort` warns if the transaction is not hanging.
 
 use crate::client::{Client, TopicPartition};
 use crate::exit::Exit;
@@ -193,7 +193,7 @@ fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
 }
 
 fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Replica, io: &mut Io<'_>) -> Outcome {
-    let heads = [
+    let headers = [
         "ProducerId",
         "ProducerEpoch",
         "LatestCoordinatorEpoch",
@@ -211,7 +211,7 @@ fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Repl
             or_none(Some(producer.current_txn_start_offset).filter(|offset| *offset >= 0)),
         ]
     });
-    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
+    Ok(print_tabbed(&headers, rows.collect(), io.out)?)
 }
 
 fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
@@ -270,11 +270,11 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
     };
     let mut found = hanging::find(&mut cluster.connect(io)?, scope)?;
     crate::failure::all(found.unsearched)?;
-    // Kafka's tool keeps them in a map by producer id; Java's hash code of a long folds its halves.
+    // Kafka's tool keeps them in a hash map by producer id, and `Long.hashCode` XORs the two halves.
     java::hash_order(&mut found.hanging, 16, |open| {
         (open.producer.producer_id ^ (open.producer.producer_id >> 32)) as i32
     });
-    let heads = [
+    let headers = [
         "Topic",
         "Partition",
         "ProducerId",
@@ -297,7 +297,7 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
             (open.idle_ms(now_ms) / MINUTE_MS).to_string(),
         ]
     });
-    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
+    Ok(print_tabbed(&headers, rows.collect(), io.out)?)
 }
 
 fn or_none(number: Option<i64>) -> String {

@@ -3,7 +3,7 @@
 use super::estimate::Estimate;
 use super::report::{move_cells, move_json};
 use crate::client::Client;
-use crate::cluster::{POLL, joined, patiently};
+use crate::cluster::{POLL, joined, with_retries};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json, signs};
@@ -14,7 +14,7 @@ use client::admin::balancing::{self, Job, Reassignment, Status, Task};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Between the two samples from which a single report takes its rate.
+/// The interval between the two samples from which a one-off report computes its rate.
 const SAMPLE_GAP: Duration = Duration::from_secs(2);
 
 /// `ringlog cluster moves`.
@@ -80,7 +80,7 @@ pub(super) fn cancel(client: &mut Client, status: &Status, io: &mut Io<'_>) -> O
     }
     follow(client, &Task::Cancel, io)?;
 
-    let spared = patiently(client, balancing::reassignments)?;
+    let spared = with_retries(client, balancing::reassignments)?;
     if let Some(Reassignment { change, .. }) = spared.first() {
         let count = counted(spared.len() as u64, "reassignment");
         io.notice(format!(
@@ -104,8 +104,8 @@ impl Tracker {
     }
 
     fn sample(&mut self, client: &mut Client) -> Outcome {
-        self.status = patiently(client, balancing::status)?;
-        self.running = patiently(client, balancing::reassignments)?;
+        self.status = with_retries(client, balancing::status)?;
+        self.running = with_retries(client, balancing::reassignments)?;
         if let Some((_, bytes_left)) = self.left() {
             self.estimate.record(self.start.elapsed(), bytes_left);
         }
@@ -127,7 +127,7 @@ impl Tracker {
         self.status.job.is_none() && self.running.is_empty()
     }
 
-    /// Partitions and bytes; `None` while the controller plans.
+    /// The partitions and bytes left to move. `None` while the controller is planning.
     fn left(&self) -> Option<(usize, u64)> {
         let (count, queued_bytes) = if self.status.job.is_some() { self.status.queued? } else { (0, 0) };
         let bytes_left = self.running.iter().map(|it| it.bytes_left).fold(queued_bytes, u64::saturating_add);

@@ -13,14 +13,14 @@ use client::text::{escaped, joined};
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, Salted};
 
-/// Describes or alters; `parts` has the user first.
+/// Describes or alters quotas and credentials. In `parts`, the user comes first.
 pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     if args.describe {
         return describe(&mut args.cluster.connect(io)?, parts, io);
     } else if parts.iter().any(|(_, name)| name.is_none()) {
         return Err(Failure::usage("--alter needs --entity-name or --entity-default for each --entity-type"));
     }
-    let changes = args.asked()?;
+    let changes = args.requested_changes()?;
     let hash = |change: &Change| {
         if let Some(Mechanism::Scram(hash)) = Mechanism::named(change.name()) { Some(hash) } else { None }
     };
@@ -57,11 +57,12 @@ fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outc
     Ok(quotas::alter(client, parts, &values)?)
 }
 
-/// One request for each: a broker takes a user once in a request, so Kafka's tool fails for two mechanisms.
+/// Sends one request per mechanism, because a broker rejects a request that names a user twice. Kafka's tool fails for
+/// two mechanisms.
 fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)]) -> Outcome {
     let parse = |&(hash, change): &(Hash, &Change)| match change {
-        Change::Set(key, words) => {
-            let (_, credential) = Salted::parse(hash, words).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
+        Change::Set(key, text) => {
+            let (_, credential) = Salted::parse(hash, text).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
             Ok((hash, Some(credential)))
         }
         _ => Ok((hash, None)),
@@ -76,7 +77,7 @@ fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)
 }
 
 fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
-    // The Java client puts the entities into a map of their number, and Kafka's tool prints them in its order.
+    // Kafka's tool prints in the iteration order of the Java client's `HashMap`, whose capacity is the entry count.
     let mut entries = quotas::describe(client, parts)?;
     let count = entries.len();
     java::hash_order(&mut entries, count, |entry| {
@@ -86,12 +87,12 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     });
     for mut entry in entries {
         client::sort::by(&mut entry.entity, |one, other| other.0.cmp(&one.0));
-        let whose = entry.entity.iter().map(|(kind, name)| {
+        let entities = entry.entity.iter().map(|(kind, name)| {
             let kind = if kind == "user" { "user-principal" } else { kind.as_str() };
             name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
         let values = entry.values.iter().map(|(key, value)| format!("{key}={}", numbers::text(*value)));
-        writeln!(io.out, "Quota configs for {} are {}", escaped(joined(whose, ", ")), joined(values, ", "))?;
+        writeln!(io.out, "Quota configs for {} are {}", escaped(joined(entities, ", ")), joined(values, ", "))?;
     }
     let name = match parts {
         [("user", name)] if name.as_deref() != Some("") => name.as_deref(),

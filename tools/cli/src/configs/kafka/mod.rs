@@ -1,7 +1,7 @@
 //! `kafka-configs`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, something that is not
-//! there with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and a missing entity with
+//! 5, and there are no stack traces.
 
 mod args;
 mod clients;
@@ -47,11 +47,11 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
         Some(name) => {
             let resource = Resource::new(entity.kind, name.clone());
             if !all && !resource.exists(client)? {
-                return absent(client, &resource, io);
+                return report_missing(client, &resource, io);
             }
             vec![name.clone()]
         }
-        None => every(client, entity.kind)?,
+        None => list_resources(client, entity.kind)?,
     };
     for name in names {
         let resource = Resource::new(entity.kind, name);
@@ -63,8 +63,8 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
     Ok(())
 }
 
-/// Every resource of a kind, in the order in which Kafka's tool shows them; the defaults of brokers last.
-fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+/// Lists all resources of a type in the order of Kafka's tool, with the broker defaults last.
+fn list_resources(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     let mut names = resource::list(client, kind)?;
     match kind {
         Kind::Topics => java::hash_order(&mut names, 16, |name| java::string_hash(name)),
@@ -75,8 +75,8 @@ fn every(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Kafka's tool says so on standard output and ends with 0; the words stay, the code tells the truth.
-fn absent(client: &mut Client, resource: &Resource, io: &mut Io<'_>) -> Outcome {
+/// Reports a missing resource on standard output in the words of Kafka's tool. That exits with 0, whereas this fails.
+fn report_missing(client: &mut Client, resource: &Resource, io: &mut Io<'_>) -> Outcome {
     writeln!(
         io.out,
         "The {} '{}' doesn't exist and doesn't have dynamic config.",
@@ -126,15 +126,15 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
     Ok(())
 }
 
-/// A logger that does not exist is refused before anything is changed.
+/// Rejects an unknown logger before anything is changed.
 fn check_loggers(client: &mut Client, resource: &Resource, changes: &[Change]) -> Outcome {
     let known: Vec<String> = resource.read(client, true)?.into_iter().map(|entry| entry.name).collect();
     let unknown = changes.iter().map(Change::name).find(|name| !known.iter().any(|logger| logger == name));
     match unknown {
         None => Ok(()),
         Some(name) => {
-            let words = format!("broker {} has no logger `{name}`", resource.name);
-            Err(Failure::not_found(words).did_you_mean(name, known.iter().map(String::as_str)))
+            let message = format!("broker {} has no logger `{name}`", resource.name);
+            Err(Failure::not_found(message).did_you_mean(name, known.iter().map(String::as_str)))
         }
     }
 }

@@ -82,7 +82,8 @@ pub struct ConsumerPerfArgs {
     broker_list: Option<String>,
 }
 
-/// Only options set these, as in Kafka's tool. An application's properties file must not make a test commit that application's offsets.
+/// Only options set these, as in Kafka's tool. An application's properties file must not make a test commit that
+/// application's offsets.
 const SET_BY_OPTIONS: &[&str] = &["group.id", "auto.offset.reset", "max.partition.fetch.bytes"];
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
@@ -120,7 +121,7 @@ pub fn run(args: &ConsumerPerfArgs, io: &mut Io<'_>) -> Outcome {
     interrupt.end_line(io);
     if end.records < wanted {
         end.at = Instant::now();
-        if !interrupt.is_asked() {
+        if !interrupt.is_requested() {
             writeln!(
                 io.out,
                 "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. \

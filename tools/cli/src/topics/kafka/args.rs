@@ -1,4 +1,4 @@
-//! The options of `kafka-topics`, and which of them go together.
+//! The options of `kafka-topics`, and their valid combinations.
 
 use super::{Stop, stop};
 use crate::failure::{Failure, Outcome};
@@ -78,7 +78,7 @@ pub struct TopicsArgs {
     pub(super) partition_size_limit_per_response: Option<i32>,
 }
 
-/// What the tool is asked to do.
+/// The requested action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Create,
@@ -104,7 +104,7 @@ impl TopicsArgs {
         }
     }
 
-    /// Options that the action needs or cannot have.
+    /// Checks that the options are valid for the action.
     pub(super) fn check(&self, action: Action, io: &mut Io<'_>) -> Outcome {
         use Action::{Alter, Create, Delete, Describe, List};
         let rules: [(bool, &str, &[Action]); 14] = [
@@ -184,7 +184,7 @@ impl TopicsArgs {
     }
 }
 
-/// `1:2,2:3`: brokers of partition 0, then of partition 1.
+/// Parses `--replica-assignment`. `1:2,2:3` lists the replicas of partition 0, then those of partition 1.
 fn parse_assignment(text: &str) -> Result<Vec<Vec<i32>>, Stop> {
     let mut rows: Vec<Vec<i32>> = Vec::new();
     for (index, part) in text.split(',').enumerate() {
@@ -206,7 +206,7 @@ fn parse_assignment(text: &str) -> Result<Vec<Vec<i32>>, Stop> {
     Ok(rows)
 }
 
-/// `name=value`, white space around the first `=` ignored, nothing behind a second one.
+/// Parses `name=value`, ignoring whitespace around the `=`. An empty value or a second `=` is an error.
 pub(super) fn parse_config(text: &str) -> Result<(String, String), Stop> {
     match text.split('=').map(str::trim).collect::<Vec<_>>().as_slice() {
         [name, value] if !value.is_empty() => Ok(((*name).to_owned(), (*value).to_owned())),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_go_together() {
+    fn valid_combinations_are_accepted() {
         for (line, expect) in [
             ("--list", Action::List),
             ("--list --topic a.* --exclude-internal", Action::List),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_do_not() {
+    fn invalid_combinations_are_usage_errors() {
         for line in [
             "--topic a",
             "--list --describe",
@@ -272,14 +272,14 @@ mod tests {
         }
     }
 
-    fn words(stop: Stop) -> String {
-        let Stop::Said(words, _) = stop else { panic!("Kafka's tool prints this") };
-        words
+    fn message(stop: Stop) -> String {
+        let Stop::Printed(message, _) = stop else { panic!("Kafka's tool prints this") };
+        message
     }
 
     #[test]
-    fn brokers_by_hand() {
-        let parsed = |text| parse_assignment(text).map_err(words);
+    fn manual_replica_assignments() {
+        let parsed = |text| parse_assignment(text).map_err(message);
         assert_eq!(parsed("1:2,2:1"), Ok(vec![vec![1, 2], vec![2, 1]]));
         assert_eq!(parsed("1 : 2"), Ok(vec![vec![1, 2]]));
         assert_eq!(parsed("1:1"), Err("Partition replica lists may not contain duplicate entries: 1".to_owned()));
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn settings() {
-        let parsed = |text| parse_config(text).map_err(words);
+        let parsed = |text| parse_config(text).map_err(message);
         assert_eq!(parsed(" a = b "), Ok(("a".to_owned(), "b".to_owned())));
         for text in ["a", "a=", "a=b=c"] {
             assert!(parsed(text).is_err(), "{text}");

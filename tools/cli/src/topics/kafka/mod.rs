@@ -1,7 +1,7 @@
 //! `kafka-topics`: Kafka 4.3.1's options and standard output.
 //!
-//! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, a topic that is not
-//! there with 5; no stack traces.
+//! Only standard error and the exit codes differ: `--help` exits with 0, a usage error with 2 and a missing topic with
+//! 5, and there are no stack traces.
 
 mod args;
 mod show;
@@ -19,15 +19,16 @@ use client::admin::topics::read::{self, Described};
 use protocol::{ErrorCode, Uuid};
 use show::print_topic;
 
-/// Why an action did not happen: one that Kafka's tool prints with these words, or one in the way of it.
+/// Why an action failed. `Printed` has the text that Kafka's tool prints on standard output, and the failure that sets
+/// the exit code.
 enum Stop {
-    Said(String, Failure),
+    Printed(String, Failure),
     Other(Failure),
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        if error.code().is_some() { Stop::Said(error.words(), error.into()) } else { Stop::Other(error.into()) }
+        if error.code().is_some() { Stop::Printed(error.words(), error.into()) } else { Stop::Other(error.into()) }
     }
 }
 
@@ -43,10 +44,10 @@ impl From<std::io::Error> for Stop {
     }
 }
 
-/// What Kafka's tool refuses by itself, in its words.
-fn stop(words: impl Into<String>) -> Stop {
-    let words = words.into();
-    Stop::Said(words.clone(), Failure::failed(words))
+/// An error that Kafka's tool raises on the client side, with its message.
+fn stop(message: impl Into<String>) -> Stop {
+    let message = message.into();
+    Stop::Printed(message.clone(), Failure::failed(message))
 }
 
 /// Runs the tool.
@@ -66,8 +67,8 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
     };
     done.or_else(|stop| match stop {
         Stop::Other(failure) => Err(failure),
-        Stop::Said(words, failure) => {
-            writeln!(io.out, "Error while executing topic command : {words}")?;
+        Stop::Printed(message, failure) => {
+            writeln!(io.out, "Error while executing topic command : {message}")?;
             Err(failure.already_said())
         }
     })
@@ -105,19 +106,19 @@ fn create(args: &TopicsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
     }
 }
 
-/// Kafka's tool knows the names of settings and refuses others itself.
+/// Rejects unknown config names on the client side, as Kafka's tool does.
 fn check_names(configs: &[(String, String)]) -> Result<(), Stop> {
     let known = client::admin::configs::names::TOPIC;
     match configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         None => Ok(()),
         Some((name, _)) => {
-            let words = format!("Unknown topic config name: {name}");
-            Err(Stop::Said(words.clone(), Failure::failed(words).did_you_mean(name, known.iter().copied())))
+            let message = format!("Unknown topic config name: {name}");
+            Err(Stop::Printed(message.clone(), Failure::failed(message).did_you_mean(name, known.iter().copied())))
         }
     }
 }
 
-/// The names that `--topic` and `--exclude-internal` leave, in order.
+/// The names of the topics that `--topic` and `--exclude-internal` select, in order.
 fn selected(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Failure> {
     let filter = args.topic.as_deref().map(|text| TopicFilter::new("--topic", text)).transpose()?;
     let keeps = |topic: &&crate::client::Topic| {
@@ -127,14 +128,14 @@ fn selected(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Failure
     Ok(cluster.topics.iter().filter(keeps).map(|topic| topic.name.clone()).collect())
 }
 
-/// The same; an error if `--topic` leaves nothing and `--if-exists` does not excuse it.
+/// Like [`selected`], but fails if `--topic` matches nothing, unless `--if-exists` is given.
 fn required(args: &TopicsArgs, cluster: &Cluster) -> Result<Vec<String>, Stop> {
     let names = selected(args, cluster)?;
     match args.topic.as_deref() {
         Some(wanted) if names.is_empty() && !wanted.is_empty() && !args.if_exists => {
-            let words = format!("Topic '{wanted}' does not exist as expected");
+            let message = format!("Topic '{wanted}' does not exist as expected");
             let known = cluster.topics.iter().map(|topic| topic.name.as_str());
-            Err(Stop::Said(words.clone(), Failure::not_found(words).did_you_mean(wanted, known)))
+            Err(Stop::Printed(message.clone(), Failure::not_found(message).did_you_mean(wanted, known)))
         }
         _ => Ok(names),
     }
@@ -177,21 +178,21 @@ fn described(
             Some(topic) => Ok(vec![topic]),
             None if args.if_exists => Ok(Vec::new()),
             None => {
-                let words = format!("TopicId '{id}' does not exist as expected");
-                Err(Stop::Said(words.clone(), Failure::not_found(words)))
+                let message = format!("TopicId '{id}' does not exist as expected");
+                Err(Stop::Printed(message.clone(), Failure::not_found(message)))
             }
         };
     }
     let mut names = required(args, cluster)?;
     let count = names.len();
-    // Kafka's client puts them into one map, copies that one, and puts what it was told into a third. The copy has a larger table
-    // where the others are just full, so that topics which share a place in those change their order.
+    // Kafka's client passes the topics through three hash maps. The second has a larger table when the others are just
+    // full, which reorders the topics that share a bucket in those.
     for capacity in [count, count * 4 / 3 + 1, count] {
         java::hash_order(&mut names, capacity, |name| java::string_hash(name));
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let per_answer = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
-    Ok(read::by_name(client, &names, per_answer)?)
+    let per_response = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
+    Ok(read::by_name(client, &names, per_response)?)
 }
 
 fn alter(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {
@@ -217,7 +218,7 @@ fn delete(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {
     first_error(change::delete(client, &names)?)
 }
 
-/// Kafka's tool tells of the first that failed.
+/// Kafka's tool reports only the first failure.
 fn first_error(results: Vec<PerTopic>) -> Result<(), Stop> {
     results.into_iter().try_for_each(|(_, result)| result.map_err(Stop::from))
 }

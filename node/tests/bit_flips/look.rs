@@ -1,5 +1,5 @@
-//! Looks at a folder as a start, `verify` and consumers do, in a simulated world: a thousand folders a minute, and nothing
-//! that one of them repairs is left for the next.
+//! Inspects a log directory as startup, `verify` and consumers do. It runs in a simulated world, which handles a
+//! thousand directories a minute and keeps the repairs of one case from affecting the next.
 
 use crate::written::File;
 use engine::io::sim::SimWorld;
@@ -17,30 +17,30 @@ use std::path::{Path, PathBuf};
 
 pub(crate) const DATA: &str = "/data";
 
-/// What there is to see of one log.
+/// The observable state of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct LogState {
     pub(crate) uid: [u8; 16],
     pub(crate) start: i64,
     pub(crate) end: i64,
     epochs: Vec<(i32, i64)>,
-    /// Segment's base offset, its bytes.
+    /// Each segment's base offset, end offset and size in bytes.
     pub(crate) segments: Vec<(i64, i64, u64)>,
     /// By base offset.
     pub(crate) batches: BTreeMap<i64, Vec<u8>>,
 }
 
-/// Everything that a start and consumers see.
+/// Everything that startup and consumers observe.
 #[derive(Default)]
-pub(crate) struct Look {
-    pub(crate) logs: BTreeMap<PathBuf, Seen>,
-    /// What the start says.
+pub(crate) struct Observation {
+    pub(crate) logs: BTreeMap<PathBuf, LogState>,
+    /// The repairs that recovery reports.
     pub(crate) reports: BTreeSet<String>,
-    /// Files and offsets that reads refused.
+    /// The files and offsets at which reads failed.
     pub(crate) refused: Vec<(PathBuf, i64)>,
-    /// What the scrub says.
+    /// The files and offsets that the scrub reports as corrupt.
     pub(crate) scrubbed: Vec<(PathBuf, i64)>,
-    /// State that the owner gets back, by log and offset.
+    /// The snapshot state that recovery returns to the log's owner, by log and offset.
     pub(crate) snapshots: BTreeMap<(PathBuf, i64), Vec<u8>>,
 }
 
@@ -62,16 +62,16 @@ pub(crate) fn verify(world: &SimWorld) -> Verified {
     verified
 }
 
-/// True when this is what the finding is about.
+/// Whether the finding refers to this file and offset.
 pub(crate) fn names(finding: &Finding, file: &Path, offset: Option<i64>) -> bool {
     let of_file = finding.file == Path::new(DATA).join(file);
     of_file && offset.is_none_or(|offset| finding.offsets.as_ref().is_some_and(|range| range.contains(&offset)))
 }
 
-/// Starts on the world and reads everything. `truth` says where batches begin, once that is known.
-pub(crate) fn look(world: &SimWorld, truth: Option<&Look>) -> Look {
+/// Recovers the logs and reads everything. `truth`, if known, gives the batch boundaries.
+pub(crate) fn look(world: &SimWorld, truth: Option<&Observation>) -> Observation {
     let io = Io::new(Box::new(world.driver()));
-    let mut look = Look::default();
+    let mut look = Observation::default();
     let mut shard = Shard::new(&io, &mut look);
     let ids = shard.ids.clone();
     for (dir, id) in ids {
@@ -90,7 +90,7 @@ struct Shard {
 }
 
 impl Shard {
-    fn new(io: &Io, look: &mut Look) -> Shard {
+    fn new(io: &Io, look: &mut Observation) -> Shard {
         let task_io = io.clone();
         let task = async move {
             let found = scan_data_dir(&task_io, Path::new(DATA)).await.expect("it can be listed");
@@ -103,12 +103,12 @@ impl Shard {
         let (dirs, logs, reports) = io.block_on(task, |_| {});
         let limits = LogLimits { scrub_interval_ms: 1000, scrub_bytes_per_s: 1 << 40, ..LogLimits::default() };
         let mut set = LogSet::new(io.clone(), limits, 0, dirs);
-        let said = reports.iter().chain(logs.iter().flat_map(|log| &log.report));
-        look.reports = said.map(|repair| format!("{} {:?}", repair.file.display(), repair)).collect();
+        let message = reports.iter().chain(logs.iter().flat_map(|log| &log.report));
+        look.reports = message.map(|repair| format!("{} {:?}", repair.file.display(), repair)).collect();
         let mut ids = Vec::new();
         for mut log in logs {
             let dir = log.name.dir.clone();
-            let seen = Seen {
+            let seen = LogState {
                 uid: log.uid,
                 start: log.start,
                 end: log.end,
@@ -164,8 +164,8 @@ impl Shard {
         }
     }
 
-    /// Every batch that is served, from the start to the end; behind one that is refused it goes on with the next.
-    fn read_all(&mut self, dir: &Path, id: LogId, truth: Option<&Seen>, look: &mut Look) {
+    /// Reads every batch from the log start to the log end. After a corrupt batch it continues with the next.
+    fn read_all(&mut self, dir: &Path, id: LogId, truth: Option<&LogState>, look: &mut Observation) {
         let Some(mut seen) = look.logs.remove(dir) else { return };
         let mut at = seen.start;
         while at < seen.end {
@@ -189,8 +189,8 @@ impl Shard {
         look.logs.insert(dir.to_owned(), seen);
     }
 
-    /// Lets the scrub get through everything once.
-    fn finish_scrub(&mut self, look: &mut Look) {
+    /// Runs until the scrub has completed one pass.
+    fn finish_scrub(&mut self, look: &mut Observation) {
         let end = self.io.now().plus_millis(1500);
         let io = self.io.clone();
         self.run(async move { io.sleep_until(end).await });

@@ -1,9 +1,10 @@
-//! One bit flipped in every 4 KiB of every file of a node that was stopped or killed, one at a time. In bytes that count it
-//! must be found, by a start, by `ringlog verify`, by the scrub or by the read, with its file and records; it must never
-//! reach a consumer; and in space that holds nothing it must change nothing.
+//! Flips one bit at a time, in every 4 KiB of every file of a node that was stopped or killed. A flip in live bytes
+//! must be detected by startup, `ringlog verify`, the scrub or a read, with its file and offsets, and must never reach
+//! a consumer. A flip in unused space must have no effect.
 //!
 //! The full tier takes every batch header and some blocks of each large file, the quick tier a sample of those.
-//! `RINGLOG_FLIPS=1 cargo test --release -p node --test bit_flips` takes every block of every file, `RINGLOG_FLIPS=16` sixteen bits of each.
+//! `RINGLOG_FLIPS=1 cargo test --release -p node --test bit_flips` takes every block of every file, `RINGLOG_FLIPS=16`
+//! sixteen bits of each.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
@@ -13,18 +14,18 @@ mod look;
 mod written;
 
 use engine::io::sim::Rng;
-use look::{DATA, Look, Seen, look, names, verify, world};
+use look::{DATA, LogState, Observation, look, names, verify, world};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use written::{End, File, written};
 
 const BLOCK: usize = 4096;
-/// Blocks of one file that are taken unless all are asked for.
-const BLOCKS_A_FILE: usize = 12;
-/// The quick tier takes one in so many of those blocks, and of the batch headers.
+/// The number of blocks sampled per file, unless `RINGLOG_FLIPS` selects all.
+const BLOCKS_PER_FILE: usize = 12;
+/// The quick tier takes one in this many of those blocks, and of the batch headers.
 const QUICK_ONE_IN: usize = 8;
 const SPARE: &str = ".ringlog/spare";
-/// Room for a start on a full disk.
+/// Space that is reserved for starting on a full disk.
 const RESERVE: &str = ".ringlog/reserve";
 /// Written by the disk watchdog, and read only by a node with a shared metadata log.
 const PROBE: &str = ".ringlog/disk-probe";
@@ -34,7 +35,7 @@ const PROBE: &str = ".ringlog/disk-probe";
 enum Use {
     /// Part of the batch with this base offset.
     Batch(i64),
-    /// Part of a file that follows from others or is kept twice.
+    /// Part of a file that is derived from others or has a copy.
     Private,
     /// Nothing depends on it.
     Nothing,
@@ -50,8 +51,8 @@ struct Tally {
     unaffected: u64,
 }
 
-/// What a byte of a file is for, by what a sound folder looks like.
-fn use_of(truth: &Look, file: &File, at: usize) -> Use {
+/// Classifies a byte of a file, using the state of the intact log directory.
+fn use_of(truth: &Observation, file: &File, at: usize) -> Use {
     let path = Path::new(DATA).join(&file.path);
     let name = path.file_name().unwrap().to_string_lossy().into_owned();
     let dir = path.parent().unwrap();
@@ -72,29 +73,29 @@ fn use_of(truth: &Look, file: &File, at: usize) -> Use {
     Use::Nothing
 }
 
-/// Files of the same log, and those of its data folder that say something about it.
+/// The files of the same log, and the log directory's own files that describe it.
 fn neighbours(files: &[File], file: &File) -> Vec<File> {
     let dir = file.path.parent().unwrap();
-    let of_folder = |dir: &Path| dir.as_os_str().is_empty() || dir.ends_with(".ringlog");
-    if of_folder(dir) {
+    let is_top_level = |dir: &Path| dir.as_os_str().is_empty() || dir.ends_with(".ringlog");
+    if is_top_level(dir) {
         return files.iter().filter(|other| !other.path.starts_with(SPARE)).cloned().collect();
     }
     let is_log = !dir.starts_with(SPARE);
     let is_one = |other: &&File| {
         let parent = other.path.parent().unwrap();
-        of_folder(parent) || other.path == file.path || (is_log && parent == dir)
+        is_top_level(parent) || other.path == file.path || (is_log && parent == dir)
     };
     files.iter().filter(is_one).cloned().collect()
 }
 
 /// The part of the truth that a world with these files can show.
-fn part_of(truth: &Look, files: &[File]) -> BTreeMap<PathBuf, Seen> {
+fn part_of(truth: &Observation, files: &[File]) -> BTreeMap<PathBuf, LogState> {
     let is_there = |dir: &Path| files.iter().any(|file| Path::new(DATA).join(&file.path).parent() == Some(dir));
     truth.logs.iter().filter(|(dir, _)| is_there(dir)).map(|(dir, seen)| (dir.clone(), seen.clone())).collect()
 }
 
-/// Everything that was served is what was written; returns how many batches were not served.
-fn check_served(truth: &BTreeMap<PathBuf, Seen>, got: &Look, what: &str) -> usize {
+/// Checks that every served batch is as written. Returns the number of batches that were not served.
+fn check_served(truth: &BTreeMap<PathBuf, LogState>, got: &Observation, what: &str) -> usize {
     let mut missing = 0;
     for (dir, seen) in truth {
         let served = &got.logs.get(dir).unwrap_or_else(|| panic!("{what}: {} is gone", dir.display())).batches;
@@ -107,39 +108,40 @@ fn check_served(truth: &BTreeMap<PathBuf, Seen>, got: &Look, what: &str) -> usiz
 }
 
 /// Nothing but the batches may differ.
-fn check_facts(truth: &BTreeMap<PathBuf, Seen>, got: &Look, what: &str) {
+fn check_facts(truth: &BTreeMap<PathBuf, LogState>, got: &Observation, what: &str) {
     for (dir, seen) in truth {
         let got = &got.logs[dir];
         assert_eq!((got.uid, got.start, got.end), (seen.uid, seen.start, seen.end), "{what}: {dir:?}");
     }
 }
 
-fn flip_everything(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
-    let truth = look(&world(folder), None);
-    let before = verify(&world(folder));
+fn flip_everything(log_dir: &[File], end: End, seed: u64, one_in: usize) -> Tally {
+    let truth = look(&world(log_dir), None);
+    let before = verify(&world(log_dir));
     assert_eq!(before.findings, [], "nobody has spoilt anything");
     assert!(truth.refused.is_empty() && truth.scrubbed.is_empty());
     let asked: Option<u64> = std::env::var("RINGLOG_FLIPS").ok().and_then(|count| count.parse().ok());
     let mut rng = Rng::new(seed);
     let mut tally = Tally::default();
-    for file in folder {
-        let stride = if asked.is_some() { 1 } else { (file.bytes.len() / BLOCK / BLOCKS_A_FILE).max(1) * one_in };
+    for file in log_dir {
+        let stride = if asked.is_some() { 1 } else { (file.bytes.len() / BLOCK / BLOCKS_PER_FILE).max(1) * one_in };
         let blocks = (0..file.bytes.len()).step_by(BLOCK * stride);
         for block in blocks.flat_map(|block| (0..asked.unwrap_or(1)).map(move |_| block)) {
             let len = (file.bytes.len() - block).min(BLOCK) as u64;
             let (at, bit) = (block + rng.below(len) as usize, rng.below(8) as u8);
-            flip(folder, &truth, file, (at, bit), end, &mut tally);
+            flip(log_dir, &truth, file, (at, bit), end, &mut tally);
         }
     }
     tally
 }
 
-/// What a walk of the batches goes by, in each: the twelve bytes that no checksum of its own covers, and its last offset.
-fn flip_headers(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
-    let truth = look(&world(folder), None);
+/// Flips bits in the header fields that a scan of the batches relies on: the twelve bytes of base offset and leader
+/// epoch, which the CRC does not cover, and the last offset delta.
+fn flip_headers(log_dir: &[File], end: End, seed: u64, one_in: usize) -> Tally {
+    let truth = look(&world(log_dir), None);
     let mut rng = Rng::new(seed);
     let mut tally = Tally::default();
-    for file in folder.iter().filter(|file| file.path.extension().is_some_and(|is| is == "log")) {
+    for file in log_dir.iter().filter(|file| file.path.extension().is_some_and(|is| is == "log")) {
         let path = Path::new(DATA).join(&file.path);
         let Some(seen) = path.parent().and_then(|dir| truth.logs.get(dir)) else { continue };
         let base: i64 = path.file_stem().unwrap().to_string_lossy().parse().expect("a segment");
@@ -149,7 +151,7 @@ fn flip_headers(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
             // Base offset is 0 to 7, leader epoch 12 to 15, last offset delta 23 to 26.
             for at in [rng.below(8), 12 + rng.below(4), 23 + rng.below(4)] {
                 if index.is_multiple_of(one_in) {
-                    flip(folder, &truth, file, (position + at as usize, rng.below(8) as u8), end, &mut tally);
+                    flip(log_dir, &truth, file, (position + at as usize, rng.below(8) as u8), end, &mut tally);
                 }
             }
             position += batch.len();
@@ -158,19 +160,19 @@ fn flip_headers(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
     tally
 }
 
-fn flip(folder: &[File], truth: &Look, file: &File, (at, bit): (usize, u8), end: End, tally: &mut Tally) {
+fn flip(log_dir: &[File], truth: &Observation, file: &File, (at, bit): (usize, u8), end: End, tally: &mut Tally) {
     let what = format!("bit {bit} of byte {at} of {}", file.path.display());
-    let mut files = neighbours(folder, file);
-    let sound = part_of(truth, &files);
+    let mut files = neighbours(log_dir, file);
+    let intact = part_of(truth, &files);
     files.iter_mut().filter(|other| other.path == file.path).for_each(|other| other.bytes[at] ^= 1 << bit);
     let path = Path::new(DATA).join(&file.path);
     let world = world(&files);
     let verified = verify(&world);
     let got = look(&world, Some(truth));
-    let missing = check_served(&sound, &got, &what);
-    check_facts(&sound, &got, &what);
-    let said: Vec<_> = got.reports.difference(&truth.reports).collect();
-    let by_start = said.iter().any(|report| report.starts_with(&path.display().to_string()));
+    let missing = check_served(&intact, &got, &what);
+    check_facts(&intact, &got, &what);
+    let new_reports: Vec<_> = got.reports.difference(&truth.reports).collect();
+    let by_start = new_reports.iter().any(|report| report.starts_with(&path.display().to_string()));
     let by_scrub = got.scrubbed.iter().any(|(file, _)| *file == path);
     tally.flips += 1;
     tally.start += u64::from(by_start);
@@ -192,7 +194,7 @@ fn flip(folder: &[File], truth: &Look, file: &File, (at, bit): (usize, u8), end:
             let nodes = ["meta.properties", "meta.properties.rcpy", "log-dirs"];
             let by_rest = nodes.iter().any(|name| file.path.ends_with(name));
             let is_idle = by_rest || (is_older && path.extension().is_some_and(|is| is == "rsnap"));
-            assert!(by_start || is_idle, "{what}: the start says {said:?}");
+            assert!(by_start || is_idle, "{what}: the start says {new_reports:?}");
             assert_eq!((missing, got.refused.len()), (0, 0), "{what}: no record is concerned");
             for (key, state) in &got.snapshots {
                 assert!(truth.snapshots.get(key).is_none_or(|known| known == state), "{what}: state of {key:?}");
@@ -200,42 +202,48 @@ fn flip(folder: &[File], truth: &Look, file: &File, (at, bit): (usize, u8), end:
         }
         Use::Nothing => {
             assert_eq!(verified.findings, [], "{what}: nothing depends on it");
-            // Right behind the end it looks as a torn write does, and is cut off with the space that it lies in.
-            let is_cut = |report: &&&String| report.contains("action: Cut,") && end == End::Killed;
-            assert_eq!(said.iter().filter(|report| !is_cut(report)).count(), 0, "{what}: the start says {said:?}");
+            // A flip just past the log end looks like a torn write, so recovery truncates the space that contains it.
+            let is_truncation = |report: &&&String| report.contains("action: Cut,") && end == End::Killed;
+            assert_eq!(
+                new_reports.iter().filter(|report| !is_truncation(report)).count(),
+                0,
+                "{what}: the start says {new_reports:?}"
+            );
             assert!(missing == 0 && got.refused.is_empty() && got.scrubbed.is_empty(), "{what}");
             tally.unaffected += 1;
         }
     }
 }
 
-/// A node may end after retention has moved a log's start and before it has removed the segments below. The next start does that.
-fn leave_out_obsolete(folder: &mut Vec<File>) {
+/// A node may stop after retention has advanced the log start offset but before it has deleted the segments below. The
+/// next start deletes them.
+fn leave_out_obsolete(log_dir: &mut Vec<File>) {
     const HOT: &str = "hot-0";
-    let start = look(&world(folder), None).logs[&Path::new(DATA).join(HOT)].start;
+    let start = look(&world(log_dir), None).logs[&Path::new(DATA).join(HOT)].start;
     let is_obsolete = |file: &mut File| {
         let base = file.path.file_stem().and_then(|stem| stem.to_str()?.parse::<i64>().ok());
         let is_of_segment = file.path.extension().is_some_and(|kind| kind == "log" || kind == "ridx");
         file.path.starts_with(HOT) && is_of_segment && base.is_some_and(|base| base < start)
     };
-    for file in folder.extract_if(.., is_obsolete) {
+    for file in log_dir.extract_if(.., is_obsolete) {
         println!("{} lies below the start, {start}", file.path.display());
     }
 }
 
 fn check(end: End, seed: u64, one_in: usize) {
-    let mut folder = written(end);
-    // The node proves the metadata log, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
-    folder.retain(|file| {
+    let mut log_dir = written(end);
+    // The node verifies the metadata log, not the engine (tests/broker/metadata_log.rs). The fence matters only to
+    // older versions.
+    log_dir.retain(|file| {
         !["__cluster_metadata-0", ".ringlog/metadata-flushed", ".ringlog/metadata-reserve", ".ringlog/cluster"]
             .iter()
             .any(|it| file.path.starts_with(it))
     });
-    leave_out_obsolete(&mut folder);
+    leave_out_obsolete(&mut log_dir);
     let begin = std::time::Instant::now();
-    let headers = flip_headers(&folder, end, seed, one_in);
+    let headers = flip_headers(&log_dir, end, seed, one_in);
     println!("{end:?}, headers: {headers:?} in {:.1} s", begin.elapsed().as_secs_f64());
-    let tally = flip_everything(&folder, end, seed, one_in);
+    let tally = flip_everything(&log_dir, end, seed, one_in);
     println!("{end:?}: {tally:?} in {:.1} s", begin.elapsed().as_secs_f64());
     assert!(tally.flips > 100 / one_in as u64 && tally.verify == tally.flips - tally.unaffected, "{tally:?}");
 }

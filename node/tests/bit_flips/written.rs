@@ -1,13 +1,13 @@
-//! What the tests flip bits in: a folder that a real node wrote, with several topics, small segments, recycled files,
-//! indexes, snapshots and committed offsets.
+//! The log directory in which the tests flip bits. A real node writes it, with several topics, small segments, recycled
+//! files, indexes, snapshots and committed offsets.
 
-use crate::common::{Broker, Client, contents, folder, until};
+use crate::common::{Broker, Client, contents, temp_dir, until};
 use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A file, relative to its data folder.
+/// A file, with its path relative to the log directory.
 #[derive(Clone)]
 pub(crate) struct File {
     pub(crate) path: PathBuf,
@@ -23,7 +23,7 @@ pub(crate) enum End {
 
 /// Lets a node write, ends it, and returns every file that it left.
 pub(crate) fn written(end: End) -> Vec<File> {
-    let dir = folder();
+    let dir = temp_dir();
     let args = ["--shards", "2", "--override", "offsets.topic.num.partitions=2"];
     let args = [&args[..], &["--override", "log.retention.check.interval.ms=50"]].concat();
     let broker = Broker::start(dir.path(), &args);
@@ -41,9 +41,9 @@ pub(crate) fn written(end: End) -> Vec<File> {
         produce(&mut client, "wide", n % 2, &batch(n, 60_000));
         produce(&mut client, "narrow", 0, &batch(n, 200));
     }
-    heat(&mut client, dir.path());
-    client.commit_in_time("group", "wide", 7);
-    client.commit_in_time("group", "narrow", 20);
+    produce_until_recycled(&mut client, dir.path());
+    client.commit_with_retries("group", "wide", 7);
+    client.commit_with_retries("group", "narrow", 20);
     match end {
         End::Stopped => broker.stop(),
         End::Killed => {
@@ -70,7 +70,7 @@ fn await_checkpoints(client: &mut Client, data: &Path) {
     until(is_covered, "a checkpoint of each shard");
 }
 
-/// Three records, about `bytes` in all, which follow from `n`.
+/// A batch of three records, about `bytes` in total, whose contents derive from `n`.
 fn batch(n: i32, bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     for record in 0..3 {
@@ -85,8 +85,8 @@ fn produce(client: &mut Client, topic: &str, partition: i32, batch: &[u8]) {
     assert_eq!(error, 0, "{topic}-{partition}");
 }
 
-/// Produces until a segment that retention removed is used again, or as long as that can take.
-fn heat(client: &mut Client, data: &Path) {
+/// Produces until a segment that retention deleted is recycled, or until a timeout.
+fn produce_until_recycled(client: &mut Client, data: &Path) {
     let end = Instant::now() + Duration::from_secs(8);
     let large = batch(1, 600_000);
     let mut was_recycled = false;

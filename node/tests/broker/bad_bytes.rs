@@ -1,15 +1,15 @@
-//! Bytes that are no Kafka request end their own connection with a word in the log, and nothing else.
+//! Bytes that are not a Kafka request close their own connection and are logged. They affect nothing else.
 
 use crate::common::Broker;
 use std::io::Write;
 use std::net::Shutdown;
 
 #[test]
-fn foreign_bytes_end_their_connection_only() {
+fn non_kafka_bytes_close_only_their_connection() {
     let broker = Broker::fresh(&[]);
     let mut witness = broker.client_with_batch("t", &["x"]);
     let before = broker.peak_kib();
-    for (bytes, said) in [
+    for (bytes, message) in [
         (&b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"[..], "the peer speaks HTTP"),
         (&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xFC][..], "the peer speaks TLS"),
         (&[0xFF, 0xFF, 0xFF, 0xFF, 0, 0][..], "frame length -1"),
@@ -19,23 +19,23 @@ fn foreign_bytes_end_their_connection_only() {
     ] {
         let mut peer = broker.client();
         peer.stream.write_all(bytes).expect("it reads");
-        if said.ends_with("TLS") {
+        if message.ends_with("TLS") {
             let mut alert = [0; 7];
             std::io::Read::read_exact(&mut peer.stream, &mut alert).expect("it is told in its own protocol");
             assert_eq!(alert[0], 0x15);
         }
         assert!(peer.is_closed(), "{bytes:?} left the connection open");
-        let line = broker.logged(said);
+        let line = broker.logged(message);
         let address = peer.stream.local_addr().expect("it was connected").to_string();
         assert!(line.contains(&address), "{line} does not name {address}");
     }
-    broker.assert_peak_held(before, "foreign bytes");
+    broker.assert_peak_bounded(before, "foreign bytes");
     assert_eq!(witness.produce("t", 0, &["still here"]), (0, 1));
     broker.stop();
 }
 
 #[test]
-fn a_client_that_dies_inside_a_body_leaves_nothing() {
+fn a_disconnect_inside_a_frame_appends_nothing() {
     let broker = Broker::fresh(&[]);
     let mut witness = broker.client_with_topic("t", 1);
     for arrived in [10, 40_000, 600_000] {

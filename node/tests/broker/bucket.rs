@@ -1,6 +1,6 @@
 //! A node with a bucket: its start, its probe, its metrics and its shutdown. Every endpoint is on loopback.
 
-use crate::common::{Broker, assert_contains, folder, refused, ringlog};
+use crate::common::{Broker, assert_contains, refused, ringlog, temp_dir};
 use crate::version::get;
 use std::fs;
 use std::net::TcpListener;
@@ -25,7 +25,7 @@ fn has_tiering_threads(broker: &Broker) -> bool {
 
 #[test]
 fn a_directory_is_created_probed_and_shown_in_the_banner_and_the_metrics() {
-    let parent = folder();
+    let parent = temp_dir();
     let url = format!("file://{}", parent.path().join("bucket").display());
     let broker = Broker::spawn(with_bucket(&parent.path().join("data"), &[&format!("url={url}")]));
     assert!(broker.started.contains(&format!("  bucket      {url}")), "{:?}", broker.started);
@@ -42,7 +42,7 @@ fn a_directory_is_created_probed_and_shown_in_the_banner_and_the_metrics() {
 
 #[test]
 fn without_a_bucket_there_are_no_threads_and_no_metrics_for_it() {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::spawn(with_bucket(data.path(), &[]));
     assert!(!has_tiering_threads(&broker));
     assert!(!get(&broker, "metrics", "/metrics").contains("ringlog_remote_"));
@@ -50,7 +50,7 @@ fn without_a_bucket_there_are_no_threads_and_no_metrics_for_it() {
 
 #[test]
 fn missing_credentials_stop_the_start_before_anything_is_created() {
-    let (parent, unused) = (folder(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (parent, unused) = (temp_dir(), TcpListener::bind("127.0.0.1:0").unwrap());
     let (data, address) = (parent.path().join("data"), unused.local_addr().unwrap());
     let endpoints = [format!("endpoint=http://{address}"), format!("instance.metadata.endpoint=http://{address}")];
     let text = refused(with_bucket(&data, &["url=s3://b", &endpoints[0], &endpoints[1]]));
@@ -63,7 +63,7 @@ fn missing_credentials_stop_the_start_before_anything_is_created() {
 
 #[test]
 fn a_bucket_that_never_responds_delays_neither_start_nor_produce_nor_shutdown() {
-    let (data, silent) = (folder(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (data, silent) = (temp_dir(), TcpListener::bind("127.0.0.1:0").unwrap());
     let endpoint = format!("endpoint=http://{}", silent.local_addr().unwrap());
     let mut command = with_bucket(data.path(), &["url=s3://b", &endpoint]);
     command.env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "secret");
@@ -78,7 +78,7 @@ fn a_bucket_that_never_responds_delays_neither_start_nor_produce_nor_shutdown() 
 
 #[test]
 fn an_unusable_bucket_is_logged_as_an_error_and_the_node_serves() {
-    let parent = folder();
+    let parent = temp_dir();
     let file = parent.path().join("file");
     fs::write(&file, "").unwrap();
     let broker = Broker::spawn(with_bucket(&parent.path().join("data"), &[&format!("url=file://{}", file.display())]));

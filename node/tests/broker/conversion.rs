@@ -1,5 +1,5 @@
-//! A release's whole log directory goes through the node's own recovery, with or without a controller listener, and the power fails
-//! twice on the way. If this breaks, an interrupted upgrade loses topics or records.
+//! The node's own recovery converts the whole log directory of an earlier release, with or without a controller
+//! listener, and is interrupted twice. If this breaks, an interrupted upgrade loses topics or records.
 
 use crate::hand_back::run;
 use crate::metadata_log::{DATA, PYTHON, disk_with, unpack, with_controller_listener, world};
@@ -91,9 +91,9 @@ fn interrupt_every(stride: usize) {
         assert!(expected.values().filter(|offsets| !offsets.is_empty()).count() >= 5, "{expected:?}");
 
         for settings in [BrokerSettings::default(), with_controller_listener()] {
-            let calm = world(&files, 0);
-            assert!(start(&calm, &settings));
-            let steps = calm.completions();
+            let uninterrupted = world(&files, 0);
+            assert!(start(&uninterrupted, &settings));
+            let steps = uninterrupted.completions();
             for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
                 let world = world(&files, nth);
                 for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
@@ -101,7 +101,7 @@ fn interrupt_every(stride: usize) {
                     start(&world, &settings);
                 }
 
-                // A second start with less to do leaves its power cut to whatever runs next.
+                // If the second start finishes before its power cut is due, the cut hits the next start.
                 assert!(start(&world, &settings) || start(&world, &settings));
                 assert_eq!(partitions(&world), expected, "{release}: {end:?} after {nth} of {steps}");
                 assert_eq!(world.read_file("/data/.ringlog/member").is_ok(), settings.cluster().has_quorum_address());
@@ -111,7 +111,7 @@ fn interrupt_every(stride: usize) {
 }
 
 #[test]
-fn a_new_node_shares_its_log_wherever_its_first_start_ends() {
+fn a_new_node_gets_a_shared_log_wherever_its_first_start_is_interrupted() {
     let empty = |seed| {
         let world = disk_with(&[(".ringlog/running".into(), Vec::new())].into(), seed);
         let ops =
@@ -119,17 +119,17 @@ fn a_new_node_shares_its_log_wherever_its_first_start_ends() {
         ops.into_iter().for_each(|op| _ = run(&world, |io| async move { io.call(op).await.result.unwrap() }));
         world
     };
-    let (settings, calm) = (with_controller_listener(), empty(0));
+    let (settings, uninterrupted) = (with_controller_listener(), empty(0));
     let metadata = |world: &SimWorld| {
         let files = world.fs_list().into_iter().map(|(path, _)| path.display().to_string());
         Vec::from_iter(
             files.filter(|it| ["metadata", "member", "cluster", "sharing"].iter().any(|word| it.contains(word))),
         )
     };
-    assert!(start(&calm, &settings));
-    assert!(!metadata(&calm).concat().contains("sharing"), "it wrote a private log first");
+    assert!(start(&uninterrupted, &settings));
+    assert!(!metadata(&uninterrupted).concat().contains("sharing"), "it wrote a private log first");
 
-    let steps = calm.completions();
+    let steps = uninterrupted.completions();
     for (nth, end) in (1..steps).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
         let world = empty(nth);
         for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
@@ -137,7 +137,7 @@ fn a_new_node_shares_its_log_wherever_its_first_start_ends() {
             start(&world, &settings);
         }
         assert!(start(&world, &settings) || start(&world, &settings));
-        assert_eq!(metadata(&world), metadata(&calm), "{end:?} after {nth} of {steps}");
+        assert_eq!(metadata(&world), metadata(&uninterrupted), "{end:?} after {nth} of {steps}");
     }
 }
 

@@ -1,5 +1,5 @@
-//! How often bytes are copied between socket, log memory and disk, counted by the real binary over real sockets. What fails
-//! here costs CPU on every byte: a batch that is moved although it could lie where it arrived.
+//! Counts the copies between socket, log memory and disk in the real binary. A failure here costs CPU for every byte: a
+//! batch is copied although it could stay where it was received.
 
 use crate::common::counts::Counts;
 use crate::common::{Broker, Client, DRIVERS, batch_of};
@@ -8,7 +8,7 @@ use std::io::Write;
 const VERSION: i16 = 9;
 const KIB: usize = 1 << 10;
 
-/// A batch whose only value has so many bytes; the batch is about a hundred bytes longer.
+/// A batch with one value of `len` bytes. The batch is about a hundred bytes longer.
 fn batch(len: usize) -> Vec<u8> {
     batch_of(&[&"v".repeat(len)])
 }
@@ -35,7 +35,8 @@ fn a_large_batch_of_one_producer_is_never_copied() {
     on_each_driver(1, |broker, driver| {
         for (partition, len) in (0..).zip([32 * KIB, 40 * KIB, 64 * KIB, 128 * KIB, 1000 * KIB]) {
             let (mut client, batch) = (broker.client(), batch(len));
-            // The log has no segment at first, the transport has not seen a head, and is a few bytes off at second.
+            // Warm up: at first the log has no segment and the transport has seen no request header, and its next
+            // prediction is a few bytes off.
             produce(&mut client, partition, 12, &batch);
             let done = &broker.counted(1, || produce(&mut client, partition, 20, &batch))[0];
             assert_eq!(done["produced_bytes"], 20 * batch.len() as u64);
@@ -57,7 +58,7 @@ fn a_smaller_batch_is_copied_once_into_its_log() {
     });
 }
 
-/// As many frames as a client has in flight, in one write.
+/// Pipelines `count` requests in one write, and reads their responses.
 fn burst(client: &mut Client, count: usize, batch: &[u8]) {
     let frames: Vec<u8> = (0..count).flat_map(|_| client.produce_frame(VERSION, "t", 0, batch)).collect();
     client.stream.write_all(&frames).expect("it reads");
@@ -65,7 +66,7 @@ fn burst(client: &mut Client, count: usize, batch: &[u8]) {
 }
 
 #[test]
-fn frames_in_a_row_are_moved_only_where_a_receive_cut_them() {
+fn pipelined_frames_are_moved_only_where_a_receive_splits_them() {
     on_each_driver(1, |broker, driver| {
         for len in [100, 4 * KIB, 16 * KIB] {
             let (mut client, batch) = (broker.client(), batch(len));
@@ -85,24 +86,25 @@ fn ratio(done: &Counts) -> f64 {
     done.copied() as f64 / done["produced_bytes"] as f64
 }
 
-/// What the slow producer has sent when the quick one comes.
+/// How many bytes the slow producer has sent when the fast one produces.
 const HALF: usize = 90_000;
 
 #[test]
 fn two_producers_of_one_partition_cost_a_copy_at_most() {
     on_each_driver(1, |broker, driver| {
-        let (mut slow, mut quick, batch) = (broker.client(), broker.client(), batch(200 * KIB));
+        let (mut slow, mut fast, batch) = (broker.client(), broker.client(), batch(200 * KIB));
         produce(&mut slow, 0, 3, &batch);
         let done = &broker.counted(1, || {
             for _ in 0..20 {
                 let frame = slow.produce_frame(VERSION, "t", 0, &batch);
                 slow.stream.write_all(&frame[..HALF]).expect("it reads");
-                produce(&mut quick, 0, 1, &batch);
+                produce(&mut fast, 0, 1, &batch);
                 slow.stream.write_all(&frame[HALF..]).expect("it reads");
                 assert_eq!(slow.produced(VERSION).0, 0);
             }
         })[0];
-        // Into the log each byte goes once. Of the slow one's begin, as much as had come when it lost its place is moved before that, too.
+        // Each byte is copied into the log once. What the slow producer had sent when it lost its place in the tail is
+        // moved once more.
         assert!(done["copied_tail"] <= done["produced_bytes"], "over {driver}: {done:?}");
         let moved = done.copied() - done["copied_tail"];
         assert!(moved <= 20 * (HALF + 4 * KIB) as u64, "more than what had begun to come, over {driver}: {done:?}");
@@ -110,7 +112,7 @@ fn two_producers_of_one_partition_cost_a_copy_at_most() {
 }
 
 /// A client on another shard than the one that owns `t-0`, with both shards.
-fn across(broker: &Broker) -> (Client, usize, usize) {
+fn cross_shard_client(broker: &Broker) -> (Client, usize, usize) {
     let owner = broker.owner_of("t", 0, 2);
     loop {
         let mut client = broker.client();
@@ -118,7 +120,7 @@ fn across(broker: &Broker) -> (Client, usize, usize) {
         if front != owner {
             return (client, front, owner);
         }
-        // Held until another connection was made, so that the next one lands elsewhere.
+        // Keep the connection open, so that the next one goes to another shard.
         std::mem::forget(client);
     }
 }
@@ -126,7 +128,7 @@ fn across(broker: &Broker) -> (Client, usize, usize) {
 #[test]
 fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
     on_each_driver(2, |broker, driver| {
-        let (mut client, front, owner) = across(broker);
+        let (mut client, front, owner) = cross_shard_client(broker);
         for len in [100, 4 * KIB, 32 * KIB, 100 * KIB, 1000 * KIB] {
             let batch = batch(len);
             produce(&mut client, 0, 3, &batch);
@@ -139,7 +141,7 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
                 (20, 20),
                 "{len} bytes over {driver}: one ask, one answer"
             );
-            // The head of a large frame is received apart and then moved to where the frame has its room.
+            // The head of a large frame is received separately, and then moved into the frame's buffer.
             let heads = if len < 32 * KIB { 0 } else { 20 * 512 };
             assert!(front.copied() <= heads, "{len} bytes over {driver}, front: {front:?}");
         }
@@ -147,15 +149,15 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
 }
 
 #[test]
-fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
+fn a_hot_fetch_is_one_send_without_copies() {
     on_each_driver(2, |broker, driver| {
-        let (mut client, front, owner) = across(broker);
-        let mut near = broker.client();
-        while broker.shard_of(&mut near, 2) != owner {
-            std::mem::forget(std::mem::replace(&mut near, broker.client()));
+        let (mut client, front, owner) = cross_shard_client(broker);
+        let mut local_client = broker.client();
+        while broker.shard_of(&mut local_client, 2) != owner {
+            std::mem::forget(std::mem::replace(&mut local_client, broker.client()));
         }
         produce(&mut client, 0, 10, &batch(200 * KIB));
-        for (reader, shard) in [(&mut client, front), (&mut near, owner)] {
+        for (reader, shard) in [(&mut client, front), (&mut local_client, owner)] {
             let done = broker.counted(2, || (0..20).for_each(|at| assert_eq!(reader.fetch("t", 0, at % 5).0, 0)));
             assert!(done[shard]["fetched_bytes"] >= 20 * 5 * 200 * KIB as u64, "it was all there: {done:?}");
             assert_eq!((done[shard]["responses"], done[shard]["sends"]), (20, 20), "one send an answer, over {driver}");
@@ -171,13 +173,13 @@ fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
 }
 
 #[test]
-fn answers_of_a_turn_leave_in_one_send() {
+fn the_responses_of_one_turn_share_one_send() {
     on_each_driver(1, |broker, driver| {
         let mut client = broker.client();
         burst(&mut client, 1, &batch(10));
         let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 100, &batch(10))))[0];
         assert_eq!(done["responses"], 1000);
-        // One send for all, where the kernel hands over a burst whole; it may come in two pieces.
+        // A burst takes one send if the kernel delivers it whole, but it may arrive in two pieces.
         assert!(done["sends"] <= 30, "{} sends for 10 bursts of 100 requests over {driver}", done["sends"]);
     });
 }

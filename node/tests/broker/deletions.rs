@@ -1,63 +1,63 @@
-//! A deleted topic stays deleted, whatever ends the broker, and its name and space are free again. If this breaks, deleted records come
-//! back, or a topic that is made again takes no records.
+//! A deleted topic stays deleted however the broker stops, and its name and space are freed. If this breaks, deleted
+//! records reappear, or a recreated topic accepts no records.
 
-use crate::common::{Broker, files_with_extension, folder, program, read_back, retry, succeeds};
+use crate::common::{Broker, files_with_extension, program, read_back, retry, succeeds, temp_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Deleted files go at once.
-const AT_ONCE: [&str; 2] = ["--override", "log.segment.delete.delay.ms=0"];
+/// Removes deleted files without delay.
+const NO_DELETE_DELAY: [&str; 2] = ["--override", "log.segment.delete.delay.ms=0"];
 
-/// Everything in the data folder that is called after the topic.
-fn left(data: &Path, topic: &str) -> Vec<PathBuf> {
+/// The entries of the log directory whose names start with the topic's.
+fn entries_of_topic(data: &Path, topic: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(data).expect("it exists").map(|entry| entry.expect("readable").path());
     let cut = topic.get(..150).unwrap_or(topic);
     entries.filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(cut))).collect()
 }
 
 fn until_gone(data: &Path, topic: &str) {
-    retry("its directories go", || left(data, topic).pop().map_or(Ok(()), Err));
+    retry("its directories go", || entries_of_topic(data, topic).pop().map_or(Ok(()), Err));
 }
 
-/// The deletion is durable, and a crash has left the folders as if nothing had happened to them.
+/// The deletion is durable, but a crash has left the partition directories untouched.
 #[test]
-fn what_a_crash_has_left_of_a_deleted_topic_goes() {
-    let (data, aside) = (folder(), folder());
-    // With an id and `-delete` behind it the second would be too long for a file's name.
+fn startup_removes_what_a_crash_left_of_a_deleted_topic() {
+    let (data, aside) = (temp_dir(), temp_dir());
+    // With an id and `-delete` appended, the second name would exceed the file name limit.
     let names = ["t".to_owned(), "l".repeat(249)];
     for is_old in [false, true] {
-        let mut broker = Broker::start(data.path(), &AT_ONCE);
+        let mut broker = Broker::start(data.path(), &NO_DELETE_DELAY);
         for name in &names {
             broker.client_with_batch(name, &["old"]);
         }
         if is_old {
-            // A checkpoint knows the logs.
+            // A clean shutdown records the logs in a checkpoint.
             broker.stop();
-            broker = Broker::start(data.path(), &AT_ONCE);
+            broker = Broker::start(data.path(), &NO_DELETE_DELAY);
         }
         for name in &names {
-            let folder = format!("{name}-0");
-            succeeds(Command::new("cp").arg("-r").args([data.path().join(&folder), aside.path().join(&folder)]));
+            let dir_name = format!("{name}-0");
+            succeeds(Command::new("cp").arg("-r").args([data.path().join(&dir_name), aside.path().join(&dir_name)]));
             assert_eq!(broker.client().delete_topic(name), 0);
             until_gone(data.path(), name);
         }
         broker.kill();
-        // A snapshot that was taken once the folders were gone says nothing of them, rightly. The log does.
+        // A snapshot taken after the directories were removed rightly omits the deletion. The log still has it.
         let snapshots = files_with_extension(&data.path().join("__cluster_metadata-0"), "checkpoint");
         snapshots.iter().for_each(|path| fs::remove_file(path).expect("it is there"));
         for name in &names {
-            let folder = format!("{name}-0");
-            fs::rename(aside.path().join(&folder), data.path().join(&folder)).expect("one file system");
+            let dir_name = format!("{name}-0");
+            fs::rename(aside.path().join(&dir_name), data.path().join(&dir_name)).expect("one file system");
         }
-        let broker = Broker::start(data.path(), &AT_ONCE);
+        let broker = Broker::start(data.path(), &NO_DELETE_DELAY);
         for name in &names {
             until_gone(data.path(), name);
             assert_eq!(broker.client().create_topic(name, 1), 0, "the name is free");
             assert_eq!(broker.client().produce(name, 0, &["new"]), (0, 0));
         }
         broker.stop();
-        let broker = Broker::start(data.path(), &AT_ONCE);
+        let broker = Broker::start(data.path(), &NO_DELETE_DELAY);
         for name in &names {
             assert_eq!(broker.client().fetch_all(name, 0), ["new"]);
             assert_eq!(broker.client().delete_topic(name), 0);
@@ -67,19 +67,20 @@ fn what_a_crash_has_left_of_a_deleted_topic_goes() {
     }
 }
 
-/// What lies in a folder that cannot be used when its topic is deleted goes once it can, however many starts later.
+/// Partitions in a log directory that is offline when their topic is deleted are removed once it is back, however many
+/// restarts later.
 #[test]
-fn a_deletion_is_remembered_until_every_folder_was_there() {
-    let home = folder();
+fn a_deletion_is_remembered_until_every_log_directory_was_online() {
+    let home = temp_dir();
     let home = fs::canonicalize(home.path()).expect("it exists");
     let (a, b, away) = (home.join("a"), home.join("b"), home.join("away"));
     let dirs = format!("log.dirs={},{}", a.display(), b.display());
     let args = ["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs];
-    let start = || Broker::spawn(program(&[&args[..], &AT_ONCE].concat()));
+    let start = || Broker::spawn(program(&[&args[..], &NO_DELETE_DELAY].concat()));
     let broker = start();
     broker.client().seed_topic("t", 4, &["old"]);
     broker.stop();
-    assert!(!left(&a, "t-").is_empty() && !left(&b, "t-").is_empty(), "partitions lie in both");
+    assert!(!entries_of_topic(&a, "t-").is_empty() && !entries_of_topic(&b, "t-").is_empty(), "partitions lie in both");
     fs::rename(&b, &away).expect("one file system");
     fs::write(&b, "a disk that has failed").expect("writable");
     let broker = start();
@@ -95,20 +96,20 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     broker.stop();
 }
 
-/// A folder of nobody's that has appeared since the start is never written to by a topic that is made then, and never removed.
+/// An unknown partition directory that appeared after startup is neither written to by a new topic nor removed.
 #[test]
-fn a_folder_in_the_way_is_put_aside() {
-    let data = folder();
+fn a_conflicting_partition_directory_is_renamed_to_stray() {
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &[]);
-    let strange = data.path().join("t-0");
-    fs::create_dir(&strange).expect("new");
-    fs::write(strange.join("partition.metadata"), "").expect("new");
-    fs::write(strange.join("00000000000000000000.log"), "somebody's records").expect("new");
+    let unknown = data.path().join("t-0");
+    fs::create_dir(&unknown).expect("new");
+    fs::write(unknown.join("partition.metadata"), "").expect("new");
+    fs::write(unknown.join("00000000000000000000.log"), "somebody's records").expect("new");
     broker.client_with_batch("t", &["new"]);
-    let said = broker.logged("predates its topic and has no topic id");
-    let aside = left(data.path(), "t-0.");
+    let message = broker.logged("predates its topic and has no topic id");
+    let aside = entries_of_topic(data.path(), "t-0.");
     let [aside] = &aside[..] else { panic!("{aside:?}") };
-    assert!(said.contains(&aside.display().to_string()) && aside.to_string_lossy().ends_with("-stray"), "{said}");
+    assert!(message.contains(&aside.display().to_string()) && aside.to_string_lossy().ends_with("-stray"), "{message}");
     broker.stop();
     assert_eq!(read_back(data.path(), &[], "t"), ["new"]);
     assert_eq!(fs::read(aside.join("00000000000000000000.log")).expect("it is kept"), b"somebody's records");
@@ -116,7 +117,7 @@ fn a_folder_in_the_way_is_put_aside() {
 
 #[test]
 fn startup_removes_a_half_created_partition_directory_unless_it_has_a_segment() {
-    let data = folder();
+    let data = temp_dir();
     Broker::start(data.path(), &[]).stop();
     let segment = "b-0/00000000000000000000.log";
     for file in ["a-0/ringlog.origin", "a-0/partition.metadata.rtmp", "b-0/ringlog.origin", segment] {

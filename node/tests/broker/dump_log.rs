@@ -1,5 +1,5 @@
-//! `ringlog dump-log` shows what is in a partition's files and where the first bad byte is. Without it, a broken disk could
-//! only be looked at through a broker that refuses to serve it.
+//! `ringlog dump-log` prints a partition's files and locates the first corrupt byte. Without it, a damaged disk could
+//! be inspected only through a broker, which refuses to serve it.
 
 use crate::common::{assert_contains, files, flip, output, program, written_by};
 use std::fs;
@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 
-/// Exit code, what it printed, what it said on stderr.
+/// Returns the exit code, stdout and stderr.
 fn dump(paths: &[&Path]) -> (i32, String, String) {
     output(program(&["dump-log"]).args(paths))
 }
 
-/// A folder with two batches of one record in partition 0 of `t`, closed cleanly; and the position of the second.
+/// Returns a cleanly closed log directory with two batches of one record in `t-0`, and the position of the second
+/// batch.
 fn two_batches() -> (tempfile::TempDir, u64) {
     let data = written_by(|broker| {
         let mut client = broker.client_with_batch("t", &["first value"]);
@@ -24,13 +25,13 @@ fn two_batches() -> (tempfile::TempDir, u64) {
 }
 
 #[test]
-fn sound_files_end_with_their_count() {
+fn the_dump_of_an_intact_segment_ends_with_a_summary() {
     let (data, second) = two_batches();
     let segment = data.path().join(SEGMENT);
     let len = fs::metadata(&segment).expect("it is there").len();
-    let (code, text, said) = dump(&[&segment]);
+    let (code, text, stderr) = dump(&[&segment]);
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!((code, lines.len(), said.as_str()), (0, 6, ""), "{text}");
+    assert_eq!((code, lines.len(), stderr.as_str()), (0, 6, ""), "{text}");
     assert!(lines[1].starts_with("baseOffset: 0 lastOffset: 0 count: 1 "), "{text}");
     assert!(lines[2].starts_with("  offset: 0 timestamp: ") && lines[2].ends_with("value: first value"), "{text}");
     assert!(lines[3].contains(&format!(" position: {second} ")), "{text}");
@@ -45,22 +46,22 @@ fn a_copy_may_have_its_extension_in_capitals() {
         let copy = data.path().join(name);
         fs::copy(data.path().join(SEGMENT), &copy).expect("a copy");
         for tool in [&["dump-log"][..], &["kafka-dump-log", "--print-data-log", "--files"]] {
-            let (code, text, said) = output(program(tool).arg(&copy));
-            assert!(code == 0 && text.contains("second value"), "{tool:?} {name}: {text}{said}");
+            let (code, text, stderr) = output(program(tool).arg(&copy));
+            assert!(code == 0 && text.contains("second value"), "{tool:?} {name}: {text}{stderr}");
         }
     }
 }
 
 #[test]
-fn every_file_of_ours_is_understood() {
+fn every_ringlog_file_type_is_dumped() {
     let (data, _) = two_batches();
     let shown = |path: &PathBuf| {
         let name = path.to_string_lossy();
         [".log", ".ridx", ".rsnap", ".rckp"].iter().any(|suffix| name.ends_with(suffix))
     };
     let ours: Vec<PathBuf> = files(data.path()).into_iter().filter(shown).collect();
-    let (code, text, said) = dump(&ours.iter().map(PathBuf::as_path).collect::<Vec<_>>());
-    assert_eq!((code, said.as_str()), (0, ""), "{text}");
+    let (code, text, stderr) = dump(&ours.iter().map(PathBuf::as_path).collect::<Vec<_>>());
+    assert_eq!((code, stderr.as_str()), (0, ""), "{text}");
     let parts = [".ridx\n", "offsets: 0..2 ", "1 entries", "snapshot of everything below offset ", "incarnation: "];
     assert_contains(&text, &parts);
 }
@@ -69,31 +70,31 @@ fn every_file_of_ours_is_understood() {
 fn the_first_bad_byte_is_found() {
     let (data, second) = two_batches();
     let segment = data.path().join(SEGMENT);
-    let sound = fs::read(&segment).expect("it is there");
+    let intact = fs::read(&segment).expect("it is there");
     let changed = |change: &dyn Fn(&mut Vec<u8>)| {
-        let mut bytes = sound.clone();
+        let mut bytes = intact.clone();
         change(&mut bytes);
         bytes
     };
-    let last = sound.len() - 3;
+    let last = intact.len() - 3;
     for (what, bytes, position, reason) in [
         ("flipped", changed(&|bytes| bytes[last] ^= 1), second, "the checksum does not match"),
         ("torn", changed(&|bytes| bytes.truncate(last)), second, "the file ends inside a batch"),
-        ("repeated", changed(&|bytes| bytes.extend_from_within(..)), sound.len() as u64, "base offset 0, expected 2"),
+        ("repeated", changed(&|bytes| bytes.extend_from_within(..)), intact.len() as u64, "base offset 0, expected 2"),
         ("first", changed(&|bytes| bytes[70] ^= 1), 0, "the checksum does not match"),
     ] {
         fs::write(&segment, bytes).expect("ours");
-        let (code, text, said) = dump(&[&segment]);
+        let (code, text, stderr) = dump(&[&segment]);
         let verdict = format!("first bad byte at {position}: {reason}");
         assert_eq!(code, 1, "{what}: {text}");
         assert_eq!(text.lines().last(), Some(verdict.as_str()), "{what}: {text}");
-        assert!(said.contains(&verdict), "{what}: {said}");
+        assert!(stderr.contains(&verdict), "{what}: {stderr}");
         assert_eq!(text.contains("first value"), position > 0, "{what}: {text}");
     }
 }
 
 #[test]
-fn space_behind_the_end_is_sound() {
+fn preallocated_space_is_not_corruption() {
     let (data, _) = two_batches();
     let segment = data.path().join(SEGMENT);
     let len = fs::metadata(&segment).expect("it is there").len();
@@ -112,10 +113,10 @@ fn a_bad_index_and_files_that_cannot_be_shown() {
     let (code, text, _) = dump(&[&index]);
     assert!(code == 1 && text.contains("first bad byte at "), "{text}");
 
-    let (code, text, said) = dump(&[&at("t-0/00000000000000000007.log"), &at(SEGMENT)]);
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("No such file") && text.contains("second value"), "{said}{text}");
-    let (code, _, said) = dump(&[&at("t-0/partition.metadata")]);
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("expected segments (.log"), "{said}");
+    let (code, text, stderr) = dump(&[&at("t-0/00000000000000000007.log"), &at(SEGMENT)]);
+    assert_eq!(code, 2, "{stderr}");
+    assert!(stderr.contains("No such file") && text.contains("second value"), "{stderr}{text}");
+    let (code, _, stderr) = dump(&[&at("t-0/partition.metadata")]);
+    assert_eq!(code, 2, "{stderr}");
+    assert!(stderr.contains("expected segments (.log"), "{stderr}");
 }

@@ -36,7 +36,7 @@ fn parse(arg: &Arg, value: &str) -> Option<clap::ArgMatches> {
     Command::new("probe").arg(alone).try_get_matches_from(["probe", &format!("--value={value}")]).ok()
 }
 
-/// What an option makes of a duration, whichever type it stores.
+/// Parses a duration as the option does, whichever type it stores.
 fn parse_ms(arg: &Arg, value: &str) -> Option<i128> {
     let matches = parse(arg, value)?;
     let unsigned = matches.try_get_one::<u64>("value").ok().flatten().map(|ms| i128::from(*ms));

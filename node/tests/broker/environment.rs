@@ -1,7 +1,7 @@
-//! What containers and service managers say by variables, through the binary. Which settings they become is tested beside the
-//! configuration.
+//! The environment variables of containers and service managers, through the binary. Their mapping to settings is
+//! tested with the configuration code.
 
-use crate::common::{Broker, PATIENCE, folder, output, program, reserve, ringlog};
+use crate::common::{Broker, HANG_TIMEOUT, output, program, reserve, ringlog, temp_dir};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
@@ -15,7 +15,7 @@ fn with(variables: &[(&str, &str)]) -> Command {
 #[test]
 fn a_container_is_set_up_by_its_variables() {
     const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
-    let parent = folder();
+    let parent = temp_dir();
     let data = parent.path().join("data");
     let variables = [
         ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
@@ -37,12 +37,12 @@ fn a_container_is_set_up_by_its_variables() {
 }
 
 #[test]
-fn the_service_manager_hears_of_readiness_and_of_the_stop() {
-    let data = folder();
+fn the_service_manager_is_notified_of_readiness_and_shutdown() {
+    let data = temp_dir();
     let path = data.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("a new name");
-    manager.set_read_timeout(Some(PATIENCE)).expect("it is not zero");
-    let heard = || {
+    manager.set_read_timeout(Some(HANG_TIMEOUT)).expect("it is not zero");
+    let next_notification = || {
         let mut bytes = [0; 64];
         let length = manager.recv(&mut bytes).expect("something is said in time");
         String::from_utf8_lossy(&bytes[..length]).into_owned()
@@ -50,16 +50,17 @@ fn the_service_manager_hears_of_readiness_and_of_the_stop() {
     let mut command = ringlog(&data.path().join("data"), &[]);
     command.env("NOTIFY_SOCKET", &path);
     let broker = Broker::spawn(command);
-    assert_eq!(heard(), "READY=1");
+    assert_eq!(next_notification(), "READY=1");
     assert_eq!(broker.client().create_topic("t", 1), 0);
     broker.signal("TERM");
-    assert_eq!(heard(), "STOPPING=1");
+    assert_eq!(next_notification(), "STOPPING=1");
     broker.logged("stopped cleanly");
 }
 
-/// What `packaging/container-start` hands to the program of Kafka's variables: `env`, called by its name, prints them.
-fn handed_over(variables: &[(&str, &str)], args: &[&str]) -> Vec<String> {
-    let programs = folder();
+/// The `KAFKA_*` variables that `packaging/container-start` passes on. A link named `ringlog` runs `env`, which prints
+/// them.
+fn exported_variables(variables: &[(&str, &str)], args: &[&str]) -> Vec<String> {
+    let programs = temp_dir();
     std::os::unix::fs::symlink("/usr/bin/env", programs.path().join("ringlog")).expect("a new name");
     let path = format!("{}:/usr/bin:/bin", programs.path().display());
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/container-start");
@@ -72,21 +73,21 @@ fn handed_over(variables: &[(&str, &str)], args: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn a_container_says_where_the_data_is_and_who_is_served_unless_its_user_does() {
+fn a_container_defaults_log_dirs_and_listeners_unless_they_are_set() {
     const DATA: &str = "KAFKA_LOG_DIRS=/var/lib/ringlog";
-    let everybody =
-        ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092", "KAFKA_LISTENERS=PLAINTEXT://:9092", DATA];
-    assert_eq!(handed_over(&[], &[]), everybody);
-    let told = ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
-    assert_eq!(handed_over(&[told], &[]), ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092", DATA]);
-    let folder = ("KAFKA_CFG_LOG_DIRS", "/data");
-    assert_eq!(handed_over(&[folder, told], &[])[1], "KAFKA_CFG_LOG_DIRS=/data");
-    assert!(handed_over(&[], &["env"]).is_empty(), "a command is no broker");
+    let defaults = ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092", "KAFKA_LISTENERS=PLAINTEXT://:9092", DATA];
+    assert_eq!(exported_variables(&[], &[]), defaults);
+    let advertised = ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
+    assert_eq!(exported_variables(&[advertised], &[]), ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092", DATA]);
+    let log_dirs = ("KAFKA_CFG_LOG_DIRS", "/data");
+    assert_eq!(exported_variables(&[log_dirs, advertised], &[])[1], "KAFKA_CFG_LOG_DIRS=/data");
+    assert!(exported_variables(&[], &["env"]).is_empty(), "a command is no broker");
 }
 
 #[test]
 fn the_advice_for_an_open_listener_fits_where_the_container_runs() {
-    // It stands for a container's name: the broker takes it for one, and it resolves to loopback without DNS.
+    // This stands in for a container's host name: the broker treats it as a name, and it resolves to loopback without
+    // DNS.
     const NAME: &str = "127.1";
     let held = [reserve(), reserve()];
     let [port, outside] = held.each_ref().map(|(_, address)| address.rsplit(':').next().expect("a port"));
@@ -97,7 +98,7 @@ fn the_advice_for_an_open_listener_fits_where_the_container_runs() {
         (NAME, None, "publishing ports only on 127.0.0.1 closes it"),
         ("localhost", Some("127.0.0.1"), "; a NetworkPolicy can limit which pods connect, and"),
     ] {
-        let data = folder();
+        let data = temp_dir();
         let mut command = with(&[
             ("RINGLOG_CONTAINER", "1"),
             ("KAFKA_LOG_DIRS", data.path().to_str().expect("a plain path")),

@@ -1,6 +1,6 @@
 //! Three nodes as processes: acknowledged records survive `kill -9` of their leader, and of the whole cluster.
 
-use crate::common::{Broker, Client, folder, program, reserve, retry, succeeds};
+use crate::common::{Broker, Client, program, reserve, retry, succeeds, temp_dir};
 use protocol::build::VERSION;
 use std::fs;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Cluster {
-        let directory = folder();
+        let directory = temp_dir();
         let (sockets, addresses): (Vec<_>, Vec<_>) = (0..2 * NODES).map(|_| reserve()).unzip();
         let (brokers, controllers) = addresses.split_at(NODES);
         let voters = Vec::from_iter(controllers.iter().enumerate().map(|(id, at)| format!("{id}@{at}"))).join(",");

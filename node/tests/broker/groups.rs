@@ -1,8 +1,8 @@
-//! Limits, expiry and deletion of groups, by the settings under Kafka's names, through the real binary. If this breaks, an
-//! operator's setting is not followed, or offsets stay or go against what was asked.
+//! Group limits, offset expiry and deletion, configured with Kafka's setting names, through the real binary. If this
+//! breaks, an operator's setting is ignored, or offsets are wrongly kept or deleted.
 
 use crate::common::groups::{GROUP_MAX_SIZE_REACHED, MEMBER_ID_REQUIRED, REBALANCE_IN_PROGRESS};
-use crate::common::{Broker, Client, Join, folder, output, program, timing, until};
+use crate::common::{Broker, Client, Join, output, program, temp_dir, timing, until};
 use std::time::{Duration, Instant};
 
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -10,14 +10,14 @@ const NON_EMPTY_GROUP: i16 = 68;
 const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
 const INVALID_SESSION_TIMEOUT: i16 = 26;
 
-/// What a consumer of topic `t` says about itself.
-const READS_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
+/// The subscription metadata of a consumer of topic `t`.
+const SUBSCRIPTION_TO_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
 
-/// How long the first member of a group waits to be let in.
+/// Measures how long the first JoinGroup of a group takes.
 fn first_join(broker: &Broker) -> Duration {
     let mut client = broker.client_with_topic("t", 1);
-    // So that making `__consumer_offsets` does not count.
-    client.commit_in_time("warm", "t", 1);
+    // Create `__consumer_offsets` first, so that its creation is not measured.
+    client.commit_with_retries("warm", "t", 1);
     let begin = Instant::now();
     assert_eq!(client.join(&Join::of("g")).error, 0);
     begin.elapsed()
@@ -37,7 +37,7 @@ fn the_first_member_waits_for_others_only_where_there_is_a_properties_file() {
     assert_eq!(initial_delay_ms(&broker), 0);
     timing::report("first-join", "no properties file", first_join(&broker));
 
-    let file = folder();
+    let file = temp_dir();
     let path = file.path().join("server.properties");
     std::fs::write(&path, "num.partitions=1\n").expect("a file");
     let broker = Broker::fresh(&[path.to_str().expect("text")]);
@@ -49,12 +49,12 @@ fn the_first_member_waits_for_others_only_where_there_is_a_properties_file() {
 }
 
 #[test]
-fn a_group_takes_as_many_members_as_it_may_have() {
+fn group_max_size_limits_the_members() {
     let broker = Broker::fresh(&["--override", "group.max.size=2"]);
     let mut members: Vec<Client> = (0..3).map(|_| broker.client()).collect();
-    let (one, generation) = members[0].settle_in(&Join::of("g"));
-    let told = members[1].join_once(&Join::of("g"));
-    let second = Join { member: &told.member, ..Join::of("g") };
+    let (one, generation) = members[0].join_as_only_member(&Join::of("g"));
+    let id_required = members[1].join_once(&Join::of("g"));
+    let second = Join { member: &id_required.member, ..Join::of("g") };
     members[1].send_join(&second);
     until(|| members[0].heartbeat("g", &one, None, generation) == REBALANCE_IN_PROGRESS, "a rebalance");
     members[0].send_join(&Join { member: &one, ..Join::of("g") });
@@ -68,7 +68,7 @@ fn a_group_takes_as_many_members_as_it_may_have() {
 }
 
 #[test]
-fn session_timeouts_are_held_to_their_limits() {
+fn session_timeouts_outside_the_limits_are_rejected() {
     let (min, max) = ("group.min.session.timeout.ms=100", "group.max.session.timeout.ms=2000");
     let broker = Broker::fresh(&["--override", min, "--override", max]);
     let mut client = broker.client();
@@ -85,33 +85,33 @@ fn session_timeouts_are_held_to_their_limits() {
 }
 
 #[test]
-fn offsets_end_when_their_time_is_over_and_the_group_with_them() {
-    let data = folder();
+fn offsets_expire_and_the_empty_group_with_them() {
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &["--override", "offsets.retention.check.interval.ms=100"]);
     let mut client = broker.client_with_topic("t", 1);
-    client.commit_in_time("keeps", "t", 7);
-    client.commit_in_time("ends", "t", 6);
-    assert_eq!(client.commit_for("ends", "t", 8, 3_600_000), 0);
+    client.commit_with_retries("keeps", "t", 7);
+    client.commit_with_retries("ends", "t", 6);
+    assert_eq!(client.commit_with_retention("ends", "t", 8, 3_600_000), 0);
     assert_eq!(client.committed("ends", "t"), (0, 8));
-    assert_eq!(client.commit_for("ends", "t", 9, 300), 0);
+    assert_eq!(client.commit_with_retention("ends", "t", 9, 300), 0);
     until(|| client.committed("ends", "t") == (0, -1), "an offset that ends");
     until(|| client.delete_groups(&["ends"]) == [("ends".to_owned(), GROUP_ID_NOT_FOUND)], "a group that ends with it");
     assert_eq!(client.committed("keeps", "t"), (0, 7));
-    // What has ended has ended for good, also for whoever reads the log again.
+    // The expiry is durable: replaying the log does not bring the offset back.
     broker.kill();
     let broker = Broker::start(data.path(), &[]);
     let mut client = broker.client();
-    assert_eq!(client.committed_in_time("ends", "t"), -1);
-    assert_eq!(client.committed_in_time("keeps", "t"), 7);
+    assert_eq!(client.committed_with_retries("ends", "t"), -1);
+    assert_eq!(client.committed_with_retries("keeps", "t"), 7);
 }
 
 #[test]
-fn several_groups_are_asked_for_at_once() {
+fn offset_fetch_serves_several_groups_at_once() {
     let broker = Broker::fresh(&["--shards", "2"]);
     let mut client = broker.client_with_topic("t", 1);
     let groups = ["a", "b", "c", "d", "e", "f"];
     for (n, group) in groups.iter().enumerate() {
-        client.commit_in_time(group, "t", n as i64);
+        client.commit_with_retries(group, "t", n as i64);
     }
     for require_stable in [false, true] {
         let got = client.offsets_of(&["f", "nobody", "a", "b", "c", "d", "e"], require_stable);
@@ -125,12 +125,12 @@ fn several_groups_are_asked_for_at_once() {
 }
 
 #[test]
-fn what_is_in_use_is_not_deleted() {
+fn groups_and_offsets_in_use_are_not_deleted() {
     let broker = Broker::fresh(&[]);
     let mut client = broker.client();
     assert_eq!((client.create_topic("t", 1), client.create_topic("other", 1)), (0, 0));
-    client.commit_in_time("simple", "t", 3);
-    let (member, generation) = client.settle_in(&Join { metadata: READS_T, ..Join::of("g") });
+    client.commit_with_retries("simple", "t", 3);
+    let (member, generation) = client.join_as_only_member(&Join { metadata: SUBSCRIPTION_TO_T, ..Join::of("g") });
     for topic in ["t", "other"] {
         assert_eq!(client.commit_as(("g", &member, generation), None, topic, 5), 0);
     }

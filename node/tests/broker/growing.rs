@@ -1,13 +1,14 @@
-//! A single node grows with options. After a mistake, the message names the cause, and advice that works.
+//! A single node grows into a cluster with command-line options. After a mistake, the error names the cause and gives
+//! advice that works.
 
-use crate::common::{Broker, assert_contains, folder, program, refused, reserve, ringlog, ringlog_at, succeeds};
+use crate::common::{Broker, assert_contains, program, refused, reserve, ringlog, ringlog_at, succeeds, temp_dir};
 use rigs::process::Process;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 #[test]
 fn recover_takes_the_options_of_a_node_without_a_file() {
-    let data = folder();
+    let data = temp_dir();
     let ((_first, listen), (_second, controller)) = (reserve(), reserve());
     Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller, "--node-id", "7"])).stop();
 
@@ -20,7 +21,7 @@ fn recover_takes_the_options_of_a_node_without_a_file() {
 
 #[test]
 fn a_waiting_joiner_names_each_address_and_its_cause() {
-    let (broker, data) = (Broker::fresh(&[]), folder());
+    let (broker, data) = (Broker::fresh(&[]), temp_dir());
     let (_reserved, closed) = reserve();
     let both = format!("{closed},{}", broker.address);
     let mut command = ringlog(data.path(), &["--node-id", "2", "--join", &both]);
@@ -42,7 +43,7 @@ fn a_controller_port_that_is_in_use_is_blamed_on_its_holder() {
     let taken = holder.local_addr().expect("bound").to_string();
     // The holder never responds, so the node's check for a running quorum times out.
     for (controller, cause) in [(&listen, "A client listener of this node"), (&taken, "Another process")] {
-        let data = folder();
+        let data = temp_dir();
         let text = refused(ringlog_at(&listen, data.path(), &["--controller", controller]));
         assert_contains(&text, &[controller.as_str(), cause, "with --controller"]);
     }
@@ -51,7 +52,7 @@ fn a_controller_port_that_is_in_use_is_blamed_on_its_holder() {
 #[test]
 fn min_insync_replicas_becomes_cluster_wide_with_the_first_peer() {
     const KEY: &str = "min.insync.replicas";
-    let (data, other) = (folder(), folder());
+    let (data, other) = (temp_dir(), temp_dir());
     let [(_a, listen), (_b, controller), (_c, second)] = [(); 3].map(|()| reserve());
     let _first = Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller]));
     let configs = |args: &[&str]| program(&[&["configs"], args, &["-b", &listen]].concat());

@@ -1,10 +1,10 @@
-//! `ringlog hand-back`: what it leaves is what Kafka starts on, it refuses what would go wrong, and the power may fail at any moment of it.
-//! That Kafka itself agrees is shown by `clients/test_hand_back.py`. Without this, a crash in the middle could leave a folder that neither
-//! Kafka nor Ringlog opens.
+//! `ringlog hand-back` leaves a log directory that Kafka can start on, refuses unsafe cases, and survives a power cut
+//! at any point. `clients/test_hand_back.py` checks the result with Kafka itself. If this breaks, a crash during the
+//! command can leave a directory that neither Kafka nor Ringlog opens.
 
 use crate::common::{
-    Broker, assert_contains, contents, files_with_extension, folder, output, program, read_back, refused, reserve,
-    ringlog,
+    Broker, assert_contains, contents, files_with_extension, output, program, read_back, refused, reserve, ringlog,
+    temp_dir,
 };
 use crate::metadata_log::{DATA, disk_with};
 use broker::BrokerSettings;
@@ -24,9 +24,10 @@ fn hand_back(args: &[&Path]) -> (i32, String, String) {
     output(program(&["hand-back"]).args(args))
 }
 
-/// A temporary directory, a log directory in it with records in two topics, and the file that Kafka would start with on it.
+/// A temporary directory, a log directory in it with records in two topics, and the file that Kafka would start with on
+/// it.
 fn served() -> (tempfile::TempDir, PathBuf, PathBuf) {
-    let temp = folder();
+    let temp = temp_dir();
     let data = temp.path().join("data");
     let broker = Broker::start(&data, &["--shards", "2"]);
     let mut client = broker.client();
@@ -45,16 +46,16 @@ fn served() -> (tempfile::TempDir, PathBuf, PathBuf) {
 }
 
 #[test]
-fn a_folder_goes_to_kafka_and_comes_back() {
+fn a_log_directory_is_handed_back_and_taken_over_again() {
     let (_temp, data, file) = served();
     let before = contents(&data);
-    let (code, said, wrong) = hand_back(&[Path::new("--dry-run"), &file]);
-    assert_eq!((code, wrong.as_str()), (0, ""));
-    assert!(said.contains("2 topics with 4 partitions") && said.ends_with("Nothing was changed.\n"), "{said}");
+    let (code, message, stderr) = hand_back(&[Path::new("--dry-run"), &file]);
+    assert_eq!((code, stderr.as_str()), (0, ""));
+    assert!(message.contains("2 topics with 4 partitions") && message.ends_with("Nothing was changed.\n"), "{message}");
     assert_eq!(contents(&data), before);
 
-    let (code, said, wrong) = hand_back(&[&file]);
-    assert_eq!((code, wrong.as_str()), (0, ""), "{said}");
+    let (code, message, stderr) = hand_back(&[&file]);
+    assert_eq!((code, stderr.as_str()), (0, ""), "{message}");
     let after = contents(&data);
     for name in ["a-0", "a-1", "b-0", "b-1"] {
         let segment = Path::new(name).join("00000000000000000000.log");
@@ -65,8 +66,8 @@ fn a_folder_goes_to_kafka_and_comes_back() {
     }
     assert_eq!(after[Path::new("recovery-point-offset-checkpoint")], b"0\n4\na 0 3\na 1 3\nb 0 3\nb 1 3\n");
     assert!(after.keys().all(|path| !path.to_string_lossy().contains("ringlog")), "{:?}", after.keys());
-    let (code, said, _) = hand_back(&[&file]);
-    assert!(code == 0 && said.contains("nothing here is Ringlog's"), "{said}");
+    let (code, message, _) = hand_back(&[&file]);
+    assert!(code == 0 && message.contains("nothing here is Ringlog's"), "{message}");
 
     let broker = Broker::start(&data, &[]);
     let mut client = broker.client();
@@ -76,17 +77,17 @@ fn a_folder_goes_to_kafka_and_comes_back() {
 }
 
 #[test]
-fn what_is_in_the_way_is_said_and_nothing_is_changed() {
+fn obstacles_are_reported_and_nothing_is_changed() {
     let (_temp, data, file) = served();
-    let (code, _, said) = hand_back(&[&data]);
-    assert!(code == 1 && said.contains("ringlog hand-back server.properties"), "{code}: {said}");
+    let (code, _, message) = hand_back(&[&data]);
+    assert!(code == 1 && message.contains("ringlog hand-back server.properties"), "{code}: {message}");
     fs::create_dir(data.join("notes")).expect("writable");
-    let (code, _, said) = hand_back(&[&file]);
-    assert!(code == 1 && said.contains("Move") && said.contains("notes"), "{code}: {said}");
+    let (code, _, message) = hand_back(&[&file]);
+    assert!(code == 1 && message.contains("Move") && message.contains("notes"), "{code}: {message}");
     fs::remove_dir(data.join("notes")).expect("there");
     let broker = Broker::start(&data, &[]);
-    let (code, _, said) = hand_back(&[&file]);
-    assert!(code == 2 && said.contains(&format!("in use by process {}", broker.pid())), "{code}: {said}");
+    let (code, _, message) = hand_back(&[&file]);
+    assert!(code == 2 && message.contains(&format!("in use by process {}", broker.pid())), "{code}: {message}");
     assert_eq!(broker.client().fetch_all("a", 0), ["one", "two", "three"]);
     broker.stop();
 }
@@ -100,15 +101,15 @@ fn records_that_exist_only_in_the_bucket_stop_a_hand_back() {
     let [first, later] = [0, 7].map(|base| data.join(format!("a-0/{base:020}.log")));
 
     fs::rename(&first, &later).expect("there");
-    let (code, _, said) = hand_back(&[Path::new("--dry-run"), &file]);
-    assert!(code == 1 && said.contains("offsets 0 to 6 exist only in the bucket"), "{code}: {said}");
+    let (code, _, message) = hand_back(&[Path::new("--dry-run"), &file]);
+    assert!(code == 1 && message.contains("offsets 0 to 6 exist only in the bucket"), "{code}: {message}");
 
     fs::rename(&later, &first).expect("there");
     assert_eq!(hand_back(&[&file]).0, 0);
     assert!(!state.exists());
 }
 
-/// Hands back as the command does, on a simulated disk. `None` when the power failed meanwhile.
+/// Runs the command's steps on a simulated disk. Returns `None` if the power was cut.
 fn simulate(world: &SimWorld, job: &Job) -> Option<Done> {
     let job = job.clone();
     run(world, move |io| async move {
@@ -121,7 +122,7 @@ fn simulate(world: &SimWorld, job: &Job) -> Option<Done> {
     .map(|done| done.expect("nothing is in the way"))
 }
 
-/// Runs a task to its end; `None` when the power failed before.
+/// Runs a task to completion. Returns `None` if the power was cut first.
 pub(crate) fn run<T: 'static, F: Future<Output = T> + 'static>(
     world: &SimWorld,
     task: impl FnOnce(Io) -> F,
@@ -179,7 +180,7 @@ fn cut_power(stride: usize) {
         if simulate(&world, &job).is_some() {
             continue;
         }
-        // Either nothing of ours decides any more, and Kafka has all it needs, or the command can be given again.
+        // Either Ringlog's state is gone and Kafka has all that it needs, or the command can be run again.
         let is_ours = world.fs_list().iter().any(|(path, _)| path.starts_with("/data/.ringlog"));
         if is_ours {
             simulate(&world, &job).unwrap_or_else(|| panic!("the power failed once, after {nth} of {steps}"));
@@ -188,13 +189,13 @@ fn cut_power(stride: usize) {
     }
 }
 
-/// Every record is where it was, and Kafka's metadata have both topics.
+/// Checks that every segment is unchanged, and that Kafka's metadata has both topics.
 fn check(world: &SimWorld, files: &BTreeMap<PathBuf, Vec<u8>>, nth: u64) {
     let listed = world.fs_list();
     let names: Vec<String> = listed.iter().map(|(path, _)| path.display().to_string()).collect();
     let is_ours = |name: &str| name.contains("ringlog") || name.ends_with(".ridx");
-    let is_left = |name: &&String| is_ours(name) && !name.contains("-delete/");
-    assert_eq!(names.iter().find(is_left), None, "after {nth}");
+    let is_leftover = |name: &&String| is_ours(name) && !name.contains("-delete/");
+    assert_eq!(names.iter().find(is_leftover), None, "after {nth}");
     for (path, bytes) in files.iter().filter(|(path, _)| path.extension().is_some_and(|end| end == "log")) {
         if !path.starts_with(".ringlog") {
             let found = world.read_file(Path::new(DATA).join(path)).expect("there");

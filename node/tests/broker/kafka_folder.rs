@@ -1,12 +1,12 @@
-//! A folder that Kafka wrote opens: its topics are served under their ids, nothing of them is deleted, appends go on.
-//! Without this, moving to ringlog would mean copying every record.
+//! A log directory that Kafka wrote opens: its topics are served under their ids, nothing is deleted, and appends
+//! continue. Without this, migrating to Ringlog would mean copying every record.
 
-use crate::common::{Broker, assert_contains, files, folder, refused, ringlog, written_by};
+use crate::common::{Broker, assert_contains, files, refused, ringlog, temp_dir, written_by};
 use std::fs;
 use std::path::Path;
 
-/// Leaves of a folder what Kafka would have written: segments, `partition.metadata`, `meta.properties`, a checkpoint of
-/// epochs, its own metadata log, and things that are no logs at all.
+/// Reduces a log directory to what Kafka would have written: segments, `partition.metadata`, `meta.properties`, a
+/// leader epoch checkpoint, a metadata log, and entries that are not logs.
 fn as_kafka_left_it(data: &Path) {
     fs::remove_dir_all(data.join(".ringlog")).expect("ours");
     for path in files(data) {
@@ -19,7 +19,7 @@ fn as_kafka_left_it(data: &Path) {
     fs::write(data.join("old-0/leader-epoch-checkpoint"), "0\n1\n4 0\n").expect("writable");
     fs::create_dir_all(data.join("__cluster_metadata-0")).expect("writable");
     fs::write(data.join("__cluster_metadata-0/00000000000000000000.log"), "not ours to read").expect("writable");
-    // The id is the one that ours has, too.
+    // Ringlog's metadata log has the same topic id.
     let known = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n";
     fs::write(data.join("__cluster_metadata-0/partition.metadata"), known).expect("writable");
     fs::create_dir_all(data.join("lost+found")).expect("writable");
@@ -51,11 +51,12 @@ fn topics_of_kafka_are_served() {
 }
 
 #[test]
-fn a_start_that_was_cut_short_is_made_up_for() {
+fn an_interrupted_takeover_is_completed_by_the_next_start() {
     let data = written_by(|broker| drop(broker.client_with_batch("old", &["a"])));
     let metadata = fs::read_to_string(data.path().join("old-0/partition.metadata")).expect("it is there");
     let id = metadata.lines().last().and_then(|line| line.split_once(": ")).expect("topic_id: …").1;
-    // The checkpoint knows the log, the metadata does not: so it is when the first start ended before its topics were made.
+    // The checkpoint has the log, but the metadata lacks it, as when the first start is interrupted before it creates
+    // the topics.
     for name in [".ringlog/cluster", "__cluster_metadata-0"] {
         fs::remove_dir_all(data.path().join(name)).expect("ours");
     }
@@ -71,7 +72,7 @@ fn a_start_that_was_cut_short_is_made_up_for() {
 
 #[test]
 fn a_node_id_of_another_broker_is_refused() {
-    let data = folder();
+    let data = temp_dir();
     fs::write(data.path().join("meta.properties"), "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=7\n")
         .expect("new");
     let text = refused(ringlog(data.path(), &["--override", "node.id=8"]));

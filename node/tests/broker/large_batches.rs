@@ -1,5 +1,5 @@
-//! Large batches, which are received straight into the tail of their log where that is possible, against the real binary:
-//! whatever the client or its neighbours do, what is stored is what was acknowledged, once and in order.
+//! Large batches, which are received directly into the log's tail where possible, through the real binary. Whatever
+//! this or another client does, the log holds exactly the acknowledged batches, once and in order.
 
 use crate::common::{Broker, Client, batch_of};
 use std::io::Write;
@@ -25,7 +25,7 @@ fn frame(client: &mut Client, letter: &str) -> Vec<u8> {
     client.produce_frame(VERSION, "big", 0, &batch_of(&[&value(letter)]))
 }
 
-/// Sends bytes and lets the broker take them before anything else happens.
+/// Sends bytes and gives the broker time to read them.
 fn push(client: &mut Client, bytes: &[u8]) {
     client.stream.write_all(bytes).expect("it reads");
     std::thread::sleep(Duration::from_millis(20));
@@ -56,30 +56,30 @@ fn every_version_in_pieces() {
 }
 
 #[test]
-fn neighbours_death_and_damage() {
+fn concurrent_producers_disconnects_and_corrupt_batches() {
     everywhere(|broker| {
-        let (mut slow, mut quick, mut dying) = (broker.client(), broker.client(), broker.client());
+        let (mut slow, mut fast, mut dying) = (broker.client(), broker.client(), broker.client());
         let late = frame(&mut slow, "s");
         push(&mut slow, &late[..150_000]);
-        let whole = frame(&mut quick, "q");
-        push(&mut quick, &whole);
-        assert_eq!(quick.produced(VERSION), (0, 1), "nobody waits for the slow one");
+        let whole = frame(&mut fast, "q");
+        push(&mut fast, &whole);
+        assert_eq!(fast.produced(VERSION), (0, 1), "nobody waits for the slow one");
         push(&mut slow, &late[150_000..]);
         assert_eq!(slow.produced(VERSION), (0, 2));
 
-        // Enough small ones that the log lends room again.
-        (0..20).for_each(|n| assert_eq!(quick.produce("big", 0, &[&value("m")]), (0, 3 + n)));
+        // Produce enough batches for the log to offer its tail for receiving again.
+        (0..20).for_each(|n| assert_eq!(fast.produce("big", 0, &[&value("m")]), (0, 3 + n)));
         let half = frame(&mut dying, "d");
         push(&mut dying, &half[..150_000]);
         drop(dying);
-        let mut bad = frame(&mut quick, "b");
+        let mut bad = frame(&mut fast, "b");
         bad[200_000] ^= 1;
-        push(&mut quick, &bad[..100_000]);
-        push(&mut quick, &bad[100_000..]);
-        assert_eq!(quick.produced(VERSION), (2, -1), "CORRUPT_MESSAGE");
-        let good = frame(&mut quick, "g");
-        push(&mut quick, &[&good[..], &frame(&mut slow, "h")[..]].concat());
-        assert_eq!((quick.produced(VERSION), quick.produced(VERSION)), ((0, 23), (0, 24)));
+        push(&mut fast, &bad[..100_000]);
+        push(&mut fast, &bad[100_000..]);
+        assert_eq!(fast.produced(VERSION), (2, -1), "CORRUPT_MESSAGE");
+        let good = frame(&mut fast, "g");
+        push(&mut fast, &[&good[..], &frame(&mut slow, "h")[..]].concat());
+        assert_eq!((fast.produced(VERSION), fast.produced(VERSION)), ((0, 23), (0, 24)));
         let expected: Vec<String> =
             [vec!["q", "s"], vec!["m"; 20], vec!["g", "h"]].concat().into_iter().map(Into::into).collect();
         assert_eq!(stored(broker), expected);

@@ -1,29 +1,29 @@
-//! Limits that a system puts on a process: locked memory for rings, open files. The broker starts within any of them, and what it
-//! has to refuse for a moment it takes again without a restart.
+//! Resource limits on locked memory (for io_uring) and on open files. The broker starts within them, and recovers from
+//! a temporary shortage without a restart.
 
-use crate::common::{Broker, assert_contains, folder, refused, ringlog, unprivileged, until};
+use crate::common::{Broker, assert_contains, refused, ringlog, temp_dir, unprivileged, until};
 use nix::sys::resource::{Resource, setrlimit};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Lets `command` run under a limit, `resource` as setrlimit(2) knows it.
-fn limited(mut command: Command, resource: Resource, most: u64) -> Command {
-    let set = move || setrlimit(resource, most, most).map_err(std::io::Error::from);
+/// Makes `command` run with this setrlimit(2) limit.
+fn limited(mut command: Command, resource: Resource, limit: u64) -> Command {
+    let set = move || setrlimit(resource, limit, limit).map_err(std::io::Error::from);
     // SAFETY: between fork and exec this makes one system call.
     unsafe { command.pre_exec(set) };
     command
 }
 
-/// Rings count against that limit, all of them together, for whoever is not root.
+/// For users other than root, all rings together count against `RLIMIT_MEMLOCK`.
 #[test]
-fn auto_starts_whatever_memory_may_be_locked() {
+fn the_auto_driver_starts_under_any_locked_memory_limit() {
     if !skips::require(skips::Need::IoUring) {
         return;
     }
     for (kib, shards) in [(0, 2), (16, 2), (64, 2), (64, 16), (512, 8), (8192, 64)] {
-        let data = folder();
+        let data = temp_dir();
         fs::set_permissions(data.path(), fs::Permissions::from_mode(0o777)).expect("ours");
         let command = unprivileged(data.path(), &["--io", "auto", "--shards", &shards.to_string()]);
         let broker = Broker::spawn(limited(command, Resource::RLIMIT_MEMLOCK, kib << 10));
@@ -47,7 +47,7 @@ fn too_few_descriptors_to_start_are_blamed_on_the_limit() {
     if !skips::require(skips::Need::IoUring) {
         return;
     }
-    let data = folder();
+    let data = temp_dir();
     let command = ringlog(data.path(), &["--io", "uring", "--shards", "64"]);
     assert_contains(&refused(limited(command, Resource::RLIMIT_NOFILE, 32)), &["Too many open files", "ulimit -n"]);
 }
@@ -55,13 +55,13 @@ fn too_few_descriptors_to_start_are_blamed_on_the_limit() {
 #[test]
 fn a_topic_may_have_more_partitions_than_there_are_descriptors() {
     const PARTITIONS: i32 = 300;
-    let data = folder();
+    let data = temp_dir();
     let command = ringlog(data.path(), &["--io", "auto", "--shards", "1"]);
     let broker = Broker::spawn(limited(command, Resource::RLIMIT_NOFILE, 200));
     let mut client = broker.client_with_topic("t", PARTITIONS);
     for round in 0..2 {
         for partition in 0..PARTITIONS {
-            assert_eq!(client.produce_in_time("t", partition, "x"), round, "partition {partition}");
+            assert_eq!(client.produce_with_retries("t", partition, "x"), round, "partition {partition}");
         }
     }
     let log = broker.log_so_far();
@@ -81,7 +81,7 @@ fn a_listener_has_its_own_connection_limit() {
     assert_eq!(broker.client().produce_or_closed("t", 0, &["x"]), None);
 
     assert_eq!(first.set_broker_configs("1", &[(KEY, "2")]), 0);
-    // Each attempt closes its connection, so more than one succeeds only if places are given back.
+    // Each attempt closes its connection, so more than one succeeds only if closing frees the slot.
     for _ in 0..3 {
         until(|| broker.client().produce_or_closed("t", 0, &["x"]).is_some(), "a second connection is admitted");
     }

@@ -1,7 +1,7 @@
-//! Several log directories of the real binary: moves under load that a SIGKILL meets anywhere, and a directory that cannot be used.
-//! If this breaks, moving a partition or losing a disk loses records that have nothing to do with it.
+//! Several log directories, through the real binary: partition moves under load with a SIGKILL at any point, and an
+//! offline directory. If this breaks, moving a partition or losing a disk loses unrelated records.
 
-use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, assert_contains, folder, program, refused, retry};
+use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, assert_contains, program, refused, retry, temp_dir};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -17,14 +17,14 @@ fn command(dirs: &[PathBuf], driver: &str) -> Command {
     program(&["--listen", "127.0.0.1:0", "--shards", "2", "--io", driver, "--override", &listed])
 }
 
-/// Error of each directory, and topic, partition and whether it is a copy of each replica there.
+/// For each log directory: its error code, and the topic, partition and `is_future_key` of each replica.
 type Described = Vec<(i16, Vec<(String, i32, bool)>)>;
 
 fn describe(client: &mut Client) -> Described {
     let version = 5;
     let request = DescribeLogDirsRequest { topics: None };
-    let answer = client.ask(version, &request);
-    let response = answer.read();
+    let reply = client.ask(version, &request);
+    let response = reply.read();
     let dirs = response.results.iter().map(|dir| {
         assert!(dir.error_code != 0 || (dir.total_bytes > dir.usable_bytes && dir.usable_bytes > 0));
         let replicas = dir.topics.iter().flat_map(|topic| {
@@ -43,7 +43,7 @@ fn alter(client: &mut Client, topic: &str, partition: i32, to: &Path) -> i16 {
     client.ask(version, &request).read().results[0].partitions[0].error_code
 }
 
-/// Waits until the partition lies in the directory and nowhere else.
+/// Waits until the partition is in log directory `to` and in no other.
 fn until_moved(client: &mut Client, topic: &str, partition: i32, to: usize) {
     retry("the move", || {
         let described = describe(client);
@@ -58,21 +58,21 @@ fn until_moved(client: &mut Client, topic: &str, partition: i32, to: usize) {
 }
 
 /// Two log directories, and the temporary directory that holds them.
-fn two() -> (tempfile::TempDir, Vec<PathBuf>) {
-    let home = folder();
+fn two_log_dirs() -> (tempfile::TempDir, Vec<PathBuf>) {
+    let home = temp_dir();
     let path = fs::canonicalize(home.path()).expect("it exists");
     (home, vec![path.join("a"), path.join("b")])
 }
 
-/// Folders of a log, by what they are called.
-fn folders_of(dirs: &[PathBuf], log: &str) -> Vec<PathBuf> {
+/// The existing partition directories with this name.
+fn partition_dirs(dirs: &[PathBuf], log: &str) -> Vec<PathBuf> {
     dirs.iter().map(|dir| dir.join(log)).filter(|path| path.is_dir()).collect()
 }
 
 #[test]
 fn partitions_move_while_they_are_used() {
     for driver in crate::common::DRIVERS {
-        let (_home, dirs) = two();
+        let (_home, dirs) = two_log_dirs();
         let broker = Broker::spawn(command(&dirs, driver));
         let mut client = broker.client_with_topic("t", 1);
         let mut sent = 0;
@@ -86,7 +86,7 @@ fn partitions_move_while_they_are_used() {
             assert_eq!(alter(&mut client, "t", 0, &dirs[to]), 0);
             produce(&mut client);
             until_moved(&mut client, "t", 0, to);
-            assert_eq!(folders_of(&dirs, "t-0"), [dirs[to].join("t-0")]);
+            assert_eq!(partition_dirs(&dirs, "t-0"), [dirs[to].join("t-0")]);
         }
         assert_eq!(client.fetch_all("t", 0).len() as i64, sent);
         broker.stop();
@@ -98,7 +98,7 @@ fn partitions_move_while_they_are_used() {
 
 #[test]
 fn a_kill_in_the_middle_of_a_move_loses_nothing() {
-    let (_home, dirs) = two();
+    let (_home, dirs) = two_log_dirs();
     let mut sent: i64 = 0;
     for round in 0..24 {
         let broker = Broker::spawn(command(&dirs, "auto"));
@@ -107,7 +107,7 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
         assert!(found.len() as i64 >= sent, "round {round}: {} of {sent}", found.len());
         assert!(found.iter().enumerate().all(|(at, value)| value.starts_with(&format!("{at}:"))), "round {round}");
         sent = found.len() as i64;
-        // One that was broken off by the last kill goes on; the other way round in every second round.
+        // A move that the last kill interrupted resumes. The direction alternates between rounds.
         assert_eq!(alter(&mut client, "t", 0, &dirs[round % 2]), 0);
         let end = Instant::now() + Duration::from_millis(3 + 9 * round as u64);
         while Instant::now() < end {
@@ -119,12 +119,12 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
     }
     let broker = Broker::spawn(command(&dirs, "auto"));
     assert!(broker.client().fetch_all("t", 0).len() as i64 >= sent);
-    assert_eq!(folders_of(&dirs, "t-0").len(), 1);
+    assert_eq!(partition_dirs(&dirs, "t-0").len(), 1);
 }
 
 #[test]
-fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
-    let (home, dirs) = two();
+fn an_offline_log_directory_affects_only_its_own_partitions() {
+    let (home, dirs) = two_log_dirs();
     let broker = Broker::spawn(command(&dirs, "auto"));
     broker.client().seed_topic("t", 8, &["v"]);
     let lost: Vec<i32> = (0..8).filter(|partition| dirs[1].join(format!("t-{partition}")).is_dir()).collect();
@@ -155,8 +155,8 @@ fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
 }
 
 #[test]
-fn a_directory_taken_off_the_list_stops_the_start() {
-    let (_home, dirs) = two();
+fn a_directory_removed_from_log_dirs_stops_the_start() {
+    let (_home, dirs) = two_log_dirs();
     let broker = Broker::spawn(command(&dirs, "auto"));
     broker.client().seed_topic("t", 4, &["v"]);
     broker.stop();

@@ -1,7 +1,7 @@
 //! What clients and operators see of a running broker, through the real binary over real sockets.
 //!
-//! The files are one program because each program is linked with the whole node. A file beside this folder is one of its own,
-//! which cargo finds by itself.
+//! These modules form one test binary, because each binary is linked with the whole node. Cargo discovers a file next
+//! to this directory as a separate binary.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 

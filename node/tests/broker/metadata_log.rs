@@ -1,8 +1,9 @@
-//! The metadata log begins in Kafka's place: from nothing, from the first release's, or behind Kafka's own, and the power may fail at
-//! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
+//! The metadata log is created in Kafka's location: from scratch, from the first release's log, or as a continuation of
+//! Kafka's. The power may fail at any point. If this breaks, an upgrade loses topics, or two versions continue one log
+//! directory with diverging histories.
 
 use crate::common::{
-    Broker, contents, files_with_extension, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by,
+    Broker, contents, files_with_extension, flip, read_back, refused, ringlog, succeeds, temp_dir, verify, written_by,
 };
 use crate::hand_back::run;
 use broker::BrokerSettings;
@@ -34,12 +35,12 @@ pub(crate) const PYTHON: skips::Need = skips::Need::Program { name: "python3", p
 
 /// The files in a log directory of a release.
 pub(crate) fn unpack(name: &str) -> Files {
-    let (temp, archive) = (folder(), format!("../testing/clients/released/{name}.tar.xz"));
+    let (temp, archive) = (temp_dir(), format!("../testing/clients/released/{name}.tar.xz"));
     succeeds(Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()));
     contents(&temp.path().join("data"))
 }
 
-/// The metadata among them.
+/// The metadata files of a release.
 fn of_release(name: &str) -> Files {
     let mut all = unpack(name);
     all.retain(|path, _| (path.starts_with(".ringlog") && !path.ends_with("reserve")) || path.starts_with(FOLDER));
@@ -64,7 +65,7 @@ pub(crate) fn disk_with(files: &Files, seed: u64) -> SimWorld {
     world
 }
 
-/// Opens the metadata as a start does. `None` when it was ended meanwhile.
+/// Opens the metadata as startup does. Returns `None` if it was interrupted.
 pub(crate) fn start(
     world: &SimWorld,
     settings: &BrokerSettings,
@@ -110,7 +111,7 @@ fn with_log(test: impl AsyncFnOnce(&mut QuorumLog, OffsetAndEpoch, SimWorld) + '
 }
 
 #[test]
-fn a_single_node_waits_for_whatever_its_metadata_log_lacks() {
+fn a_single_node_retries_metadata_log_operations_after_a_resource_shortage() {
     with_log(async |log, end, disk| {
         for (kind, nth, errno, op) in [
             // A truncation opens the last segment as a roll does.
@@ -179,38 +180,38 @@ fn is_fenced(world: &SimWorld) -> bool {
     last.is_some_and(|path| world.read_file(path).expect("it is listed").ends_with(&[2, 0, 0, 0]))
 }
 
-fn kafkas_are_whole(world: &SimWorld, files: &Files) {
+fn assert_kafka_files_intact(world: &SimWorld, files: &Files) {
     let is_ours = files.contains_key(Path::new(".ringlog/metadata-from-0"));
     for (path, bytes) in files.iter().filter(|(path, _)| path.starts_with(FOLDER) && !is_ours) {
         assert!(world.read_file(Path::new(DATA).join(path)).is_ok_and(|there| there == *bytes), "{}", path.display());
     }
 }
 
-/// The quick tier's sample of [`ended_every`].
-fn ended_anywhere(files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
-    ended_every(7, files, settings)
+/// The quick tier's sample of [`interrupt_every`].
+fn interrupt_sampled(files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
+    interrupt_every(7, files, settings)
 }
 
 #[test]
 #[ignore = "full tier: exhaustive"]
-fn a_start_may_end_after_every_operation() {
+fn a_start_may_be_interrupted_after_every_operation() {
     let broker_only = BrokerSettings::new(1, Vec::new(), [("process.roles".to_owned(), "broker".to_owned())].into());
-    ended_every(1, &Files::new(), &broker_only);
-    ended_every(1, &Files::new(), &BrokerSettings::default());
-    ended_every(1, &of_kafka(), &BrokerSettings::default());
+    interrupt_every(1, &Files::new(), &broker_only);
+    interrupt_every(1, &Files::new(), &BrokerSettings::default());
+    interrupt_every(1, &of_kafka(), &BrokerSettings::default());
     if skips::require(PYTHON) {
         for name in ["f56da71-configured", "19c43844-killed"] {
-            ended_every(1, &of_release(name), &BrokerSettings::default());
+            interrupt_every(1, &of_release(name), &BrokerSettings::default());
         }
     }
 }
 
-/// A kill or a power cut after every `stride`-th op, and then a power cut somewhere in the next start. Gives what all of them
-/// come to.
-fn ended_every(stride: usize, files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
-    let calm = world(files, 0);
-    let expect = start(&calm, settings).expect("nothing ends it").expect("it opens");
-    let steps = calm.completions();
+/// Injects a kill or a power cut after every `stride`-th operation, and then a power cut somewhere in the next start.
+/// Returns the state that all runs must reach.
+fn interrupt_every(stride: usize, files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
+    let uninterrupted = world(files, 0);
+    let expect = start(&uninterrupted, settings).expect("nothing ends it").expect("it opens");
+    let steps = uninterrupted.completions();
     assert!(steps > 30, "{steps}");
     for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
         let world = world(files, nth);
@@ -223,7 +224,7 @@ fn ended_every(stride: usize, files: &Files, settings: &BrokerSettings) -> (Meta
         }
         let got = start(&world, settings).or_else(|| start(&world, settings)).expect("one end was left at most");
         assert!(got.as_ref() == Ok(&expect), "{end:?} after {nth} of {steps}: {:?}", got.map(|(ours, _)| ours));
-        kafkas_are_whole(&world, files);
+        assert_kafka_files_intact(&world, files);
     }
     expect
 }
@@ -233,17 +234,17 @@ fn names(image: &MetadataImage) -> Vec<&str> {
 }
 
 #[test]
-fn a_new_log_begins_wherever_its_start_ends() {
-    let (ours, image) = ended_anywhere(&Files::new(), &BrokerSettings::default());
+fn a_new_log_is_created_despite_interruptions() {
+    let (ours, image) = interrupt_sampled(&Files::new(), &BrokerSettings::default());
     assert_eq!((ours.home, ours.from, image.quorum().epoch, image.metadata_version()), (DATA.into(), 0, 1, 30));
 }
 
 #[test]
-fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
+fn the_log_of_the_first_release_is_converted_despite_interruptions() {
     if !skips::require(PYTHON) {
         return;
     }
-    let (_, image) = ended_anywhere(&of_release("f56da71-configured"), &BrokerSettings::default());
+    let (_, image) = interrupt_sampled(&of_release("f56da71-configured"), &BrokerSettings::default());
     assert_eq!(names(&image), ["__consumer_offsets", "lazy", "orders", "state"]);
     assert_eq!(image.deleted().len(), 1, "its snapshots do not say which topics were deleted; its log does");
     assert!(image.next_producer_id() >= 1000);
@@ -254,7 +255,7 @@ fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
 }
 
 #[test]
-fn the_log_of_the_second_release_is_converted_wherever_its_start_ends() {
+fn the_log_of_the_second_release_is_converted_despite_interruptions() {
     if !skips::require(PYTHON) {
         return;
     }
@@ -262,7 +263,7 @@ fn the_log_of_the_second_release_is_converted_wherever_its_start_ends() {
     let mut files = of_release(name);
     let read = |io| async move { metadata_log::read_at_rest(&io, Path::new(DATA), MetadataImage::default()).await };
     let before = run(&world(&files, 0), read).expect("nothing ends it").expect(name);
-    let (_, image) = ended_anywhere(&files, &BrokerSettings::default());
+    let (_, image) = interrupt_sampled(&files, &BrokerSettings::default());
     assert!(image.topic_count() > 0 && image.records() == before.records(), "{name}");
 
     // Only the engine's checkpoint shows that this is not a torn write.
@@ -282,7 +283,7 @@ pub(crate) fn with_controller_listener() -> BrokerSettings {
     BrokerSettings { cluster: Some(cluster), ..BrokerSettings::default() }
 }
 
-/// Shares the log as a start with a controller listener does. `None` when it was ended meanwhile.
+/// Converts the log to a shared one, as a start with a controller listener does. Returns `None` if it was interrupted.
 fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
     let settings = Arc::new(with_controller_listener());
     let shared = run(world, |io| async move {
@@ -301,17 +302,17 @@ fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
 }
 
 #[test]
-fn a_log_is_shared_wherever_its_start_ends() {
-    sharing_ended_every(11);
+fn a_log_is_shared_despite_interruptions() {
+    interrupt_sharing_every(11);
 }
 
 #[test]
 #[ignore = "full tier: exhaustive"]
-fn sharing_may_end_after_every_operation() {
-    sharing_ended_every(1);
+fn sharing_may_be_interrupted_after_every_operation() {
+    interrupt_sharing_every(1);
 }
 
-fn sharing_ended_every(stride: usize) {
+fn interrupt_sharing_every(stride: usize) {
     let apart = BrokerSettings::new(1, Vec::new(), [("metadata.log.dir".to_owned(), "/other".to_owned())].into());
     for (files, settings) in [(of_kafka(), BrokerSettings::default()), (Files::new(), apart)] {
         let private = |seed| {
@@ -319,13 +320,13 @@ fn sharing_ended_every(stride: usize) {
             let (_, image) = start(&world, &settings).expect("nothing ends it").expect("it opens");
             (world, image)
         };
-        let (calm, before) = private(0);
-        let begun = calm.completions();
-        let expect = start_shared(&calm).expect("nothing ends it");
+        let (uninterrupted, before) = private(0);
+        let begun = uninterrupted.completions();
+        let expect = start_shared(&uninterrupted).expect("nothing ends it");
         assert_eq!((names(&expect), expect.quorum().voters().len(), expect.has_elr()), (names(&before), 1, true));
         assert_eq!(broker::metadata::features::check(expect.levels()), Ok(()));
 
-        let steps = calm.completions() - begun;
+        let steps = uninterrupted.completions() - begun;
         for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
             let (world, _) = private(nth);
             for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
@@ -347,8 +348,8 @@ fn sharing_ended_every(stride: usize) {
 }
 
 #[test]
-fn ours_goes_on_behind_kafkas_wherever_its_start_ends() {
-    let (ours, image) = ended_anywhere(&of_kafka(), &BrokerSettings::default());
+fn kafkas_log_is_continued_despite_interruptions() {
+    let (ours, image) = interrupt_sampled(&of_kafka(), &BrokerSettings::default());
     assert_eq!((ours.home, ours.from > 97, image.quorum().epoch), (DATA.into(), true, 2));
     assert_eq!(names(&image), ["__consumer_offsets", "again", "orders", "plain", "state"]);
     assert_eq!(
@@ -359,11 +360,11 @@ fn ours_goes_on_behind_kafkas_wherever_its_start_ends() {
 }
 
 #[test]
-fn a_log_that_is_not_ours_to_go_on_with_is_left_alone() {
+fn a_kafka_log_that_cannot_be_continued_is_left_untouched() {
     let with = |key: &str, value: &str| BrokerSettings::new(1, Vec::new(), [(key.to_owned(), value.to_owned())].into());
-    let spoilt = |spoil: fn(&mut Vec<u8>)| {
+    let corrupted = |corrupt: fn(&mut Vec<u8>)| {
         let mut files = of_kafka();
-        spoil(files.get_mut(Path::new(FIRST)).expect("it has one"));
+        corrupt(files.get_mut(Path::new(FIRST)).expect("it has one"));
         files
     };
     let mut observed = of_kafka();
@@ -374,18 +375,18 @@ fn a_log_that_is_not_ours_to_go_on_with_is_left_alone() {
         ("another node's", of_kafka(), BrokerSettings::new(2, Vec::new(), BTreeMap::new())),
         ("an observer's", of_kafka(), with("process.roles", "broker")),
         ("other voters", of_kafka(), with("controller.quorum.voters", "1@a:9093,2@b:9093")),
-        ("rot below its snapshot", spoilt(|log| log[70] ^= 1), BrokerSettings::default()),
-        ("a torn end", spoilt(|log| _ = log.pop()), BrokerSettings::default()),
+        ("rot below its snapshot", corrupted(|log| log[70] ^= 1), BrokerSettings::default()),
+        ("a torn end", corrupted(|log| _ = log.pop()), BrokerSettings::default()),
     ] {
         let world = world(&files, 1);
         let (ours, _) = start(&world, &settings).expect("nothing ends it").expect(why);
         assert_eq!((ours.home, ours.from), ("/data/.ringlog/metadata".into(), 0), "{why}");
-        kafkas_are_whole(&world, &files);
+        assert_kafka_files_intact(&world, &files);
         let there =
             world.fs_list().into_iter().filter(|(path, _)| path.parent() == Some(&Path::new(DATA).join(FOLDER)));
         assert_eq!(there.count(), files.len(), "{why}");
     }
-    ended_anywhere(&Files::new(), &with("process.roles", "broker"));
+    interrupt_sampled(&Files::new(), &with("process.roles", "broker"));
 }
 
 #[test]
@@ -410,16 +411,16 @@ fn served() -> tempfile::TempDir {
 }
 
 #[test]
-fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
-    let (data, aside) = (served(), folder());
+fn a_log_directory_without_its_metadata_is_refused_and_loses_nothing() {
+    let (data, aside) = (served(), temp_dir());
     for (name, words) in [
         (FOLDER, "the metadata log is missing from offset 0 on"),
         (FIRST, "missing"),
         (".ringlog/metadata-from-0", "this empty file is missing"),
     ] {
         fs::rename(data.path().join(name), aside.path().join("it")).expect("one file system");
-        let (said, (code, found, _)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
-        assert!(said.contains(words) && code == 1 && found.contains(words), "{name}: {said}\n{found}");
+        let (message, (code, found, _)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
+        assert!(message.contains(words) && code == 1 && found.contains(words), "{name}: {message}\n{found}");
         fs::rename(aside.path().join("it"), data.path().join(name)).expect("one file system");
         assert_eq!(read_back(data.path(), &[], "t"), ["a"]);
     }
@@ -461,8 +462,8 @@ fn a_corrupt_snapshot_shows_how_far_the_log_must_reach() {
     fs::write(data.path().join(FIRST), &log[..log.len() - 1]).unwrap();
     fs::write(data.path().join(".ringlog/metadata-flushed"), "").unwrap();
 
-    let said = refused(ringlog(data.path(), &[]));
-    assert!(said.contains(snapshot.to_str().unwrap()) && snapshot.exists(), "{said}");
+    let message = refused(ringlog(data.path(), &[]));
+    assert!(message.contains(snapshot.to_str().unwrap()) && snapshot.exists(), "{message}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! A single node trims its metadata log, and still survives the loss of any one file that a snapshot covers. If this breaks, topic
-//! churn fills the disk, or one bad sector costs every topic's settings.
+//! A single node trims its metadata log, and still survives the loss of any one file that a snapshot covers. If this
+//! breaks, topic churn fills the disk, or one bad sector costs every topic's settings.
 
 use crate::common::{
-    Broker, assert_contains, files_with_extension, flip, folder, memory_folder, program, read_back, refused, reserve,
-    ringlog, ringlog_at, succeeds, until, verify,
+    Broker, assert_contains, files_with_extension, flip, program, read_back, refused, reserve, ringlog, ringlog_at,
+    succeeds, temp_dir, tmpfs_dir, until, verify,
 };
 use crate::hand_back::run;
 use crate::metadata_log::{DATA, of_kafka, start, world};
@@ -20,7 +20,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 const BYTES_BETWEEN: u64 = 4_000;
-const OFTEN: [&str; 2] = ["--override", "metadata.log.max.record.bytes.between.snapshots=4000"];
+const FREQUENT_SNAPSHOTS: [&str; 2] = ["--override", "metadata.log.max.record.bytes.between.snapshots=4000"];
 
 fn segments(data: &Path) -> Vec<PathBuf> {
     files_with_extension(&data.join(FOLDER), "log")
@@ -49,8 +49,8 @@ fn churn(broker: &Broker, count: usize) {
 
 /// A stopped node whose log is trimmed past the creation of the topic `kept`.
 fn trimmed() -> tempfile::TempDir {
-    let data = memory_folder();
-    let broker = Broker::start(data.path(), &OFTEN);
+    let data = tmpfs_dir();
+    let broker = Broker::start(data.path(), &FREQUENT_SNAPSHOTS);
     broker.client_with_batch("kept", &["a"]);
     churn(&broker, 40);
     broker.stop();
@@ -62,7 +62,7 @@ fn trimmed() -> tempfile::TempDir {
 fn churn_does_not_grow_the_log_across_restarts_and_kills() {
     let data = trimmed();
     for end in [Broker::stop, Broker::kill, Broker::kill, Broker::stop] {
-        let broker = Broker::start(data.path(), &OFTEN);
+        let broker = Broker::start(data.path(), &FREQUENT_SNAPSHOTS);
         assert_eq!(broker.configuration_warnings(), Vec::<String>::new());
         churn(&broker, 80);
         end(broker);
@@ -85,7 +85,7 @@ fn reconfigure(broker: &Broker, count: usize) {
 
 #[test]
 fn the_log_is_bounded_without_any_setting() {
-    let data = memory_folder();
+    let data = tmpfs_dir();
     let broker = Broker::start(data.path(), &[]);
     broker.client_with_batch("kept", &["a"]);
     reconfigure(&broker, 200);
@@ -95,10 +95,10 @@ fn the_log_is_bounded_without_any_setting() {
 
 #[test]
 fn retention_bytes_keeps_more_until_it_is_lowered() {
-    let data = memory_folder();
+    let data = tmpfs_dir();
     for (retention, count, expected) in [(-1, 120, 45_000..100_000), (30_000, 1, 24_000..30_001), (0, 1, 1..20_000)] {
         let setting = format!("metadata.max.retention.bytes={retention}");
-        let broker = Broker::start(data.path(), &[&OFTEN[..], &["--override", &setting]].concat());
+        let broker = Broker::start(data.path(), &[&FREQUENT_SNAPSHOTS[..], &["--override", &setting]].concat());
         assert_eq!(broker.configuration_warnings(), Vec::<String>::new());
         churn(&broker, count);
         broker.stop();
@@ -109,7 +109,7 @@ fn retention_bytes_keeps_more_until_it_is_lowered() {
 
 #[test]
 fn a_segment_rolls_at_its_size_limit() {
-    let data = memory_folder();
+    let data = tmpfs_dir();
     let rarely = "metadata.log.max.record.bytes.between.snapshots=20971520";
     let broker =
         Broker::start(data.path(), &["--override", rarely, "--override", "metadata.log.segment.bytes=8388608"]);
@@ -135,7 +135,7 @@ fn either_snapshot_may_be_lost_again_and_again() {
             assert!(code == 1 && found.contains(&*victim.to_string_lossy()), "{found}");
         }
 
-        // No clean shutdown and no change helps: the start itself restores the second snapshot.
+        // The start itself restores the second snapshot, without a clean shutdown or a metadata change.
         let broker = Broker::start(data, &[]);
         assert_eq!(broker.client().fetch_all("kept", 0), ["a"]);
         until(|| snapshots(data).len() == 2 && !victim.exists(), "a second snapshot");
@@ -190,7 +190,7 @@ fn without_both_snapshots_the_node_refuses_to_start_and_can_be_rebuilt() {
 
 #[test]
 fn a_trimmed_node_grows_into_a_cluster() {
-    let (data, other) = (trimmed(), folder());
+    let (data, other) = (trimmed(), temp_dir());
     let [(_a, listen), (_b, controller), (_c, second)] = [(); 3].map(|()| reserve());
     let first = Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller]));
     let second = Broker::spawn(ringlog_at(&second, other.path(), &["--node-id", "2", "--join", &controller]));
@@ -200,7 +200,7 @@ fn a_trimmed_node_grows_into_a_cluster() {
 
 #[test]
 fn a_trimmed_node_is_handed_back_and_taken_over_again() {
-    let (data, home) = (trimmed(), folder());
+    let (data, home) = (trimmed(), temp_dir());
     let file = home.path().join("server.properties");
     let text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
@@ -212,7 +212,7 @@ fn a_trimmed_node_is_handed_back_and_taken_over_again() {
     assert_eq!(read_back(data.path(), &[], "kept"), ["a"]);
 }
 
-/// One run on a simulated disk: an election in a new segment, and a snapshot. `None` when it was ended meanwhile.
+/// One run on a simulated disk: an election in a new segment, and a snapshot. Returns `None` if it was interrupted.
 fn run_once(world: &SimWorld, retention_bytes: u64) -> Option<()> {
     let ran = run(world, move |io| async move {
         let data = Path::new(DATA);
@@ -232,7 +232,7 @@ fn run_once(world: &SimWorld, retention_bytes: u64) -> Option<()> {
     ran.map(|ran| ran.expect("nothing fails"))
 }
 
-/// The metadata, and what a hand-back reads of Kafka's. The log must have no gap.
+/// Returns the topic names, and the Kafka metadata that a hand-back reads. The log must have no gap.
 fn read(world: &SimWorld) -> (Vec<String>, Option<MetadataImage>) {
     let read = run(world, |io| async move {
         let data = Path::new(DATA);
@@ -254,7 +254,7 @@ fn listed(world: &SimWorld, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn trimming_may_end_after_every_operation() {
+fn trimming_may_be_interrupted_after_every_operation() {
     for files in [BTreeMap::new(), of_kafka()] {
         let untrimmed = |seed| {
             let world = world(&files, seed);
@@ -262,12 +262,12 @@ fn trimming_may_end_after_every_operation() {
             (0..3).for_each(|_| run_once(&world, u64::MAX).expect("nothing ends it"));
             world
         };
-        let calm = untrimmed(0);
-        let (expected, before) = (read(&calm), calm.completions());
+        let uninterrupted = untrimmed(0);
+        let (expected, before) = (read(&uninterrupted), uninterrupted.completions());
         assert_eq!(expected.1.is_some(), !files.is_empty());
-        run_once(&calm, 0).expect("nothing ends it");
+        run_once(&uninterrupted, 0).expect("nothing ends it");
 
-        let steps = calm.completions() - before;
+        let steps = uninterrupted.completions() - before;
         for (nth, end) in (1..steps).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
             let world = untrimmed(nth);
             world.end_after(nth, end);

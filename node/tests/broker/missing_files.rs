@@ -1,21 +1,21 @@
-//! Files of a stopped broker that are gone are missed: nothing takes the place of acknowledged records without a word. If this breaks,
-//! offsets are given out a second time, and consumers read other records where they had committed.
+//! Files that disappear from a stopped broker are detected, so acknowledged records are never silently replaced. If
+//! this breaks, offsets are assigned twice, and consumers find different records at their committed offsets.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, folder, output, program,
-    refused, reserve, ringlog, ringlog_at, succeeds, until, written_by,
+    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, output, program, refused,
+    reserve, ringlog, ringlog_at, succeeds, temp_dir, until, written_by,
 };
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Exit code, and what a command of ours printed.
+/// Runs a subcommand. Returns its exit code, and its stdout and stderr together.
 fn run(command: &str, path: &Path) -> (i32, String) {
     let (code, stdout, stderr) = output(program(&[command]).arg(path));
     (code, stdout + &stderr)
 }
 
-/// A folder whose partition 0 of `t` has 12 records of half a segment each.
+/// A log directory whose partition `t-0` has 12 records of about half a segment each.
 fn written() -> tempfile::TempDir {
     written_by(|broker| {
         let mut client = broker.client();
@@ -24,7 +24,7 @@ fn written() -> tempfile::TempDir {
     })
 }
 
-/// Removes the newest `count` segments; the offset at which the log ends then.
+/// Removes the newest `count` segments. Returns the resulting log end offset.
 fn remove_newest(log: &Path, count: usize) -> i64 {
     let mut segments = files_with_extension(log, "log");
     let gone = segments.split_off(segments.len().saturating_sub(count));
@@ -34,8 +34,8 @@ fn remove_newest(log: &Path, count: usize) -> i64 {
 }
 
 #[test]
-fn missing_segments_are_missed_until_they_are_given_up() {
-    // One, several, all, and the folder itself.
+fn missing_segments_are_reported_until_their_loss_is_accepted() {
+    // Remove one segment, several, all, and the partition directory itself.
     for count in [1, 2, usize::MAX, 0] {
         let data = written();
         let log = data.path().join("t-0");
@@ -47,8 +47,8 @@ fn missing_segments_are_missed_until_they_are_given_up() {
             count => remove_newest(&log, count),
         };
         let named = format!("offsets {end} to 11");
-        let (code, said) = run("verify", data.path());
-        assert!(code == 1 && said.contains(&named) && said.contains("accept-loss"), "{count}: {code}: {said}");
+        let (code, message) = run("verify", data.path());
+        assert!(code == 1 && message.contains(&named) && message.contains("accept-loss"), "{count}: {code}: {message}");
         for _ in 0..2 {
             let broker = Broker::start(data.path(), &[]);
             assert!(broker.logged("were acknowledged").contains("t-0"), "{count}");
@@ -62,8 +62,8 @@ fn missing_segments_are_missed_until_they_are_given_up() {
             assert_eq!(client.fetch("t", 0, end), (CORRUPT_MESSAGE, Vec::new()), "{count}");
             broker.stop();
         }
-        let (code, said) = run("accept-loss", &log);
-        assert!(code == 0 && said.contains(&format!("from offset {end} to 11 are given up")), "{count}: {said}");
+        let (code, message) = run("accept-loss", &log);
+        assert!(code == 0 && message.contains(&format!("from offset {end} to 11 are given up")), "{count}: {message}");
         assert_eq!(run("verify", data.path()).0, 0, "{count}: {:?}", run("verify", data.path()));
         let broker = Broker::start(data.path(), &[]);
         let mut client = broker.client();
@@ -72,8 +72,8 @@ fn missing_segments_are_missed_until_they_are_given_up() {
         assert!(values.ends_with("\nother\n") || values == "other\n", "{count}: consumers pass over what is missing");
         assert_eq!(values.lines().count() as i64, end + 1, "{count}");
         broker.stop();
-        let (code, said) = run("accept-loss", &log);
-        assert!(code == 0 && said.contains("nothing was changed"), "{count}: {said}");
+        let (code, message) = run("accept-loss", &log);
+        assert!(code == 0 && message.contains("nothing was changed"), "{count}: {message}");
     }
 }
 
@@ -96,14 +96,14 @@ fn a_single_node_with_a_controller_listener_can_accept_the_loss_of_a_partition()
     broker.stop();
 }
 
-/// The stop cannot be clean then, and still says how far the records went.
+/// The shutdown cannot be clean, but it still records the log end offset.
 #[test]
-fn a_folder_that_goes_while_it_is_served_is_missed() {
-    let data = folder();
+fn a_partition_directory_removed_at_runtime_is_reported() {
+    let data = temp_dir();
     let mut broker = Broker::start(data.path(), &[]);
     let mut client = broker.client_with_batch("t", &["a", "b"]);
     fs::remove_dir_all(data.path().join("t-0")).expect("it is there");
-    // Its file is still open, and takes records until the broker notices.
+    // The segment is still open, so appends succeed until the broker notices.
     let mut last_offset = 1;
     let is_refused = || {
         let (code, offset) = client.produce("t", 0, &["c"]);
@@ -113,16 +113,16 @@ fn a_folder_that_goes_while_it_is_served_is_missed() {
     until(is_refused, "the missing file is noticed");
     broker.signal("TERM");
     assert_eq!(broker.wait().code(), Some(1));
-    let (code, said) = run("verify", data.path());
-    assert!(code == 1 && said.contains(&format!("offsets 0 to {last_offset}")), "{said}");
+    let (code, message) = run("verify", data.path());
+    assert!(code == 1 && message.contains(&format!("offsets 0 to {last_offset}")), "{message}");
     let broker = Broker::start(data.path(), &[]);
     assert_eq!(broker.client().produce("t", 0, &["other"]).0, KAFKA_STORAGE_ERROR);
     broker.stop();
 }
 
-/// What takes segments away rightfully is nothing to complain about.
+/// Segments that are legitimately absent are not reported.
 #[test]
-fn idle_empty_and_deleted_logs_are_not_missed() {
+fn idle_empty_and_deleted_logs_are_not_reported_missing() {
     let data = written();
     let args = ["--override", "log.retention.check.interval.ms=10"];
     let broker = Broker::start(data.path(), &args);
@@ -134,19 +134,19 @@ fn idle_empty_and_deleted_logs_are_not_missed() {
     until(|| client.list_offset("emptied", 0, -2) == (0, 1), "retention empties the log");
     broker.stop();
     for _ in 0..2 {
-        let (code, said) = run("verify", data.path());
-        assert_eq!(code, 0, "{said}");
+        let (code, message) = run("verify", data.path());
+        assert_eq!(code, 0, "{message}");
         let broker = Broker::start(data.path(), &args);
-        let said = broker.log_so_far().join("\n");
-        assert!(!said.contains("ERROR"), "{said}");
+        let message = broker.log_so_far().join("\n");
+        assert!(!message.contains("ERROR"), "{message}");
         assert_eq!(broker.client().list_offset("emptied", 0, -1), (0, 1), "offsets go on");
         broker.stop();
     }
 }
 
 #[test]
-fn a_copy_without_its_hidden_part_is_refused() {
-    let (data, new) = (written(), folder());
+fn a_copy_without_the_ringlog_directory_is_refused() {
+    let (data, new) = (written(), temp_dir());
     let copy = format!("cp -r {}/* {}/", data.path().display(), new.path().display());
     succeeds(Command::new("sh").args(["-c", &copy]));
     assert_contains(&refused(ringlog(new.path(), &[])), &["t-0 was written by ringlog", "/.ringlog is missing"]);
@@ -158,7 +158,7 @@ fn a_copy_without_its_hidden_part_is_refused() {
 
 #[test]
 fn verify_reports_a_partition_that_a_backup_lacks_and_its_original_has() {
-    let (data, backup) = (written_by(|broker| drop(broker.client_with_batch("t", &["a", "b"]))), folder());
+    let (data, backup) = (written_by(|broker| drop(broker.client_with_batch("t", &["a", "b"]))), temp_dir());
     succeeds(Command::new("cp").arg("-a").arg(data.path().join(".")).arg(backup.path()));
     assert_eq!(run("verify", backup.path()).0, 0);
 

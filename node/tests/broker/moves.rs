@@ -1,7 +1,7 @@
-//! Connections that move to the core that does their work (`core.connection.moves`), moved as often as possible: a producer
-//! that pipelines with sequence numbers loses and reorders nothing, and a fetch session goes on.
+//! Connection migration to the shard that does the connection's work (`core.connection.moves`), as often as possible. A
+//! pipelining idempotent producer loses and reorders nothing, and a fetch session survives.
 
-use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
+use crate::common::{Broker, Client, DRIVERS, temp_dir, tmpfs_dir};
 use protocol::batch::BatchBuilder;
 use protocol::messages::fetch;
 use std::io::Write;
@@ -10,7 +10,7 @@ const VERSION: i16 = 9;
 const SHARDS: usize = 2;
 const MOVES: &str = "core.connection.moves=true";
 
-/// A broker that moves after so many bytes, and two partitions of its two shards.
+/// Starts a broker that moves a connection after `bytes` bytes. Also returns one partition of each shard.
 fn start(data: tempfile::TempDir, driver: &str, bytes: u64) -> (Broker, [i32; SHARDS]) {
     let bytes = format!("core.connection.moves.bytes={bytes}");
     let args = ["--io", driver, "--shards", "2", "--override", MOVES, "--override", &bytes];
@@ -39,7 +39,7 @@ fn a_pipelining_producer_that_moves_all_the_time_loses_and_reorders_nothing() {
     const IN_FLIGHT: usize = 5;
     for driver in DRIVERS {
         for len in [10, 20_000, 100_000] {
-            let (broker, partitions) = start(memory_folder(), driver, 1);
+            let (broker, partitions) = start(tmpfs_dir(), driver, 1);
             let before = moved(&broker);
             let mut client = broker.client();
             let mut sequences = [0; SHARDS];
@@ -51,15 +51,16 @@ fn a_pipelining_producer_that_moves_all_the_time_loses_and_reorders_nothing() {
                     let batch = batch(77, sequences[shard] + at as i32, len);
                     bytes.extend(client.produce_frame(VERSION, "t", partitions[shard], &batch));
                 }
-                // The end of a frame comes later than its answer could, so that frames are cut where a move finds them.
+                // Hold back the end of the last frame until the other responses arrive, so that a move meets a partial
+                // frame.
                 rest =
                     if round + 1 < ROUNDS { bytes.split_off(bytes.len() - len.min(700) / 2 - 30) } else { Vec::new() };
                 client.stream.write_all(&bytes).expect("it reads");
                 let whole = if round + 1 < ROUNDS { IN_FLIGHT - 1 } else { IN_FLIGHT };
-                (0..whole).for_each(|at| answered(&mut client, sequences[shard] + at as i32, driver));
+                (0..whole).for_each(|at| assert_acknowledged(&mut client, sequences[shard] + at as i32, driver));
                 if round + 1 < ROUNDS {
                     client.stream.write_all(&std::mem::take(&mut rest)).expect("it reads");
-                    answered(&mut client, sequences[shard] + whole as i32, driver);
+                    assert_acknowledged(&mut client, sequences[shard] + whole as i32, driver);
                 }
                 sequences[shard] += IN_FLIGHT as i32;
             }
@@ -77,26 +78,26 @@ fn a_pipelining_producer_that_moves_all_the_time_loses_and_reorders_nothing() {
     }
 }
 
-/// The record of that sequence number lies behind the one that was there first.
-fn answered(client: &mut Client, sequence: i32, driver: &str) {
+/// Checks the response for this sequence number. Its offset is one higher, because `owner_of` produced a record first.
+fn assert_acknowledged(client: &mut Client, sequence: i32, driver: &str) {
     assert_eq!(client.produced(VERSION), (0, i64::from(sequence) + 1), "over {driver}");
 }
 
-/// A fetch in a session; its error and id.
+/// Fetches in a session. Returns the error code and the session id.
 fn fetch(client: &mut Client, session: i32, epoch: i32, partitions: &[i32]) -> (i16, i32) {
     let version = 11;
     let wanted = requests::fetch_many(partitions.iter().map(|&partition| ("t", partition, 0)), 1 << 20);
     let request = fetch::FetchRequest { max_bytes: 1 << 20, session_id: session, session_epoch: epoch, ..wanted };
-    let answer = client.ask(version, &request);
-    let response = answer.read();
+    let reply = client.ask(version, &request);
+    let response = reply.read();
     (response.error_code, response.session_id)
 }
 
 #[test]
-fn a_fetch_session_goes_along() {
+fn a_fetch_session_moves_with_its_connection() {
     for driver in DRIVERS {
-        let (broker, partitions) = start(folder(), driver, 1);
-        // On the shard of the second partition's client there is nothing to move; on the other there is.
+        let (broker, partitions) = start(temp_dir(), driver, 1);
+        // Each client fetches a partition of the other shard, so its connection must move once.
         for _ in 0..2 {
             let mut client = broker.client();
             let shard = broker.shard_of(&mut client, SHARDS);
@@ -115,8 +116,8 @@ fn a_fetch_session_goes_along() {
 }
 
 #[test]
-fn a_connection_with_work_everywhere_stays() {
-    let (broker, partitions) = start(folder(), "posix", 64 << 10);
+fn a_connection_with_evenly_spread_work_does_not_move() {
+    let (broker, partitions) = start(temp_dir(), "posix", 64 << 10);
     let mut client = broker.client();
     let before = moved(&broker);
     for round in 0..200 {

@@ -1,7 +1,7 @@
-//! Files of a newer release are refused before any log directory changes. Without this, a rollback after a crash would take the
-//! journal for empty and delete it, with acknowledged records that no segment has yet.
+//! Files of a newer release are refused before any log directory changes. Without this, a rollback after a crash would
+//! treat the journal as empty and delete it, with acknowledged records that are in no segment yet.
 
-use crate::common::{Broker, assert_contains, contents, files, folder, output, program, refused, verify};
+use crate::common::{Broker, assert_contains, contents, files, output, program, refused, temp_dir, verify};
 use std::fs;
 
 /// A sealed file of `kind` and version 9, or for kind 4 a journal that starts with such a block.
@@ -14,7 +14,7 @@ fn newer(kind: u8) -> Vec<u8> {
 
 #[test]
 fn a_file_of_a_newer_release_stops_the_start_and_nothing_changes() {
-    let (home, work) = (folder(), folder());
+    let (home, work) = (temp_dir(), temp_dir());
     let [first, second] = ["first", "second"].map(|name| home.path().join(name));
     let file = work.path().join("server.properties");
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0\nadmin.listener=\nmetrics.listener=";

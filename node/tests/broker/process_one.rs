@@ -1,7 +1,7 @@
-//! SIGTERM ends Ringlog as a container's process 1, for which the kernel drops signals that nothing handles. Without this,
-//! stopping a container that waits for its cluster would take the whole grace period.
+//! SIGTERM ends Ringlog as a container's process 1, for which the kernel drops signals that nothing handles. Without
+//! this, stopping a container that waits for its cluster would take the whole grace period.
 
-use crate::common::{Broker, folder, program, reserve, retry, ringlog, until, wait};
+use crate::common::{Broker, program, reserve, retry, ringlog, temp_dir, until, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 /// The user namespace makes root unnecessary.
 const UNSHARE: [&str; 5] = ["--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
-/// The exit code of a process that had nothing to finish.
+/// The exit code of a process that exits on SIGTERM without a clean shutdown to perform.
 const BY_SIGTERM: i32 = 143;
 
 fn has_pid_namespaces() -> bool {
@@ -38,18 +38,18 @@ impl Init {
     }
 
     fn after(self, text: &str) -> Init {
-        retry(text, || Some(self.said()).filter(|said| said.contains(text)).ok_or_else(|| self.said()));
+        retry(text, || Some(self.printed()).filter(|message| message.contains(text)).ok_or_else(|| self.printed()));
         self
     }
 
-    fn said(&self) -> String {
+    fn printed(&self) -> String {
         fs::read_to_string(self.output.path()).unwrap()
     }
 
     /// Returns the exit code.
     fn terminate(mut self) -> i32 {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.unshare.0.id())).unwrap();
-        let pid = children.trim().parse().unwrap_or_else(|_| panic!("it ended early: {}", self.said()));
+        let pid = children.trim().parse().unwrap_or_else(|_| panic!("it ended early: {}", self.printed()));
         kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
         wait(&mut self.unshare.0).code().expect("an exit code")
     }
@@ -60,9 +60,9 @@ fn sigterm_ends_a_node_in_every_phase() {
     if !has_pid_namespaces() {
         return;
     }
-    let (data, work, (_reserved, closed)) = (folder(), folder(), reserve());
+    let (data, work, (_reserved, closed)) = (temp_dir(), temp_dir(), reserve());
 
-    // A pipe holds the start where it reads its file.
+    // A FIFO blocks startup while it reads the properties file.
     let pipe = work.path().join("server.properties");
     mkfifo(&pipe, Mode::S_IRWXU).unwrap();
     let reading = Init::spawn(program(&["start"]).arg(&pipe));
@@ -86,7 +86,7 @@ fn sigterm_ends_a_zookeeper_server_that_waits_for_its_peers() {
     if !has_pid_namespaces() {
         return;
     }
-    let (data, reserved) = (folder(), [(); 5].map(|()| reserve()));
+    let (data, reserved) = (temp_dir(), [(); 5].map(|()| reserve()));
     let [client, a, b, c, d] = reserved.each_ref().map(|(_, address)| address.rsplit_once(':').unwrap().1);
     let settings = format!(
         "dataDir={}\nclientPortAddress=127.0.0.1\nclientPort={client}\nserver.1=127.0.0.1:{a}:{b}\nserver.2=127.0.0.1:{c}:{d}\n",

@@ -1,4 +1,4 @@
-//! What is produced is fetched, in order, over every driver and number of shards.
+//! Produced records are fetched in order, with every driver and shard count.
 
 use crate::common::{Broker, EVERY_DRIVER};
 
@@ -27,7 +27,7 @@ fn a_round_trip() {
 }
 
 #[test]
-fn asking_makes_a_topic() {
+fn a_metadata_request_auto_creates_a_topic() {
     let broker = Broker::fresh(&["--override", "num.partitions=3"]);
     let mut client = broker.client();
     assert_eq!(client.metadata("made"), (0, vec![0, 1, 2]));

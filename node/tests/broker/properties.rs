@@ -1,20 +1,20 @@
-//! Properties through the binary: a value that cannot be followed stops the start before anything is touched, and says
-//! where it stands and what is expected. Every single rule is tested beside the configuration.
+//! Properties, through the binary. An invalid value stops the start before anything is changed, and the error names its
+//! location and the expected values. The individual rules are tested with the configuration code.
 
-use crate::common::{Broker, assert_contains, contents, folder, program, refused, ringlog};
+use crate::common::{Broker, assert_contains, contents, program, refused, ringlog, temp_dir};
 use crate::stock_properties::{KRAFT, KRAFT_4};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The binary with this file and these overrides, and nothing else said.
+/// The binary with only this properties file and these arguments.
 pub(crate) fn with_file(file: &Path, args: &[&str]) -> Command {
     program(&[&[file.to_str().expect("a plain path")], args].concat())
 }
 
 #[test]
 fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
-    for (line, said) in [
+    for (line, message) in [
         ("num.partitions=0", "from 1 to"),
         ("num.partitions=many", "from 1 to"),
         ("log.segment.bytes=-1", "a whole number from"),
@@ -27,12 +27,12 @@ fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
         ("remote.log.storage.system.enable=true", "refused"),
         ("max.connections.per.ip.overrides=here:many", "ADDRESS:NUMBER"),
     ] {
-        let parent = folder();
+        let parent = temp_dir();
         let (file, data) = (parent.path().join("server.properties"), parent.path().join("data"));
         fs::write(&file, format!("# a comment\nlog.dirs={}\n{line}\n", data.display())).expect("writable");
         let text = refused(with_file(&file, &[]));
         let (key, value) = line.split_once('=').expect("a setting");
-        assert_contains(&text, &["server.properties:3", key, value, said]);
+        assert_contains(&text, &["server.properties:3", key, value, message]);
         let left: Vec<_> =
             fs::read_dir(parent.path()).expect("ours").map(|entry| entry.expect("readable").path()).collect();
         assert_eq!(left, [file], "{line} was refused after something was made");
@@ -41,7 +41,7 @@ fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
 
 #[test]
 fn a_path_with_shell_syntax_is_refused_unless_its_directory_exists() {
-    let parent = folder();
+    let parent = temp_dir();
     let file = parent.path().join("server.properties");
     let command = |line: &str| {
         fs::write(&file, format!("listeners=PLAINTEXT://127.0.0.1:0\n{line}\n")).expect("writable");
@@ -68,7 +68,7 @@ fn a_path_with_shell_syntax_is_refused_unless_its_directory_exists() {
 
 #[test]
 fn an_override_and_a_missing_file_are_refused_alike() {
-    let parent = folder();
+    let parent = temp_dir();
     let data = parent.path().join("data");
     let text = refused(ringlog(&data, &["--override", "num.partitions=0"]));
     assert!(text.contains("--override: num.partitions: expected") && text.contains("got `0`"), "{text}");
@@ -77,8 +77,8 @@ fn an_override_and_a_missing_file_are_refused_alike() {
 }
 
 #[test]
-fn a_taken_port_stops_a_first_start_before_anything_is_made() {
-    let parent = folder();
+fn a_port_in_use_stops_a_first_start_before_anything_is_created() {
+    let parent = temp_dir();
     let holder = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = holder.local_addr().expect("bound");
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("data"));
@@ -90,7 +90,7 @@ fn a_taken_port_stops_a_first_start_before_anything_is_made() {
 /// The file that comes with Kafka 4.3.1; the log directory and the address are the test's.
 #[test]
 fn kafkas_stock_file_starts() {
-    let parent = folder();
+    let parent = temp_dir();
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("logs"));
     fs::write(&file, [KRAFT, KRAFT_4].concat()).expect("writable");
     let dirs = format!("log.dirs={}", data.display());
@@ -107,7 +107,7 @@ fn kafkas_stock_file_starts() {
 
 #[test]
 fn the_banner_states_the_durability_in_force() {
-    let data = folder();
+    let data = temp_dir();
     let banner = |args: &[&str]| {
         let broker = Broker::start(data.path(), args);
         let line = broker.started.iter().find(|line| line.trim_start().starts_with("durability")).cloned();
@@ -122,7 +122,7 @@ fn the_banner_states_the_durability_in_force() {
 
 #[test]
 fn a_dynamic_flush_interval_corrects_the_banner() {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &["--override", "durability=none"]);
     assert_eq!(broker.client().set_broker_configs("", &[("log.flush.interval.ms", "50")]), 0);
     broker.logged("the default durability is interval, not none");
@@ -135,7 +135,7 @@ fn a_dynamic_flush_interval_corrects_the_banner() {
 
 #[test]
 fn a_dynamic_truststore_that_is_gone_stops_the_start() {
-    let temp = folder();
+    let temp = temp_dir();
     let [old, new, file] = ["old.pem", "new.pem", "server.properties"].map(|name| temp.path().join(name));
     for pem in [&old, &new] {
         fs::write(pem, security::tls::self_signed(&["localhost".to_owned()]).expect("a name")).expect("writable");
@@ -155,8 +155,9 @@ fn a_dynamic_truststore_that_is_gone_stops_the_start() {
     fs::remove_file(&new).expect("it is there");
     let (data, added) = (temp.path().join("data"), temp.path().join("added"));
     let before = contents(&data);
-    let said = refused(with_file(&file, &["--override", &format!("log.dirs={},{}", data.display(), added.display())]));
-    assert!(said.contains("SSL cannot load the truststore that was set at run time"), "{said}");
+    let message =
+        refused(with_file(&file, &["--override", &format!("log.dirs={},{}", data.display(), added.display())]));
+    assert!(message.contains("SSL cannot load the truststore that was set at run time"), "{message}");
     assert!(contents(&data) == before && !added.exists(), "the refused start has changed files");
     fs::copy(&old, &new).expect("writable");
     Broker::spawn(with_file(&file, &[])).stop();

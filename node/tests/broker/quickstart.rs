@@ -1,7 +1,7 @@
-//! After Kafka's quickstart, a single node has a controller listener and a shared metadata log, but still no other copy of anything.
-//! If this breaks, it fails where a node without that listener recovers.
+//! After Kafka's quickstart, a single node has a controller listener and a shared metadata log, but still no other copy
+//! of anything. If this breaks, it fails where a node without that listener recovers.
 
-use crate::common::{self, Broker, contents, files_with_extension, folder, program, reserve, succeeds};
+use crate::common::{self, Broker, contents, files_with_extension, program, reserve, succeeds, temp_dir};
 use crate::hand_back::run;
 use crate::metadata_log::{DATA, disk_with};
 use engine::io::sim::End;
@@ -21,7 +21,7 @@ struct Node {
 
 impl Node {
     fn formatted() -> Node {
-        let (temp, (first, listen), (second, controller)) = (folder(), reserve(), reserve());
+        let (temp, (first, listen), (second, controller)) = (temp_dir(), reserve(), reserve());
         let (data, file) = (temp.path().join("data"), temp.path().join("server.properties"));
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.retention.ms=-1\n\
@@ -172,7 +172,7 @@ fn damage_that_no_snapshot_covers_stops_the_start() {
 fn recovery_without_a_backup_keeps_journaled_records() {
     let node = Node::served();
     let broker = node.start();
-    // Flushes that wait side by side start a journal, however slow the machine is.
+    // Concurrent flushes start a journal, however slow the machine is.
     let (mut client, batch, mut written) = (broker.client_with_topic("many", 32), common::batch_of(&["a"]), 0);
     let mut rounds_with_journal = 0;
     let write = || {
@@ -293,7 +293,7 @@ fn a_changed_node_id_is_refused() {
 
 #[test]
 fn format_says_that_a_standalone_broker_needs_none() {
-    let temp = folder();
+    let temp = temp_dir();
     let (data, file) = (temp.path().join("data"), temp.path().join("server.properties"));
     fs::write(&file, format!("log.dirs={}\n", data.display())).unwrap();
 

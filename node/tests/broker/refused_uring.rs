@@ -1,6 +1,7 @@
-//! Where a seccomp profile refuses io_uring, as container runtimes do, the broker serves over posix and says so once.
+//! If a seccomp profile blocks io_uring, as in container runtimes, the broker falls back to the posix driver and warns
+//! once.
 
-use crate::common::{Broker, folder, refused, ringlog};
+use crate::common::{Broker, refused, ringlog, temp_dir};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -21,7 +22,7 @@ fn without_uring(mut command: Command) -> Command {
 
 #[test]
 fn auto_falls_back_with_one_warning() {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::spawn(without_uring(ringlog(data.path(), &["--io", "auto"])));
     let mut client = broker.client_with_batch("t", &["x"]);
     assert_eq!(client.fetch_all("t", 0), ["x"]);
@@ -32,12 +33,12 @@ fn auto_falls_back_with_one_warning() {
 }
 
 #[test]
-fn an_explicit_wish_is_refused() {
+fn an_explicit_io_uring_driver_does_not_fall_back() {
     for driver in ["uring", "tokio-uring", "glommio"] {
-        let parent = folder();
+        let parent = temp_dir();
         let text = refused(without_uring(ringlog(&parent.path().join("new/data"), &["--io", driver])));
-        for said in ["io_uring is refused here", "not permitted", "seccomp profile", "--io posix"] {
-            assert!(text.contains(said), "{driver}: {said:?} is not in {text}");
+        for message in ["io_uring is refused here", "not permitted", "seccomp profile", "--io posix"] {
+            assert!(text.contains(message), "{driver}: {message:?} is not in {text}");
         }
         assert!(!parent.path().join("new").exists(), "{driver}: a folder was made for nothing");
     }

@@ -1,13 +1,13 @@
-//! The settings of the `server.properties` that come with Kafka and with Confluent Platform, version by version: each starts, tells
-//! the operator one thing, and serves every address, as the broker does that it was written for.
+//! The settings of the `server.properties` files that ship with each version of Kafka and Confluent Platform. Each
+//! starts with one warning and listens on every address, like the broker that it was written for.
 
-use crate::common::{Broker, Client, folder};
+use crate::common::{Broker, Client, temp_dir};
 use crate::properties::with_file;
 use crate::stock_properties::{KRAFT, KRAFT_4};
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
 
-/// What all of them set, and what Kafka 0.10 did beside it.
+/// The settings of Kafka 0.10, on which the later ZooKeeper files build.
 const ZOOKEEPER: &str = "
 broker.id=0
 num.network.threads=3
@@ -26,7 +26,7 @@ zookeeper.connection.timeout.ms=6000
 ";
 
 /// From 0.11 to 3.9, in which only a timeout changed.
-const ONE_COPY: &str = "
+const REPLICATION_FACTOR_1: &str = "
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
@@ -62,14 +62,14 @@ fn shipped_files_start_and_serve_every_address() {
     let has_ipv6 = skips::require(skips::Need::Ipv6);
     for (version, parts, free_port) in [
         ("0.10", &[ZOOKEEPER][..], PORT),
-        ("0.11 to 3.9", &[ZOOKEEPER, ONE_COPY], PORT),
-        ("Confluent 5", &[ZOOKEEPER, ONE_COPY, CONFLUENT_5], PORT),
-        ("Confluent 7", &[ZOOKEEPER, ONE_COPY, CONFLUENT_7], PORT),
+        ("0.11 to 3.9", &[ZOOKEEPER, REPLICATION_FACTOR_1], PORT),
+        ("Confluent 5", &[ZOOKEEPER, REPLICATION_FACTOR_1, CONFLUENT_5], PORT),
+        ("Confluent 7", &[ZOOKEEPER, REPLICATION_FACTOR_1, CONFLUENT_7], PORT),
         ("KRaft 3", &[KRAFT, KRAFT_3], LISTENERS),
         ("4", &[KRAFT, KRAFT_4], LISTENERS),
         ("Confluent 8", &[KRAFT, KRAFT_4, CONFLUENT_7], LISTENERS),
     ] {
-        let parent = folder();
+        let parent = temp_dir();
         let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
         // Nothing can listen on port 0, so the broker joins no controller that happens to run on this machine.
         fs::write(&file, parts.concat().replace("localhost:2181", "127.0.0.1:0")).expect("writable");
@@ -86,8 +86,8 @@ fn shipped_files_start_and_serve_every_address() {
 }
 
 #[test]
-fn a_topic_that_a_clusters_file_does_not_allow_is_named_once() {
-    let parent = folder();
+fn a_failed_auto_creation_is_logged_once() {
+    let parent = temp_dir();
     let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
     fs::write(&file, "listeners=PLAINTEXT://127.0.0.1:0\ndefault.replication.factor=3\n").expect("writable");
     let broker = Broker::spawn(with_file(&file, &["--shards", "1", "--override", &dirs]));

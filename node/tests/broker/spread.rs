@@ -1,4 +1,4 @@
-//! How connections are spread over shards. What fails here leaves a core idle beside one that is busy.
+//! The distribution of connections over shards. If this breaks, one core idles while another is busy.
 
 use crate::common::{Broker, Client, DRIVERS};
 
@@ -9,10 +9,10 @@ fn spread(broker: &Broker) -> Vec<u64> {
 }
 
 #[test]
-fn connections_are_dealt_out_evenly() {
+fn connections_are_distributed_evenly() {
     for driver in DRIVERS {
         let broker = Broker::fresh(&["--io", driver, "--shards", "2"]);
-        // One after the other, as clients come; and all at once, as after a restart.
+        // Connect one at a time, as in normal operation, and then all at once, as after a restart.
         let mut one_by_one: Vec<Client> = (0..64).map(|_| broker.client()).collect();
         one_by_one.iter_mut().for_each(|client| drop(client.metadata("t")));
         let first = spread(&broker);

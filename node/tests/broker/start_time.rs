@@ -1,10 +1,10 @@
-//! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
-//! an outage that grows with the data. `bench timing` judges the times.
+//! Startup is fast: immediate on an empty log directory, and without reading records when there are many partitions. If
+//! this breaks, a restart is an outage that grows with the data. `bench timing` checks the times.
 
-use crate::common::{Broker, files_with_extension, flip, folder, timing, written_by};
+use crate::common::{Broker, files_with_extension, flip, temp_dir, timing, written_by};
 use std::fs;
 
-/// Bytes that the process asked the kernel to read, pages in memory included.
+/// The bytes that the process has read through system calls, including page cache hits.
 fn bytes_read(broker: &Broker) -> u64 {
     let text = fs::read_to_string(format!("/proc/{}/io", broker.pid())).expect("Linux counts it");
     let count = text.lines().find_map(|line| line.strip_prefix("rchar: "));
@@ -13,19 +13,19 @@ fn bytes_read(broker: &Broker) -> u64 {
 
 #[test]
 fn an_empty_broker_starts_and_stops() {
-    let data = folder();
+    let data = temp_dir();
     timing::measure("start", "empty", || Broker::start(data.path(), &[])).stop();
 }
 
 #[test]
 fn many_partitions_open_after_a_stop_and_after_a_kill() {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &[]);
     broker.client().seed_topic("many", 200, &["a", "b"]);
     drop(broker);
     for round in 0..3 {
         for (at, (case, signal)) in [("after a kill", "TERM"), ("after a stop", "KILL")].into_iter().enumerate() {
-            // The first start of all comes after a kill, each other one after the other signal.
+            // The first start follows the kill above, and each later one follows the previous iteration's signal.
             let mut broker = timing::measure("restart", case, || Broker::start(data.path(), &[]));
             assert_eq!(broker.client().fetch_all("many", 199)[..2], ["a", "b"]);
             assert_eq!(broker.client().produce("many", 7, &["c"]), (0, 2 + 2 * round + at as i64));
@@ -37,8 +37,8 @@ fn many_partitions_open_after_a_stop_and_after_a_kill() {
 
 #[test]
 fn a_clean_start_reads_no_records() {
-    let data = folder();
-    // Reads of the posix driver are the process's own calls, which the kernel counts.
+    let data = temp_dir();
+    // The posix driver reads with ordinary system calls, which the kernel counts.
     let args = ["--io", "posix", "--shards", "1"];
     let broker = Broker::start(data.path(), &args);
     let value = "x".repeat(900_000);
@@ -64,7 +64,8 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
     let snapshots = || files_with_extension(&home, "checkpoint").pop();
     let mut first = snapshots().expect("a clean stop writes it");
     let mut topics = 30;
-    // The newest snapshot is to be behind its log, so that what follows it is replayed. A running broker may write one at any moment.
+    // The newest snapshot must lag the log, so that the rest is replayed. A running broker may write a snapshot at any
+    // time, hence the retries.
     let is_behind = (0..20).any(|_| {
         let broker = Broker::start(data.path(), &[]);
         assert_eq!(broker.client().create_topic(&format!("t{topics}"), 1), 0);
@@ -82,7 +83,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
     has_all(&broker);
     broker.stop();
     assert!(snapshots() > Some(first));
-    // A snapshot that rotted costs a longer replay.
+    // A corrupt snapshot only costs a longer replay.
     let newest = snapshots().expect("two are kept");
     flip(&newest, newest.metadata().expect("it is there").len() as usize / 2, 1);
     let broker = Broker::start(data.path(), &[]);

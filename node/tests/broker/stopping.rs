@@ -1,21 +1,21 @@
-//! Signals and output: every way in which operators, terminals and wrappers end a broker is a clean stop, and nobody has to read
-//! what it says.
+//! Signals and output. Each signal that operators, terminals and wrappers use to stop a broker gives a clean shutdown,
+//! and the broker does not depend on its output being read.
 
-use crate::common::{Broker, Client, assert_contains, folder, reserve, retry, ringlog, ringlog_at, wait};
+use crate::common::{Broker, Client, assert_contains, reserve, retry, ringlog, ringlog_at, temp_dir, wait};
 use rigs::process::Process;
 use std::io::{PipeWriter, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
 #[test]
-fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
+fn every_termination_signal_shuts_down_cleanly() {
     for signal in ["TERM", "INT", "HUP"] {
         let mut broker = Broker::fresh(&["--shards", "1"]);
         let _client = broker.client_with_batch("t", &["x"]);
         broker.signal("QUIT");
         broker.logged("counters of shard 0");
         broker.signal(signal);
-        // Wrappers signal a process and its group; a terminal that closes sends its own.
+        // Wrappers signal both a process and its group, and a closing terminal adds SIGHUP.
         broker.signal("TERM");
         broker.signal("HUP");
         broker.logged("stopped cleanly");
@@ -24,8 +24,8 @@ fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
 }
 
 #[test]
-fn a_broker_that_is_to_outlive_its_terminal_does() {
-    let data = folder();
+fn an_ignored_sighup_stays_ignored() {
+    let data = temp_dir();
     let command = ringlog(data.path(), &["--shards", "1"]);
     let mut shell = crate::common::isolated("sh");
     shell.args(["-c", "trap '' HUP; exec \"$0\" \"$@\""]).arg(command.get_program()).args(command.get_args());
@@ -35,11 +35,11 @@ fn a_broker_that_is_to_outlive_its_terminal_does() {
     broker.stop();
 }
 
-/// What an empty pipe takes (`pipe(7)`).
-const PIPE: usize = 65_536;
+/// The capacity of a pipe (`pipe(7)`).
+const PIPE_CAPACITY: usize = 65_536;
 
-/// Starts a broker that says everything into `output`, and waits until it serves.
-fn into(output: &PipeWriter, data: &Path) -> (Process, Client) {
+/// Starts a broker whose stdout and stderr go to `output`, and waits until it listens.
+fn start_with_output(output: &PipeWriter, data: &Path) -> (Process, Client) {
     let (_reserved, address) = reserve();
     let mut command = ringlog_at(&address, data, &["--shards", "1"]);
     let [out, err] = [output, output].map(|output| output.try_clone().expect("a descriptor"));
@@ -48,38 +48,38 @@ fn into(output: &PipeWriter, data: &Path) -> (Process, Client) {
     (child, Client::connect(address.parse().expect("an address")))
 }
 
-/// Ends it, which must be a clean stop.
-fn end(mut child: Process) {
+/// Sends SIGTERM and expects a clean shutdown.
+fn stop_cleanly(mut child: Process) {
     rigs::sys::terminate(child.0.id());
     let status = wait(&mut child.0);
     assert!(status.success(), "{status}");
 }
 
 #[test]
-fn a_pipe_that_nobody_reads_stops_neither_start_nor_clients_nor_stop() {
+fn a_full_output_pipe_blocks_neither_startup_nor_clients_nor_shutdown() {
     let (mut reader, mut writer) = std::io::pipe().expect("a pipe");
-    writer.write_all(&vec![b'\n'; PIPE]).expect("it takes so much");
-    let (data, other) = (folder(), folder());
-    let (child, mut client) = into(&writer, data.path());
+    writer.write_all(&vec![b'\n'; PIPE_CAPACITY]).expect("it takes so much");
+    let (data, other) = (temp_dir(), temp_dir());
+    let (child, mut client) = start_with_output(&writer, data.path());
     assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["x"])), (0, (0, 0)));
-    end(child);
-    let (child, mut client) = into(&writer, other.path());
+    stop_cleanly(child);
+    let (child, mut client) = start_with_output(&writer, other.path());
     assert_eq!(client.create_topic("t", 1), 0, "it serves, so that a signal does not meet the start");
-    // Now somebody reads, and hears all that was said since the start.
-    reader.read_exact(&mut vec![0; PIPE]).expect("what filled the pipe");
-    let said = std::thread::spawn(move || std::io::read_to_string(reader));
-    end(child);
+    // Once the pipe is drained, all output since the start arrives.
+    reader.read_exact(&mut vec![0; PIPE_CAPACITY]).expect("what filled the pipe");
+    let message = std::thread::spawn(move || std::io::read_to_string(reader));
+    stop_cleanly(child);
     drop(writer);
-    let said = said.join().expect("no panic").expect("it is text");
-    assert_contains(said.trim_start(), &["I/O driver", "ready: ", "stopped cleanly"]);
+    let message = message.join().expect("no panic").expect("it is text");
+    assert_contains(message.trim_start(), &["I/O driver", "ready: ", "stopped cleanly"]);
 }
 
 #[test]
-fn a_pipe_whose_reader_is_gone_is_no_reason_to_end() {
+fn a_broken_output_pipe_does_not_stop_the_broker() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let data = folder();
-    let (child, mut client) = into(&writer, data.path());
+    let data = temp_dir();
+    let (child, mut client) = start_with_output(&writer, data.path());
     assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["x"])), (0, (0, 0)));
-    end(child);
+    stop_cleanly(child);
 }

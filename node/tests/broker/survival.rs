@@ -1,12 +1,12 @@
-//! Acknowledged records outlive the process, however it ends.
+//! Acknowledged records survive however the process ends.
 
-use crate::common::{Broker, EVERY_DRIVER, folder, timing};
+use crate::common::{Broker, EVERY_DRIVER, temp_dir, timing};
 use std::io::Write;
 
 #[test]
 fn a_restart_keeps_everything() {
     for driver in EVERY_DRIVER {
-        let data = folder();
+        let data = temp_dir();
         // The number of shards may change at any start.
         for (round, shards) in ["1", "2", "1"].into_iter().enumerate() {
             let broker = Broker::start(data.path(), &["--io", driver, "--shards", shards]);
@@ -21,10 +21,10 @@ fn a_restart_keeps_everything() {
     }
 }
 
-/// What one driver has written another reads, after a stop and after a kill.
+/// Each driver reads what another wrote, after a clean shutdown and after a kill.
 #[test]
 fn the_driver_may_change_at_any_start() {
-    let data = folder();
+    let data = temp_dir();
     let mut acknowledged = Vec::new();
     for (round, driver) in EVERY_DRIVER.into_iter().chain(EVERY_DRIVER.into_iter().rev()).enumerate() {
         let broker = Broker::start(data.path(), &["--io", driver]);
@@ -39,11 +39,11 @@ fn the_driver_may_change_at_any_start() {
     }
 }
 
-/// The first look at retention may come before the metadata has said what the topics' settings are.
+/// The first retention check may run before the topics' configs are loaded from the metadata.
 #[test]
 fn retention_waits_for_the_settings() {
     for driver in EVERY_DRIVER {
-        let data = folder();
+        let data = temp_dir();
         // The client's records are from 2023, which the default of a week would delete.
         let keep = ["--override", "log.retention.ms=-1", "--override", "log.retention.check.interval.ms=1"];
         let args = [&["--io", driver][..], &keep].concat();
@@ -60,7 +60,7 @@ fn retention_waits_for_the_settings() {
 #[test]
 fn kill_9_loses_nothing_acknowledged() {
     for driver in EVERY_DRIVER {
-        let data = folder();
+        let data = temp_dir();
         let mut acknowledged = Vec::new();
         for round in 0..5 {
             let broker = Broker::start(data.path(), &["--io", driver]);
@@ -85,7 +85,7 @@ fn signals_end_in_time_whatever_connections_do() {
         half_way.stream.write_all(&[0, 0, 1, 0, 7]).expect("it reads");
         let mut waiting = broker.client();
         // Far beyond the hang timeout: a stop that waits for this fetch fails the test.
-        waiting.ask_to_wait("t", 0, 1, 3_600_000);
+        waiting.send_long_poll("t", 0, 1, 3_600_000);
         broker.signal(signal);
         let status = timing::measure("stop", driver, || broker.wait());
         assert!(status.success(), "{driver}: {status}");

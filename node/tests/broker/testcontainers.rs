@@ -1,8 +1,8 @@
-//! Testcontainers starts Kafka's images by a script of its own, which calls programs of the image, and waits for a line in the output.
-//! Here the scripts of its modules run as ordinary processes, with the image's files in a folder of the test's. If this breaks, people's
-//! tests do not start with our image.
+//! Testcontainers starts Kafka's images with its own script, which calls programs in the image, and waits for a line of
+//! output. Here the scripts of its modules run as ordinary processes, with the image's files in a temporary directory.
+//! If this breaks, users' tests do not start with Ringlog's image.
 
-use crate::common::{Broker, binary, folder, succeeds};
+use crate::common::{Broker, binary, succeeds, temp_dir};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
 
-/// What all modules set. Ports are the system's choice here.
+/// The variables that all modules set. Here the system chooses the ports.
 const VARIABLES: [(&str, &str); 8] = [
     ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0,BROKER://127.0.0.1:0,CONTROLLER://0.0.0.0:9094"),
     ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
@@ -22,7 +22,7 @@ const VARIABLES: [(&str, &str); 8] = [
     ("CLUSTER_ID", "4L6g3nShT-eMCtK--X86sw"),
 ];
 
-const TOLD: &str = "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:32768,BROKER://broker:9092\n";
+const EXPORT_ADVERTISED: &str = "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:32768,BROKER://broker:9092\n";
 
 /// The modules, with the steps of each script and what it waits for.
 const MODULES: [(&str, &str, &str); 5] = [
@@ -49,7 +49,7 @@ const MODULES: [(&str, &str, &str); 5] = [
     ),
 ];
 
-/// A folder with the image's files below `etc`, and its programs in `bin`.
+/// Lays out the image's files under `root/etc` and its programs in `root/bin`.
 fn image(root: &Path) {
     let places = Path::new(PACKAGING).join("container-places");
     succeeds(Command::new("sh").arg(places).arg(root));
@@ -64,13 +64,13 @@ fn image(root: &Path) {
 #[test]
 fn every_module_starts_a_broker_by_its_own_script() {
     for (module, steps, awaited) in MODULES {
-        let root = folder();
+        let root = temp_dir();
         image(root.path());
         let script = root.path().join("start.sh");
         let here = format!("{}/etc/", root.path().display());
-        fs::write(&script, format!("{TOLD}{steps}").replace("/etc/", &here)).expect("new");
-        // The script does not hand its process over to the broker: `timeout` passes the signal on to both, and ends both for a test that
-        // has failed.
+        fs::write(&script, format!("{EXPORT_ADVERTISED}{steps}").replace("/etc/", &here)).expect("new");
+        // The script does not exec the broker. `timeout` forwards the signal to both processes, and kills both if the
+        // test has failed.
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", "60", "bash"]).arg(&script).env_clear().envs(VARIABLES).stdin(Stdio::null());
         command.env("PATH", format!("{}/bin:/usr/bin:/bin", root.path().display()));

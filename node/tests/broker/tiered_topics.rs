@@ -1,7 +1,8 @@
-//! A start on Kafka's log directories is refused, and changes nothing, if a topic uses tiered storage. Without this, the remote
-//! records would vanish, and Kafka would delete them after a rollback. `testing/clients/test_tiered_topics.py` has a real Kafka.
+//! A start on Kafka's log directories is refused, and changes nothing, if a topic uses tiered storage. Without this,
+//! the remote records would vanish, and Kafka would delete them after a rollback.
+//! `testing/clients/test_tiered_topics.py` has a real Kafka.
 
-use crate::common::{Broker, assert_contains, contents, folder, program, refused, reserve, ringlog};
+use crate::common::{Broker, assert_contains, contents, program, refused, reserve, ringlog, temp_dir};
 use broker::config::resource::ResourceType;
 use broker::metadata::snapshot::{self, SnapshotId};
 use broker::metadata::{MetadataImage, record};
@@ -58,7 +59,7 @@ fn no_role_takes_over_a_tiered_topic() {
 
     for (roles, listeners, voters) in roles {
         for metadata in ["first", "second", "apart"] {
-            let home = folder();
+            let home = temp_dir();
             let [first, second, metadata_dir] = ["first", "second", metadata].map(|name| home.path().join(name));
             [&first, &second, &metadata_dir].into_iter().for_each(|dir| write_log_dir(dir));
             write_metadata(
@@ -81,7 +82,7 @@ fn no_role_takes_over_a_tiered_topic() {
 
 #[test]
 fn a_topic_whose_remote_segments_were_deleted_is_taken_over() {
-    let data = folder();
+    let data = temp_dir();
     write_log_dir(data.path());
     let disabled = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true"), COPY_DISABLED];
     write_metadata(data.path(), &[("orders", &disabled)]);
@@ -92,7 +93,7 @@ fn a_topic_whose_remote_segments_were_deleted_is_taken_over() {
 
 #[test]
 fn a_directory_that_is_served_already_keeps_starting() {
-    let data = folder();
+    let data = temp_dir();
     write_log_dir(data.path());
     write_metadata(data.path(), &[("orders", &[])]);
     Broker::start(data.path(), &[]).stop();
@@ -103,8 +104,8 @@ fn a_directory_that_is_served_already_keeps_starting() {
 }
 
 #[test]
-fn without_metadata_the_log_start_offsets_tell() {
-    let data = folder();
+fn without_metadata_log_start_offsets_reveal_a_tiered_topic() {
+    let data = temp_dir();
     write_log_dir(data.path());
     write(&data.path().join("log-start-offset-checkpoint"), "0\n2\norders 0 0\nlocal 0 40\n");
     for topic in ["orders", "local"] {

@@ -1,58 +1,58 @@
-//! `ringlog verify`, a start, a fetch and the scrub agree about a flipped bit, through the real binary. Without this an
-//! operator with a doubtful disk could only wait for a consumer to complain.
+//! `ringlog verify`, startup, fetches and the scrub agree about a flipped bit, through the real binary. Without this,
+//! an operator with a suspect disk could only wait for a consumer to fail.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, assert_contains, contents, files, flip, folder, output, program, refused, reserve,
-    ringlog, ringlog_at, succeeds, verify, written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, contents, files, flip, output, program, refused, reserve, ringlog,
+    ringlog_at, succeeds, temp_dir, verify, written_by,
 };
 use std::fs;
 use std::path::PathBuf;
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 
-/// A folder with five batches of one record in partition 0 of `t`, closed cleanly; and where each batch begins.
+/// Returns a cleanly closed log directory with five batches of one record in `t-0`, and the position of each batch.
 fn written() -> (tempfile::TempDir, Vec<usize>) {
     let data = written_by(|broker| broker.client_with_topic("t", 1).produce_each("t", 0..5, |n| format!("value {n}")));
     let bytes = fs::read(data.path().join(SEGMENT)).expect("it is there");
-    let mut begins = vec![0];
-    while let Some(length) = bytes.get(begins[begins.len() - 1] + 8..).and_then(|rest| rest.first_chunk::<4>()) {
-        begins.push(begins[begins.len() - 1] + 12 + u32::from_be_bytes(*length) as usize);
+    let mut positions = vec![0];
+    while let Some(length) = bytes.get(positions[positions.len() - 1] + 8..).and_then(|rest| rest.first_chunk::<4>()) {
+        positions.push(positions[positions.len() - 1] + 12 + u32::from_be_bytes(*length) as usize);
     }
-    (data, begins)
+    (data, positions)
 }
 
 #[test]
-fn a_sound_folder_a_missing_one_and_one_in_use() {
+fn verify_handles_an_intact_a_missing_and_a_locked_directory() {
     let (data, _) = written();
-    let (code, text, said) = verify(data.path());
-    assert_eq!((code, said.as_str(), text.lines().count()), (0, "", 1), "{text}");
+    let (code, text, message) = verify(data.path());
+    assert_eq!((code, message.as_str(), text.lines().count()), (0, "", 1), "{text}");
     assert!(text.contains(": 0 findings in 3 logs, ") && text.trim_end().ends_with(" MB/s"), "{text}");
     let before = contents(data.path());
     verify(data.path());
     assert_eq!(contents(data.path()), before, "nothing is changed");
 
-    let (code, _, said) = verify(&data.path().join("nowhere"));
-    assert!(code == 2 && said.contains("nowhere: cannot be listed"), "{code}: {said}");
+    let (code, _, message) = verify(&data.path().join("nowhere"));
+    assert!(code == 2 && message.contains("nowhere: cannot be listed"), "{code}: {message}");
     let broker = Broker::start(data.path(), &[]);
-    let (code, text, said) = verify(data.path());
+    let (code, text, message) = verify(data.path());
     assert_eq!((code, text.as_str()), (2, ""));
-    assert!(said.contains(&format!("in use by process {}", broker.pid())), "{said}");
+    assert!(message.contains(&format!("in use by process {}", broker.pid())), "{message}");
     broker.stop();
 }
 
 #[test]
-fn records_that_rot_are_named_and_never_served() {
-    // In the body, in the base offset, and in the leader epoch, where no batch's checksum looks.
+fn corrupt_records_are_reported_and_never_served() {
+    // Corrupt the body, the base offset and the leader epoch. The batch CRC does not cover the last two.
     for at in [65, 7, 13] {
-        let (data, begins) = written();
-        flip(&data.path().join(SEGMENT), begins[2] + at, 4);
+        let (data, positions) = written();
+        flip(&data.path().join(SEGMENT), positions[2] + at, 4);
         let (code, text, _) = verify(data.path());
-        let named = format!("{SEGMENT}: byte {}, offsets 2 to 2: ", begins[2]);
+        let named = format!("{SEGMENT}: byte {}, offsets 2 to 2: ", positions[2]);
         assert_eq!(code, 1, "{text}");
         assert_contains(&text, &[&named, "What to do: these records are not served"]);
         let broker = Broker::start(data.path(), &[]);
-        let said = broker.logged(SEGMENT);
-        assert!(said.contains("offset 2"), "byte {at}: the start says {said}");
+        let message = broker.logged(SEGMENT);
+        assert!(message.contains("offset 2"), "byte {at}: the start says {message}");
         let mut client = broker.client();
         assert_eq!(client.fetch("t", 0, 0), (0, vec!["value 0".to_owned(), "value 1".to_owned()]), "byte {at}");
         assert_eq!(client.fetch("t", 0, 2), (CORRUPT_MESSAGE, Vec::new()), "byte {at}");
@@ -78,7 +78,7 @@ fn replicate(log_dirs: &str) {
     {
         first.args(["--override", setting]);
     }
-    let (first, data) = (Broker::spawn(first), folder());
+    let (first, data) = (Broker::spawn(first), temp_dir());
     let second = Broker::spawn(ringlog_at(&other, data.path(), &["--node-id", "2", "--join", &controller]));
     succeeds(&mut program(&["topics", "set-replication-factor", "t", "2", "-b", &listen]));
     second.stop();
@@ -87,9 +87,9 @@ fn replicate(log_dirs: &str) {
 
 #[test]
 fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
-    let (data, begins) = written();
+    let (data, positions) = written();
     replicate(&format!("log.dirs={}", data.path().display()));
-    flip(&data.path().join(SEGMENT), begins[2] + 65, 4);
+    flip(&data.path().join(SEGMENT), positions[2] + 65, 4);
     let (code, text, _) = verify(data.path());
     assert!(code == 1 && text.contains("offsets 2 to 2") && text.contains("What to do: start the node"), "{text}");
     assert!(!text.contains("back from a"), "{text}");
@@ -102,7 +102,7 @@ fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
 
 #[test]
 fn every_log_directory_of_a_cluster_node_gets_that_advice() {
-    let parent = folder();
+    let parent = temp_dir();
     let dirs = ["a", "b"].map(|name| parent.path().join(name));
     let listed = format!("log.dirs={},{}", dirs[0].display(), dirs[1].display());
     let broker = Broker::spawn(program(&["--listen", "127.0.0.1:0", "--override", &listed]));
@@ -118,13 +118,13 @@ fn every_log_directory_of_a_cluster_node_gets_that_advice() {
 
 #[test]
 fn a_consumer_that_times_out_at_a_corrupt_batch_fails() {
-    let (data, begins) = written();
-    flip(&data.path().join(SEGMENT), begins[2] + 65, 4);
+    let (data, positions) = written();
+    flip(&data.path().join(SEGMENT), positions[2] + 65, 4);
     let broker = Broker::start(data.path(), &[]);
     let run = |line: &str| {
         let address = ["--bootstrap-server".to_owned(), broker.address.to_string()];
-        let (code, _, said) = output(program(&[]).args(line.split(' ')).args(address));
-        (code, said.contains("t-0 cannot be read at offset 2"))
+        let (code, _, message) = output(program(&[]).args(line.split(' ')).args(address));
+        (code, message.contains("t-0 cannot be read at offset 2"))
     };
     assert_eq!(run("consume t --timeout 3000"), (1, true));
     assert_eq!(run("consume t --offset end --timeout 100"), (0, false));
@@ -135,7 +135,7 @@ fn a_consumer_that_times_out_at_a_corrupt_batch_fails() {
 }
 
 #[test]
-fn small_files_are_found_and_mended_or_refused() {
+fn corrupt_auxiliary_files_are_reported_and_repaired_or_refused() {
     let (data, _) = written();
     let find = |suffix: &str| -> PathBuf {
         let found = files(data.path()).into_iter().find(|path| path.to_string_lossy().ends_with(suffix));
@@ -155,8 +155,8 @@ fn small_files_are_found_and_mended_or_refused() {
     let path = find("meta.properties");
     let text = fs::read(&path).expect("it is there");
     flip(&path, 14, 4);
-    let (code, said, _) = verify(data.path());
-    assert!(code == 1 && said.contains("meta.properties: byte 14: differs from its copy"), "{said}");
+    let (code, message, _) = verify(data.path());
+    assert!(code == 1 && message.contains("meta.properties: byte 14: differs from its copy"), "{message}");
     assert_contains(&refused(ringlog(data.path(), &[])), &["byte 14 has changed since the last start"]);
     fs::write(&path, text).expect("ours");
     Broker::start(data.path(), &[]).stop();
@@ -164,14 +164,14 @@ fn small_files_are_found_and_mended_or_refused() {
 
 #[test]
 fn the_scrub_of_a_running_node_finds_it_too() {
-    let (data, begins) = written();
+    let (data, positions) = written();
     let args = ["--override", "log.scrub.interval.ms=100"];
     let broker = Broker::start(data.path(), &args);
     assert_eq!(broker.client().fetch_all("t", 0).len(), 5);
-    flip(&data.path().join(SEGMENT), begins[1] + 65, 4);
+    flip(&data.path().join(SEGMENT), positions[1] + 65, 4);
     let line = broker.logged("these records are not served");
     assert!(line.contains(SEGMENT) && line.contains("offsets 1..2"), "{line}");
-    flip(&data.path().join(SEGMENT), begins[1] + 65, 4);
+    flip(&data.path().join(SEGMENT), positions[1] + 65, 4);
     assert_eq!(broker.client().fetch("t", 0, 1), (CORRUPT_MESSAGE, Vec::new()), "it was bad once");
     assert_eq!(broker.client().produce("t", 0, &["more"]), (0, 5));
     broker.stop();

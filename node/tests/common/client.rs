@@ -1,6 +1,6 @@
-//! One connection that speaks as much Kafka as the tests need, one request at a time.
+//! A minimal blocking Kafka client on one connection.
 
-use super::PATIENCE;
+use super::HANG_TIMEOUT;
 use protocol::Reader;
 use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::client::{Answer, Api, InFlight, Incoming};
@@ -9,7 +9,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 
-/// See the module.
+/// A connection to a broker.
 pub struct Client {
     pub stream: TcpStream,
     incoming: Incoming,
@@ -19,7 +19,7 @@ pub struct Client {
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("not zero");
+        stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");
         stream.set_nodelay(true).expect("a socket option");
         Client { stream, incoming: Incoming::default(), next: 0 }
     }
@@ -31,19 +31,19 @@ impl Client {
         in_flight
     }
 
-    /// The next request as it travels.
+    /// Encodes a request with the next correlation id.
     fn frame<Q: Api>(&mut self, version: i16, request: &Q) -> (InFlight, Vec<u8>) {
         let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next };
         self.next += 1;
         (in_flight, in_flight.frame("test", |w| request.encode(w, version)).expect("a good request"))
     }
 
-    /// The next answer's frame, without its length.
+    /// Reads the next response frame, without its length prefix.
     pub fn receive(&mut self) -> Vec<u8> {
         self.incoming.read(&mut self.stream).expect("an answer")
     }
 
-    /// The next answer, to whichever request of this kind.
+    /// Reads the next response, whatever its correlation id.
     pub fn answer<Q: Api>(&mut self, version: i16) -> Answer<Q> {
         let frame = self.receive();
         let correlation_id = Reader::new(&frame).i32().expect("a header");
@@ -59,19 +59,19 @@ impl Client {
         }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
         let in_flight = self.send(version, request);
         let frame = self.receive();
         Answer::new(&in_flight, frame).expect("the answer")
     }
 
-    /// Makes a topic; the error code is the answer.
+    /// Creates a topic. Returns the error code.
     pub fn create_topic(&mut self, name: &str, partitions: i32) -> i16 {
         self.create_topic_with(name, partitions, &[])
     }
 
-    /// Error code, and partitions with their leaders' error codes, of a topic that may be made by asking.
+    /// Returns the topic's error code and partition indexes. The request may auto-create the topic.
     pub fn metadata(&mut self, topic: &str) -> (i16, Vec<i32>) {
         let version = 9;
         let answer = self.ask(version, &requests::metadata(topic));
@@ -80,7 +80,7 @@ impl Client {
         (topic.error_code, topic.partitions.iter().map(|partition| partition.partition_index).collect())
     }
 
-    /// Produces one batch with these values and acks=all; error code and base offset are the answer.
+    /// Produces one batch with these values and acks=all. Returns the error code and the base offset.
     pub fn produce(&mut self, topic: &str, partition: i32, values: &[&str]) -> (i16, i64) {
         self.produce_batch(topic, partition, &batch_of(values))
     }
@@ -109,24 +109,24 @@ impl Client {
         first_partition(&self.ask(version, &request))
     }
 
-    /// A Produce request with acks=all as it travels, for whoever sends it in pieces.
+    /// Encodes a Produce request with acks=all, for tests that send it in pieces.
     pub fn produce_frame(&mut self, version: i16, topic: &str, partition: i32, batch: &[u8]) -> Vec<u8> {
         let request = produce::ProduceRequest { timeout_ms: 10_000, ..requests::produce(topic, partition, batch) };
         self.frame(version, &request).1
     }
 
-    /// Error code and base offset of the next answer, which is to such a request.
+    /// Reads the next Produce response. Returns its error code and base offset.
     pub fn produced(&mut self, version: i16) -> (i16, i64) {
         first_partition(&self.answer(version))
     }
 
-    /// Sends a fetch that waits for more than there is, and does not wait for its answer.
-    pub fn ask_to_wait(&mut self, topic: &str, partition: i32, offset: i64, max_wait_ms: i32) {
+    /// Sends a Fetch that waits up to `max_wait_ms` for records, and does not read its response.
+    pub fn send_long_poll(&mut self, topic: &str, partition: i32, offset: i64, max_wait_ms: i32) {
         let request = fetch_request(topic, partition, offset, max_wait_ms);
         self.send(FETCH_VERSION, &request);
     }
 
-    /// Error code and the values from `offset` on that one fetch gives.
+    /// Fetches once. Returns the error code and the values from `offset` on.
     pub fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> (i16, Vec<String>) {
         let version = FETCH_VERSION;
         let request = fetch_request(topic, partition, offset, 100);
@@ -137,7 +137,7 @@ impl Client {
         (partition.error_code, values(partition.records.bytes().unwrap_or_default(), offset))
     }
 
-    /// Every value from `offset` to the end of the partition.
+    /// Fetches every value of the partition, from offset 0.
     pub fn fetch_all(&mut self, topic: &str, partition: i32) -> Vec<String> {
         let mut all = Vec::new();
         loop {

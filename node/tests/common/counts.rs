@@ -1,4 +1,4 @@
-//! What the shards of a broker say they have done: the counts that it logs at SIGUSR1.
+//! The per-shard counters that a broker logs on SIGUSR1.
 
 use super::{Broker, Client};
 use std::collections::HashMap;
@@ -14,12 +14,12 @@ impl Counts {
         Counts(pairs.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect())
     }
 
-    /// What was done since `before`.
+    /// The increase of each counter since `before`.
     pub fn since(&self, before: &Counts) -> Counts {
         Counts(self.0.iter().map(|(name, value)| (name.clone(), value.saturating_sub(before[name.as_str()]))).collect())
     }
 
-    /// Everything that was copied of what travels between socket and tail.
+    /// The total bytes copied between the socket and the log's tail.
     pub fn copied(&self) -> u64 {
         ["copied_driver", "copied_moved", "copied_kept", "copied_tail", "copied_fetched"]
             .map(|name| self[name])
@@ -50,20 +50,20 @@ impl Broker {
         counts.into_iter().flatten().collect()
     }
 
-    /// What each shard does while `what` happens.
+    /// Returns how much each shard's counters increase while `what` runs.
     pub fn counted(&self, shards: usize, what: impl FnOnce()) -> Vec<Counts> {
         let before = self.counts(shards);
         what();
         self.counts(shards).iter().zip(&before).map(|(after, before)| after.since(before)).collect()
     }
 
-    /// The shard that has this client's connection.
+    /// The shard that serves this client's connection.
     pub fn shard_of(&self, client: &mut Client, shards: usize) -> usize {
         let done = self.counted(shards, || drop(client.metadata("__nothing_of_that_name")));
         done.iter().position(|done| done["requests"] > 0).expect("some shard was asked")
     }
 
-    /// The shard that has this partition, which gets one record.
+    /// Finds the shard that owns this partition, by producing one record to it.
     pub fn owner_of(&self, topic: &str, partition: i32, shards: usize) -> usize {
         let done = self.counted(shards, || assert_eq!(self.client().produce(topic, partition, &["who"]).0, 0));
         done.iter().position(|done| done["produced_bytes"] > 0).expect("some shard has it")

@@ -1,13 +1,13 @@
-//! A data folder on a disk whose faults the test switches while the broker runs.
+//! A log directory on a disk into which the test injects faults while the broker runs.
 
-use super::{Broker, DRIVERS, folder};
+use super::{Broker, DRIVERS, temp_dir};
 use faultfs::{FaultFs, RuleId};
 use std::path::PathBuf;
 
-/// The fields drop in order: unmounted before the folder goes.
+/// The fields drop in order, so the disk is unmounted before its directory is removed.
 pub struct FaultyDisk {
     pub faults: FaultFs,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl FaultyDisk {
@@ -16,11 +16,11 @@ impl FaultyDisk {
         if !skips::require(skips::Need::Fuse) {
             return None;
         }
-        let folder = folder();
-        let backing = folder.path().join("backing");
+        let dir = temp_dir();
+        let backing = dir.path().join("backing");
         std::fs::create_dir(&backing).expect("new");
-        let faults = FaultFs::mount(&backing, &folder.path().join("mounted")).expect("FUSE is available");
-        Some(FaultyDisk { faults, _folder: folder })
+        let faults = FaultFs::mount(&backing, &dir.path().join("mounted")).expect("FUSE is available");
+        Some(FaultyDisk { faults, _dir: dir })
     }
 
     /// A new disk for each of [`DRIVERS`], mounted when its turn comes.
@@ -28,7 +28,7 @@ impl FaultyDisk {
         DRIVERS.into_iter().map_while(|driver| Some((driver, FaultyDisk::mount()?)))
     }
 
-    /// The broker's folder.
+    /// The broker's log directory.
     pub fn data(&self) -> PathBuf {
         self.faults.path().join("data")
     }
@@ -50,8 +50,8 @@ impl FaultyDisk {
         self.start(driver)
     }
 
-    /// Waits until a rule has struck.
-    pub fn await_strike(&self, rule: RuleId) {
+    /// Waits until a fault rule has fired.
+    pub fn await_fault(&self, rule: RuleId) {
         super::until(|| self.faults.struck(rule) > 0, &format!("{rule:?} strikes"));
     }
 }

@@ -1,5 +1,5 @@
-//! What tests of groups ask: joining, syncing, heartbeats, leaving, and what members commit. Commits and offsets of nobody's
-//! membership are in [`admin`](super::admin).
+//! Requests of the classic group protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup and members' offset commits.
+//! Commits without membership are in [`admin`](super::admin).
 
 use super::Client;
 use protocol::client::{Answer, InFlight};
@@ -10,7 +10,7 @@ use protocol::messages::{
 
 pub const REBALANCE_IN_PROGRESS: i16 = 27;
 pub const GROUP_MAX_SIZE_REACHED: i16 = 81;
-/// MEMBER_ID_REQUIRED: join again with the id that came along.
+/// The client must join again with the member id in the response.
 pub const MEMBER_ID_REQUIRED: i16 = 79;
 
 /// The first version with static members.
@@ -24,7 +24,7 @@ pub struct Join<'a> {
     pub instance: Option<&'a str>,
     pub session_timeout_ms: i32,
     pub protocol_type: &'a str,
-    /// What it says about itself.
+    /// The member's protocol metadata.
     pub metadata: &'a [u8],
 }
 
@@ -32,14 +32,14 @@ pub struct Join<'a> {
 pub type GroupOffsets = (String, i16, Vec<(String, i64)>);
 
 impl<'a> Join<'a> {
-    /// Of a consumer that has no id yet and reads nothing.
+    /// The request of a consumer that has no member id yet and an empty subscription.
     pub fn of(group: &'a str) -> Join<'a> {
         let metadata = b"\0\0\0\0\0\0\0\0\0\0";
         Join { group, member: "", instance: None, session_timeout_ms: 300_000, protocol_type: "consumer", metadata }
     }
 }
 
-/// The answer to JoinGroup.
+/// A JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     pub error: i16,
@@ -50,8 +50,8 @@ pub struct Joined {
 }
 
 impl Client {
-    /// Says which client this is, as clients do first.
-    pub fn introduce(&mut self, software: &str) {
+    /// Sends ApiVersions with this client software name, as clients do first.
+    pub fn announce_software(&mut self, software: &str) {
         let request = api_versions::ApiVersionsRequest {
             client_software_name: software.into(),
             client_software_version: "4.3.1".into(),
@@ -59,7 +59,7 @@ impl Client {
         self.ask(3, &request);
     }
 
-    /// Sends a Heartbeat and does not wait for its answer.
+    /// Sends a Heartbeat without waiting for its response.
     pub fn send_heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> InFlight {
         let request = heartbeat::HeartbeatRequest {
             group_id: group.into(),
@@ -70,12 +70,12 @@ impl Client {
         self.send(3, &request)
     }
 
-    /// The answer to it.
-    pub fn heard(&mut self) -> i16 {
+    /// Reads the next Heartbeat response. Returns its error code.
+    pub fn heartbeat_response(&mut self) -> i16 {
         self.answer::<heartbeat::HeartbeatRequest<'_>>(3).read().error_code
     }
 
-    /// Sends a JoinGroup and does not wait for its answer, which may take a rebalance.
+    /// Sends a JoinGroup without waiting for its response, which may take a whole rebalance.
     pub fn send_join(&mut self, join: &Join<'_>) {
         let protocols = vec![join_group::JoinGroupRequestProtocol {
             name: "range".into(),
@@ -94,7 +94,7 @@ impl Client {
         self.send(JOIN, &request);
     }
 
-    /// The answer to it.
+    /// Reads the next JoinGroup response.
     pub fn joined(&mut self) -> Joined {
         let answer = self.answer::<join_group::JoinGroupRequest<'_>>(JOIN);
         let response = answer.read();
@@ -107,27 +107,27 @@ impl Client {
         }
     }
 
-    /// One JoinGroup and its answer, whatever it is.
+    /// Sends one JoinGroup and returns its response, without retries.
     pub fn join_once(&mut self, join: &Join<'_>) -> Joined {
         self.send_join(join);
         self.joined()
     }
 
-    /// As clients join: finds the coordinator, asks for an id where it has none, joins with it.
+    /// Joins as clients do: finds the coordinator, obtains a member id if needed, and joins with it.
     pub fn join(&mut self, join: &Join<'_>) -> Joined {
         super::retry("a coordinator", || {
             self.find_coordinator(join.group);
-            let told = self.join_once(join);
-            match told.error {
-                MEMBER_ID_REQUIRED => Ok(self.join_once(&Join { member: &told.member, ..*join })),
-                14..=16 => Err(told),
-                _ => Ok(told),
+            let reported = self.join_once(join);
+            match reported.error {
+                MEMBER_ID_REQUIRED => Ok(self.join_once(&Join { member: &reported.member, ..*join })),
+                14..=16 => Err(reported),
+                _ => Ok(reported),
             }
         })
     }
 
-    /// Becomes the only member of a group whose assignment is stored; its id and generation.
-    pub fn settle_in(&mut self, join: &Join<'_>) -> (String, i32) {
+    /// Joins and syncs as the only member of a group. Returns the member id and the generation.
+    pub fn join_as_only_member(&mut self, join: &Join<'_>) -> (String, i32) {
         let joined = self.join(join);
         assert_eq!((joined.error, &joined.leader, joined.members), (0, &joined.member, 1));
         let synced = self.sync(join.group, &joined.member, joined.generation, &[(&joined.member, b"mine")]);
@@ -154,13 +154,13 @@ impl Client {
         (response.error_code, response.assignment.to_vec())
     }
 
-    /// Heartbeat; the error code is the answer.
+    /// Sends a Heartbeat. Returns the error code.
     pub fn heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> i16 {
         let sent = self.send_heartbeat(group, member, instance, generation);
         Answer::<heartbeat::HeartbeatRequest<'_>>::new(&sent, self.receive()).expect("the answer").read().error_code
     }
 
-    /// LeaveGroup of one member; the error code is the answer.
+    /// Sends LeaveGroup for one member. Returns the error code.
     pub fn leave(&mut self, group: &str, member: &str) -> i16 {
         let version = 3;
         let members = vec![leave_group::MemberIdentity { member_id: member.into(), ..Default::default() }];
@@ -171,7 +171,7 @@ impl Client {
         if response.error_code == 0 { of_member } else { response.error_code }
     }
 
-    /// Commits as a member; the error code is the answer.
+    /// Commits as a member. Returns the error code.
     pub fn commit_as(
         &mut self,
         (group, member, generation): (&str, &str, i32),
@@ -189,8 +189,8 @@ impl Client {
         self.ask(version, &request).read().topics[0].partitions[0].error_code
     }
 
-    /// Commits an offset that ends by itself, as clients before KIP-211 could; the error code is the answer.
-    pub fn commit_for(&mut self, group: &str, topic: &str, offset: i64, retention_time_ms: i64) -> i16 {
+    /// Commits an offset with its own retention time, as clients could before KIP-211. Returns the error code.
+    pub fn commit_with_retention(&mut self, group: &str, topic: &str, offset: i64, retention_time_ms: i64) -> i16 {
         let version = 4;
         let request = offset_commit::OffsetCommitRequest {
             retention_time_ms,
@@ -199,7 +199,8 @@ impl Client {
         self.ask(version, &request).read().topics[0].partitions[0].error_code
     }
 
-    /// Everything that several groups committed to partition 0 of their topics, in one request: error code and offsets of each.
+    /// Fetches the offsets of several groups in one request. Returns each group's error code and its offsets for
+    /// partition 0 of each topic.
     pub fn offsets_of(&mut self, groups: &[&str], require_stable: bool) -> Vec<GroupOffsets> {
         let version = 8;
         let groups = groups.iter().map(|&group| offset_fetch::OffsetFetchRequestGroup {

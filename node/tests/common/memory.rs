@@ -1,28 +1,28 @@
-//! How much memory a process has ever held at once, by the kernel's count.
+//! The memory use of a broker process, as the kernel reports it.
 
 use super::Broker;
 
-/// What hostile input may move a broker's peak by, in KiB.
-pub const MOVES_MAX_KIB: u64 = if cfg!(debug_assertions) { 9 << 10 } else { 8 << 10 };
+/// How much hostile input may raise a broker's peak RSS, in KiB.
+pub const PEAK_GROWTH_MAX_KIB: u64 = if cfg!(debug_assertions) { 9 << 10 } else { 8 << 10 };
 
-/// Turns transparent huge pages off for this process and the brokers that it starts. With them resident memory grows in steps of
-/// 2 MiB, also whenever khugepaged comes by, so a peak would depend on how long the test takes.
+/// Turns transparent huge pages off for this process and the brokers that it starts. With them, RSS grows in steps of 2
+/// MiB, also whenever khugepaged runs, so the peak would depend on how long the test takes.
 pub(super) fn disable_huge_pages() {
     nix::sys::prctl::set_thp_disable(true).expect("any process may do that");
 }
 
 impl Broker {
-    /// The most that was ever resident, in KiB.
+    /// The peak RSS, in KiB.
     pub fn peak_kib(&self) -> u64 {
         self.status_kib("VmHWM:")
     }
 
-    /// What is resident now, in KiB.
+    /// The current RSS, in KiB.
     pub fn resident_kib(&self) -> u64 {
         self.status_kib("VmRSS:")
     }
 
-    /// Open descriptors.
+    /// The number of open file descriptors.
     pub fn descriptors(&self) -> usize {
         std::fs::read_dir(format!("/proc/{}/fd", self.pid())).expect("it runs").count()
     }
@@ -33,16 +33,16 @@ impl Broker {
         line.split_whitespace().nth(1).and_then(|number| number.parse().ok()).expect("a number of kB")
     }
 
-    /// How far the peak is above `before`. The kernel counts in each thread and adds up now and then, so it may seem to have fallen.
-    pub fn moved_kib(&self, before: u64) -> u64 {
+    /// How far the peak is above `before`. The kernel sums per-thread counters lazily, so the peak can appear to fall.
+    pub fn peak_growth_kib(&self, before: u64) -> u64 {
         self.peak_kib().saturating_sub(before)
     }
 
-    /// The peak must be at most [`MOVES_MAX_KIB`] above `before`. `cause` names what happened since.
+    /// The peak must be at most [`PEAK_GROWTH_MAX_KIB`] above `before`. `cause` names what happened since.
     #[track_caller]
-    pub fn assert_peak_held(&self, before: u64, cause: &str) {
-        let moved = self.moved_kib(before);
+    pub fn assert_peak_bounded(&self, before: u64, cause: &str) {
+        let moved = self.peak_growth_kib(before);
         println!("{cause} moved the peak by {moved} KiB");
-        assert!(moved <= MOVES_MAX_KIB, "{cause} moved the peak by {moved} KiB from {before} KiB");
+        assert!(moved <= PEAK_GROWTH_MAX_KIB, "{cause} moved the peak by {moved} KiB from {before} KiB");
     }
 }

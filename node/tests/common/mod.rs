@@ -1,4 +1,4 @@
-//! The real binary on a free port with a folder of its own, and a small Kafka client on a plain socket.
+//! Runs the real binary on a free port with its own log directory, and provides a small Kafka client for it.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 mod admin;
@@ -33,20 +33,21 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 /// Hang timeout: far longer than anything takes on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub const CORRUPT_MESSAGE: i16 = 2;
-/// Also what Kafka tells a group whose offsets cannot be read or written: look for the coordinator again.
+/// Kafka also returns this for a group whose offsets cannot be read or written, so that the client looks up the
+/// coordinator again.
 pub const NOT_COORDINATOR: i16 = 16;
 pub const KAFKA_STORAGE_ERROR: i16 = 56;
 
 const DRIVER_NAMES: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
 
-/// All drivers, for the tests of what a user would miss first.
+/// All drivers, for tests of the most basic functions.
 pub const EVERY_DRIVER: Drivers = Drivers::All;
 
-/// The drivers that `--io auto` may take. The engine's tests hold all four to one behaviour, so that not everything has to be
-/// run four times here. `RINGLOG_DRIVERS=uring,glommio` names others, `RINGLOG_DRIVERS=all` is all.
+/// The drivers that `--io auto` may select. The engine's tests check that all four behave alike, so most tests here
+/// need not run four times. `RINGLOG_DRIVERS=uring,glommio` selects others, and `RINGLOG_DRIVERS=all` all four.
 pub const DRIVERS: Drivers = Drivers::Selected;
 
 /// Drivers to run a test on. Without io_uring only `posix` remains, and a skip is recorded.
@@ -75,7 +76,7 @@ impl IntoIterator for Drivers {
 /// A running broker; killed when dropped.
 pub struct Broker {
     node: Node,
-    /// Where it serves.
+    /// The address of its client listener.
     pub address: SocketAddr,
     /// What it printed until it was ready.
     pub started: Vec<String>,
@@ -132,7 +133,7 @@ pub fn verify(data: &Path) -> (i32, String, String) {
     output(program(&["verify"]).arg(data))
 }
 
-/// As [`ringlog`], but never as root, to whom permissions and most limits do not apply.
+/// Like [`ringlog`], but never runs as root, which is exempt from permissions and most limits.
 pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
     const NOBODY: u32 = 65534;
     static BINARY: LazyLock<File> = LazyLock::new(|| File::open(binary()).expect("it is readable"));
@@ -149,7 +150,7 @@ pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
     command
 }
 
-/// The binary with a free port and `data` as its folder.
+/// The binary with a free port and `data` as its log directory.
 pub fn ringlog(data: &Path, args: &[&str]) -> Command {
     ringlog_at("127.0.0.1:0", data, args)
 }
@@ -163,7 +164,8 @@ pub fn ringlog_at(address: &str, data: &Path, args: &[&str]) -> Command {
     command
 }
 
-/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets it.
+/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets
+/// it.
 pub fn reserve() -> (Socket, String) {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_reuse_address(true).expect("an option");
@@ -174,7 +176,7 @@ pub fn reserve() -> (Socket, String) {
 
 /// A log directory whose broker served `work` and was stopped cleanly.
 pub fn written_by(work: impl FnOnce(&Broker)) -> tempfile::TempDir {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &[]);
     work(&broker);
     broker.stop();
@@ -197,7 +199,7 @@ impl Broker {
 
     /// Starts one on an empty log directory, which is removed with it.
     pub fn fresh(args: &[&str]) -> Broker {
-        Broker::owning(folder(), args)
+        Broker::owning(temp_dir(), args)
     }
 
     /// Starts one on `data`, which is removed with it.
@@ -216,7 +218,7 @@ impl Broker {
             let _ = to_log.send(line.to_owned());
         };
         let mut node = Node::launch(command, on_log).expect("the binary starts");
-        let address = node.ready(PATIENCE).unwrap_or_else(|error| panic!("{error}it printed {:#?}", node.banner));
+        let address = node.ready(HANG_TIMEOUT).unwrap_or_else(|error| panic!("{error}it printed {:#?}", node.banner));
         Broker { address, started: node.banner.clone(), node, log, data: None }
     }
 
@@ -257,21 +259,21 @@ impl Broker {
         wait(&mut self.node.process.0)
     }
 
-    /// Ends it as an operator does, which must succeed.
+    /// Shuts it down with SIGTERM, which must succeed.
     pub fn stop(mut self) {
         self.signal("TERM");
         let status = self.wait();
         assert!(status.success(), "ended with {status}");
     }
 
-    /// Ends it without warning.
+    /// Kills it with SIGKILL.
     pub fn kill(mut self) {
         self.node.process.kill();
     }
 
     /// The next log line that contains `text`.
     pub fn logged(&self, text: &str) -> String {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + HANG_TIMEOUT;
         loop {
             let left = end.saturating_duration_since(Instant::now());
             let line = self.log.recv_timeout(left).unwrap_or_else(|_| panic!("nothing logged with {text:?}"));
@@ -289,7 +291,8 @@ impl Broker {
 
     /// Everything logged so far.
     pub fn log_so_far(&self) -> Vec<String> {
-        // Lines pass through a thread on either side of the pipe. One that is requested now arrives after all earlier ones.
+        // Lines pass through a thread on either side of the pipe. One that is requested now arrives after all earlier
+        // ones.
         self.signal("USR1");
         let lines =
             std::iter::repeat_with(|| self.logged("")).take_while(|line| !line.contains("counters of shard 0:"));
@@ -304,7 +307,7 @@ pub fn until(mut condition: impl FnMut() -> bool, what: &str) {
 
 /// Repeats `attempt` until it succeeds. A timeout reports the last failure.
 pub fn retry<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + HANG_TIMEOUT;
     loop {
         match attempt() {
             Ok(value) => return value,
@@ -314,7 +317,7 @@ pub fn retry<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>)
     }
 }
 
-/// Runs a command that must end by itself, unsuccessfully; what it wrote to stderr is the answer.
+/// Runs a command that must exit with a failure. Returns its stderr.
 pub fn refused(mut command: Command) -> String {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let status = wait(&mut child);
@@ -325,7 +328,7 @@ pub fn refused(mut command: Command) -> String {
 
 /// Waits for the end of a process, and kills one that hangs.
 pub fn wait(child: &mut Child) -> ExitStatus {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + HANG_TIMEOUT;
     while Instant::now() < end {
         if let Some(status) = child.try_wait().expect("it is our child") {
             return status;
@@ -336,18 +339,18 @@ pub fn wait(child: &mut Child) -> ExitStatus {
     panic!("the process did not end");
 }
 
-/// A folder that goes with the test.
-pub fn folder() -> tempfile::TempDir {
+/// A temporary directory that is removed on drop.
+pub fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
 
-/// A folder in memory, where the system has such, for tests that measure how long clients wait for anything but the disk: with
-/// others at work on it, that takes half a second for a flush now and then.
-pub fn memory_folder() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| folder())
+/// A temporary directory on tmpfs, if the system has one. It keeps the disk out of latency measurements: on a shared
+/// disk, a flush sometimes takes half a second.
+pub fn tmpfs_dir() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| temp_dir())
 }
 
-/// Flips the bits of `mask` in one byte. In place: a broker that reads meanwhile must not find the file empty.
+/// Flips the bits of `mask` in one byte. It writes in place, so that a running broker never sees an empty file.
 pub fn flip(path: &Path, at: usize, mask: u8) {
     let file = File::options().read(true).write(true).open(path).expect("it is there");
     let mut byte = [0];

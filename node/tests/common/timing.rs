@@ -1,10 +1,10 @@
-//! Elapsed times that tests report but never judge: a test must pass on a busy machine. `bench timing` runs these tests one at a
-//! time and compares what they report with its limits (`bench/src/timing.rs`).
+//! Elapsed times that tests report but never judge: a test must pass on a busy machine. `bench timing` runs these tests
+//! one at a time and compares what they report with its limits (`bench/src/timing.rs`).
 
 use std::time::{Duration, Instant};
 
-/// Whether this run's figures are used, by `bench timing` or in the release build of `cargo xtask hostile`. Tests then take more
-/// samples.
+/// Whether this run's figures are used, by `bench timing` or in the release build of `cargo xtask hostile`. Tests then
+/// take more samples.
 pub fn is_measured() -> bool {
     std::env::var_os("RINGLOG_TIMING").is_some() || !cfg!(debug_assertions)
 }

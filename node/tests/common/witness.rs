@@ -1,19 +1,19 @@
-//! How long an honest client waits: produce and fetch, one after the other, counted in windows, so that one bad moment of a
-//! shared machine is not taken for the broker's.
+//! Measures the produce and fetch latency of a well-behaved client. It measures in windows, so that one stall of a
+//! shared machine is not blamed on the broker.
 
 use super::{Broker, Client, timing};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Requests in a window, which its p99 leaves one or two of out.
+/// The number of requests in a window. Its p99 excludes the slowest one or two.
 const REQUESTS: usize = 150;
 
-/// Windows of a measurement; the median of their p99 counts.
+/// The number of windows in a measurement. The result is the median of their p99 latencies.
 fn windows() -> usize {
     if timing::is_measured() { 5 } else { 1 }
 }
 
-/// An honest client that has a topic for itself.
+/// A well-behaved client with its own topic.
 pub struct Witness {
     pub client: Client,
     topic: String,
@@ -25,7 +25,7 @@ impl Witness {
         Witness { client: broker.client_with_topic(topic, 1), topic: topic.to_owned(), produced: 0 }
     }
 
-    /// Produces a record, which is on the disk then, and reads it.
+    /// Produces a record with acks=all and fetches it back.
     pub fn is_served(&mut self) {
         assert_eq!(self.client.produce(&self.topic, 0, &["x"]), (0, self.produced));
         assert_eq!(self.client.fetch(&self.topic, 0, self.produced).1, ["x"]);
@@ -45,7 +45,8 @@ impl Witness {
     }
 }
 
-/// A witness whose latency is compared with its own before the disturbance, and with that of an undisturbed broker's client.
+/// A witness whose latency is compared with its own before the disturbance, and with that of an undisturbed broker's
+/// client.
 pub struct Comparison {
     pub witness: Witness,
     /// The median of the windows' p99 of one produce and fetch, before the disturbance.
@@ -58,7 +59,7 @@ impl Comparison {
     /// Starts the second broker, warms `broker` up through the topic `honest`, and measures it.
     pub fn begin(broker: &Broker, driver: &str) -> Comparison {
         let mut witness = Witness::new(broker, "honest");
-        let undisturbed = Broker::owning(super::memory_folder(), &["--io", driver]);
+        let undisturbed = Broker::owning(super::tmpfs_dir(), &["--io", driver]);
         let control = Witness::new(&undisturbed, "control");
 
         (0..200).for_each(|_| witness.is_served());
@@ -66,8 +67,8 @@ impl Comparison {
         Comparison { witness, before, control, _undisturbed: undisturbed }
     }
 
-    /// Reports the p99, and returns the figures as text. Its baseline is the larger of the p99 before and the control's, on the
-    /// same machine, in the same seconds.
+    /// Reports the p99, and returns the figures as text. The baseline is the larger of the p99 before the disturbance
+    /// and the control's p99, which is measured on the same machine at the same time.
     pub fn report_p99(&mut self, case: &str) -> String {
         let Comparison { witness, before, control, .. } = self;
         let (ours, theirs): (Vec<_>, Vec<_>) = (0..windows()).map(|_| (witness.window(), control.window())).unzip();
@@ -79,10 +80,10 @@ impl Comparison {
     }
 }
 
-/// Sets a flag when it goes, even by a panic: whoever works meanwhile ends.
-pub struct Ends<'a>(pub &'a AtomicBool);
+/// Sets a flag on drop, even during a panic, so that background threads stop.
+pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
-impl Drop for Ends<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }

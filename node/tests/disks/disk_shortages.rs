@@ -1,5 +1,5 @@
-//! A real node on a file system that has no descriptors, inodes or space reservations to give, for the moment or for ever; and one
-//! whose flush fails "because the disk is full", which is no shortage: what it covered may be gone.
+//! A real node on a file system that runs out of file descriptors or inodes, or cannot preallocate, temporarily or
+//! permanently. A flush that fails with ENOSPC is not such a shortage: the data that it covered may be lost.
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
@@ -10,7 +10,7 @@ use libc::{EIO, EMFILE, ENOSPC, EOPNOTSUPP};
 use std::time::Duration;
 
 #[test]
-fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
+fn a_failed_file_creation_is_retried() {
     for driver in DRIVERS {
         for errno in [EMFILE, ENOSPC] {
             let Some(disk) = FaultyDisk::mount() else { return };
@@ -21,7 +21,7 @@ fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
             assert_eq!(client.produce("hurt", 0, &["x"]), (KAFKA_STORAGE_ERROR, -1), "{driver}, errno {errno}");
             assert_eq!(client.produce("well", 0, &["x"]), (0, 0), "{driver}: the other log goes on");
             disk.faults.lift(rule);
-            assert_eq!(client.produce_in_time("hurt", 0, "x"), 0, "{driver}, errno {errno}: without a restart");
+            assert_eq!(client.produce_with_retries("hurt", 0, "x"), 0, "{driver}, errno {errno}: without a restart");
             let log = broker.log_so_far();
             assert_eq!(log.iter().filter(|line| line.contains("appends are refused")).count(), 1, "{log:#?}");
             assert!(log.iter().all(|line| !line.contains("ERROR")), "{log:#?}");
@@ -31,7 +31,7 @@ fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
 }
 
 #[test]
-fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
+fn a_flush_that_fails_with_enospc_fences_its_log_until_restart() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client_with_batch("hurt", &["first"]);
@@ -39,7 +39,7 @@ fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
         assert_eq!(client.produce("hurt", 0, &["lost"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
         assert_eq!(disk.faults.struck(rule), 1);
         assert!(broker.logged("fenced").contains("ERROR"));
-        // Longer than a full disk needs to heal.
+        // Wait longer than recovery from a full disk takes.
         std::thread::sleep(Duration::from_millis(2500));
         assert_eq!(client.produce("hurt", 0, &["refused"]), (KAFKA_STORAGE_ERROR, -1), "{driver}: until a restart");
         broker.kill();
@@ -50,9 +50,9 @@ fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
     }
 }
 
-/// ext3, NFS before 4.2 and many others.
+/// ext3, NFS before 4.2 and many other file systems lack `fallocate`.
 #[test]
-fn space_need_not_be_reserved() {
+fn preallocation_is_optional() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         disk.faults.inject(OpKind::Allocate, "*", Fault::Fails(EOPNOTSUPP));
         let broker = disk.start(driver);
@@ -67,9 +67,9 @@ fn space_need_not_be_reserved() {
     }
 }
 
-/// Whatever keeps the first records of a broker from its disk, its start ends and says so.
+/// Whatever prevents a broker from writing its first metadata records, startup fails with an error message.
 #[test]
-fn a_start_that_cannot_write_its_metadata_ends_with_words() {
+fn a_start_that_cannot_write_its_metadata_fails_with_an_error() {
     for (kind, errno) in [(OpKind::Create, EIO), (OpKind::Sync, EIO), (OpKind::Create, EMFILE), (OpKind::Write, ENOSPC)]
     {
         let Some(disk) = FaultyDisk::mount() else { return };

@@ -1,6 +1,5 @@
-//! A disk that fails writes and flushes: exactly the log that was hit goes out of service, its producers are told, nothing
-//! is acknowledged that was lost, nothing is tried again as if it could have worked, and a restart serves everything that
-//! was acknowledged.
+//! A disk that fails writes and flushes. Only the affected log goes offline, and its producers get an error. No lost
+//! record is acknowledged, the failed operation is not retried, and a restart serves everything that was acknowledged.
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
@@ -9,7 +8,7 @@ use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, until};
 use faultfs::{Fault, OpKind};
 use libc::EIO;
 
-/// Producers side by side when a group commit fails.
+/// The number of concurrent producers when a group commit fails.
 const PRODUCERS: usize = 8;
 
 /// Creates two topics with a record each.
@@ -21,8 +20,8 @@ pub(crate) fn two_topics(broker: &Broker) -> Client {
     client
 }
 
-/// The log that was hit refuses and still serves what it acknowledged; everything else goes on.
-fn is_fenced_alone(broker: &Broker, driver: &str, what: &str) {
+/// The affected log rejects appends and still serves what it acknowledged. Everything else keeps working.
+fn assert_only_that_log_is_fenced(broker: &Broker, driver: &str, what: &str) {
     let mut client = broker.client();
     for _ in 0..3 {
         assert_eq!(client.produce("hurt", 0, &["refused"]), (KAFKA_STORAGE_ERROR, -1), "{driver}: {what}");
@@ -35,7 +34,7 @@ fn is_fenced_alone(broker: &Broker, driver: &str, what: &str) {
 }
 
 /// After a restart the log has what was acknowledged and takes appends again.
-fn heals_by_restart(disk: &FaultyDisk, broker: Broker, driver: &str, what: &str) {
+fn assert_restart_recovers(disk: &FaultyDisk, broker: Broker, driver: &str, what: &str) {
     broker.kill();
     disk.faults.lift_all();
     let broker = disk.start(driver);
@@ -47,8 +46,8 @@ fn heals_by_restart(disk: &FaultyDisk, broker: Broker, driver: &str, what: &str)
     broker.stop();
 }
 
-/// Injects a fault into the next such operation of the log `hurt`, and produces into it.
-fn hit_by(kind: OpKind, fault: Fault, what: &str) {
+/// Injects a fault into the next operation of this kind on the log `hurt`, and produces to it.
+fn check_fault(kind: OpKind, fault: Fault, what: &str) {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = two_topics(&broker);
@@ -57,29 +56,29 @@ fn hit_by(kind: OpKind, fault: Fault, what: &str) {
         assert_eq!(disk.faults.struck(rule), 1, "{driver}: {what}");
         let line = broker.logged("fenced");
         assert!(line.contains("ERROR") && line.contains("hurt-0"), "{line}");
-        is_fenced_alone(&broker, driver, what);
+        assert_only_that_log_is_fenced(&broker, driver, what);
         assert_eq!(disk.faults.struck(rule), 1, "{driver}: {what} was not tried again");
-        heals_by_restart(&disk, broker, driver, what);
+        assert_restart_recovers(&disk, broker, driver, what);
     }
 }
 
 #[test]
 fn a_flush_that_fails_fences_its_log() {
-    hit_by(OpKind::Sync, Fault::LosesUnsynced(EIO), "flush");
+    check_fault(OpKind::Sync, Fault::LosesUnsynced(EIO), "flush");
 }
 
 #[test]
 fn a_write_that_fails_fences_its_log() {
-    hit_by(OpKind::Write, Fault::Fails(EIO), "write");
+    check_fault(OpKind::Write, Fault::Fails(EIO), "write");
 }
 
 #[test]
 fn a_write_that_fails_half_way_fences_its_log() {
-    hit_by(OpKind::Write, Fault::Torn(EIO), "torn");
+    check_fault(OpKind::Write, Fault::Torn(EIO), "torn");
 }
 
-/// A short write is no failure: what is missing is written. With the driver that the broker chooses itself on such a file
-/// system, for io_uring gets this wrong there, inside the kernel: see `on_fuse` in `node/src/driver.rs`.
+/// A short write is not a failure: the remainder is written. The test uses the driver that the broker selects on FUSE,
+/// because the kernel's io_uring mishandles short writes there. See `on_fuse` in `node/src/driver.rs`.
 #[test]
 fn a_short_write_is_finished() {
     let Some(disk) = FaultyDisk::mount() else { return };
@@ -95,7 +94,7 @@ fn a_short_write_is_finished() {
     broker.stop();
 }
 
-/// What one producer was told: value and offset of what was acknowledged, until the first refusal.
+/// Produces until the first error. Returns the value and offset of each acknowledged record.
 fn produce_until_refused(mut client: Client, name: usize) -> Vec<(String, i64)> {
     let mut acknowledged = Vec::new();
     for count in 0..5_000 {
@@ -111,9 +110,9 @@ fn produce_until_refused(mut client: Client, name: usize) -> Vec<(String, i64)> 
     panic!("the flush never failed");
 }
 
-/// Many producers share the flush that fails, and those before it: none is told more than is there after a power cut.
+/// Many producers share the failing flush and the earlier ones. Every acknowledged record survives a power cut.
 #[test]
-fn nobody_of_a_group_commit_is_told_what_is_lost() {
+fn a_failed_group_commit_acknowledges_no_lost_record() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         two_topics(&broker);
@@ -126,21 +125,21 @@ fn nobody_of_a_group_commit_is_told_what_is_lost() {
         let mut client = broker.client();
         until(|| client.list_offset("hurt", 0, -1).1 > 10 * PRODUCERS as i64, "the producers are under way");
         disk.faults.inject_once(OpKind::Sync, "data/hurt-0/*.log", Fault::LosesUnsynced(EIO));
-        let told: Vec<_> =
+        let acked: Vec<_> =
             producers.into_iter().flat_map(|producer| producer.join().expect("it was refused")).collect();
-        assert!(told.len() > PRODUCERS, "{driver}: only {} records", told.len());
+        assert!(acked.len() > PRODUCERS, "{driver}: only {} records", acked.len());
         let broker = disk.restart_after_power_cut(broker, driver);
         let read = broker.client().fetch_all("hurt", 0);
-        for (value, offset) in &told {
+        for (value, offset) in &acked {
             assert_eq!(read.get(*offset as usize), Some(value), "{driver}: acknowledged at {offset}");
         }
         broker.stop();
     }
 }
 
-/// The control of all of the above: a disk that lies about its flushes loses acknowledged records, and these tests see it.
+/// The control for the tests above: a disk that ignores flushes loses acknowledged records, and the tests detect that.
 #[test]
-fn a_lying_disk_is_seen_to_lose() {
+fn data_loss_on_a_disk_that_ignores_flushes_is_detected() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = two_topics(&broker);

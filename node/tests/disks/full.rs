@@ -1,5 +1,5 @@
-//! A disk that fills up: producers are told, what was acknowledged stays readable, offsets are committed in the space
-//! that is left, and everything resumes once there is room, without a restart.
+//! A disk that fills up. Producers get an error, acknowledged records stay readable, offset commits use the remaining
+//! space, and everything resumes without a restart once space is freed.
 //!
 //! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const DISK_BYTES: u64 = 64 << 20;
-/// Left free beside the ballast: less than the log that grows will want.
+/// The space left free beside the ballast, which is less than the growing log needs.
 const LEFT_BYTES: u64 = 3 << 20;
 
 /// A small file system, or `None` with a skip recorded.
@@ -29,7 +29,7 @@ fn add_ballast(disk: &Disk) -> PathBuf {
     path
 }
 
-/// Produces values of 200 KB until one is refused; the refusal's error code.
+/// Produces values of 200 KB until one is rejected. Returns that error code.
 fn fill(client: &mut Client, topic: &str, acknowledged: &mut Vec<String>) -> i16 {
     for _ in 0..200 {
         let value = format!("{}{}", acknowledged.len(), "x".repeat(200_000));
@@ -59,7 +59,7 @@ fn read_back(data: &Path, driver: &str, acknowledged: &[String], small: &[&str])
 }
 
 #[test]
-fn a_full_disk_refuses_and_heals() {
+fn a_full_disk_rejects_appends_until_space_is_freed() {
     for driver in DRIVERS {
         let Some(disk) = mount() else { return };
         let data = disk.path().join("data");
@@ -87,19 +87,19 @@ fn a_full_disk_refuses_and_heals() {
 
         fs::remove_file(ballast).expect("ours");
         let next = acknowledged.len() as i64;
-        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}: no offset is skipped");
+        assert_eq!(client.produce_with_retries("grows", 0, "healed"), next, "{driver}: no offset is skipped");
         acknowledged.push("healed".to_owned());
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: once there is room");
-        assert_eq!(client.produce_in_time("small", 0, "after"), 1, "{driver}");
-        // Killed, not stopped: what was acknowledged must not need the end of a stop, which a busy disk may make late.
+        assert_eq!(client.produce_with_retries("small", 0, "after"), 1, "{driver}");
+        // Kill the broker: acknowledged records must not depend on a clean shutdown, which a busy disk can delay.
         broker.kill();
         read_back(&data, driver, &acknowledged, &["before", "after"]);
     }
 }
 
-/// A full disk keeps nobody from reading, committing offsets in the space that is there, and making room by deleting.
+/// On a full disk, clients can still read, commit offsets into preallocated space, and free space by deleting a topic.
 #[test]
-fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
+fn a_full_disk_accepts_offset_commits_and_recovers_after_a_deletion() {
     for driver in DRIVERS {
         let Some(disk) = mount() else { return };
         let data = disk.path().join("data");
@@ -110,7 +110,7 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
         }
         client.produce_each("doomed", 0..40, |_| "x".repeat(200_000));
         assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
-        client.commit_in_time("group", "small", 1);
+        client.commit_with_retries("group", "small", 1);
         add_ballast(&disk);
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");
@@ -118,13 +118,13 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
         assert_eq!(client.committed("group", "small"), (0, 2), "{driver}");
         assert_eq!(client.delete_topic("doomed"), 0, "{driver}: a deletion needs no room to speak of");
         let next = acknowledged.len() as i64;
-        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}: the deletion made room");
+        assert_eq!(client.produce_with_retries("grows", 0, "healed"), next, "{driver}: the deletion made room");
         acknowledged.push("healed".to_owned());
         broker.kill();
         let broker = Broker::start(&data, &["--io", driver]);
         let mut client = broker.client();
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}");
-        assert_eq!(client.committed_in_time("group", "small"), 2, "{driver}");
+        assert_eq!(client.committed_with_retries("group", "small"), 2, "{driver}");
         broker.stop();
     }
 }
@@ -133,7 +133,7 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
 #[test]
 fn uploaded_segments_make_room_before_a_producer_is_refused() {
     let Some(disk) = mount() else { return };
-    let bucket = crate::common::folder();
+    let bucket = crate::common::temp_dir();
     let url = format!("remote.log.storage.url=file://{}", bucket.path().display());
     let broker = Broker::start(&disk.path().join("data"), &["--shards", "1", "--override", &url]);
     let mut client = broker.client();
@@ -161,7 +161,8 @@ fn uploaded_segments_make_room_before_a_producer_is_refused() {
     broker.stop();
 }
 
-/// A crash finds a log whose last write did not fit: its start, still without room, serves what was acknowledged.
+/// The broker crashes after a write that did not fit. It restarts on the still full disk and serves what was
+/// acknowledged.
 #[test]
 fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
     for driver in DRIVERS {
@@ -179,16 +180,16 @@ fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: a start on a full disk");
         fs::remove_file(ballast).expect("ours");
         let next = acknowledged.len() as i64;
-        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}");
+        assert_eq!(client.produce_with_retries("grows", 0, "healed"), next, "{driver}");
         acknowledged.push("healed".to_owned());
         broker.stop();
         read_back(&data, driver, &acknowledged, &["before"]);
     }
 }
 
-/// What has to be written down before it is answered is refused too, and works later.
+/// Topic creation must be durable before its response, so it also fails on a full disk, and succeeds later.
 #[test]
-fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
+fn topic_creation_fails_on_a_full_disk_and_succeeds_afterwards() {
     for driver in DRIVERS {
         let Some(disk) = mount() else { return };
         let broker = Broker::start(&disk.path().join("data"), &["--io", driver]);
@@ -200,7 +201,7 @@ fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
         assert_eq!(refused, Some(KAFKA_STORAGE_ERROR), "{driver}");
         fs::remove_file(ballast).expect("ours");
         crate::common::until(|| client.create_topic("afterwards", 1) == 0, &format!("{driver}: a topic is created"));
-        assert_eq!(client.produce_in_time("afterwards", 0, "x"), 0, "{driver}");
+        assert_eq!(client.produce_with_retries("afterwards", 0, "x"), 0, "{driver}");
         broker.kill();
     }
 }

@@ -1,5 +1,6 @@
-//! A disk that fails the broker's own logs: the metadata, committed offsets, checkpoints. What needs them is refused with
-//! an error that clients know, what does not goes on, and a restart has everything that was acknowledged.
+//! Disk failures in the broker's internal files: the metadata log, committed offsets and checkpoints. Requests that
+//! need them fail with an error that clients know, other requests succeed, and a restart has everything that was
+//! acknowledged.
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
@@ -43,26 +44,26 @@ fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client_with_batch("t", &["a", "b"]);
-        client.commit_in_time("group", "t", 1);
+        client.commit_with_retries("group", "t", 1);
         let rule = disk.faults.inject_once(OpKind::Sync, "data/__consumer_offsets-*.log", Fault::LosesUnsynced(EIO));
         assert_eq!(client.commit("group", "t", 2), NOT_COORDINATOR, "{driver}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
         assert_eq!(client.commit("group", "t", 2), NOT_COORDINATOR, "{driver}: it is fenced");
         assert_eq!(client.committed("group", "t"), (0, 1), "{driver}: what was acknowledged is answered");
-        client.commit_in_time("another-group", "t", 2);
+        client.commit_with_retries("another-group", "t", 2);
         assert_eq!(client.produce("t", 0, &["c"]), (0, 2), "{driver}");
         broker.kill();
         let broker = disk.start(driver);
         let mut client = broker.client();
-        assert_eq!(client.committed_in_time("group", "t"), 1, "{driver}");
-        assert_eq!(client.committed_in_time("another-group", "t"), 2, "{driver}");
-        client.commit_in_time("group", "t", 3);
+        assert_eq!(client.committed_with_retries("group", "t"), 1, "{driver}");
+        assert_eq!(client.committed_with_retries("another-group", "t"), 2, "{driver}");
+        client.commit_with_retries("group", "t", 3);
         assert_eq!(client.committed("group", "t"), (0, 3), "{driver}");
         broker.stop();
     }
 }
 
-/// Checkpoints make starts fast and rot visible; without them everything is verified.
+/// Checkpoints speed up startup and expose corruption. Without them, startup verifies everything.
 #[test]
 fn checkpoints_that_cannot_be_written_cost_nothing_but_time() {
     for (driver, disk) in FaultyDisk::for_each_driver() {

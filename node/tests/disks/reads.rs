@@ -1,5 +1,5 @@
-//! A disk that cannot read, or reads something else than was written: who asked is told, keeps the connection, and gets the
-//! records once the disk reads again; other partitions go on; what was read wrong is never served.
+//! A disk that fails reads or returns wrong bytes. The client gets an error, keeps its connection, and gets the records
+//! once the disk recovers. Other partitions are unaffected, and corrupt bytes are never served.
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
@@ -8,7 +8,7 @@ use crate::common::{Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, NOT_COORDINATO
 use faultfs::{Fault, OpKind};
 use libc::EIO;
 
-/// Records of two topics that are on the disk and not in memory.
+/// Starts a broker with two topics whose records are on disk but not in memory.
 fn cold(disk: &FaultyDisk, driver: &str) -> Broker {
     let broker = disk.start(driver);
     let mut client = broker.client();
@@ -21,7 +21,7 @@ fn cold(disk: &FaultyDisk, driver: &str) -> Broker {
 }
 
 /// A fetch of `hurt` fails with `error` while `fault` lasts, on a connection on which everything else works.
-fn is_told(fault: Fault, error: i16) {
+fn check_fetch_error(fault: Fault, error: i16) {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = cold(&disk, driver);
         let mut client = broker.client();
@@ -41,17 +41,17 @@ fn is_told(fault: Fault, error: i16) {
 }
 
 #[test]
-fn a_read_that_fails_is_told_and_works_later() {
-    is_told(Fault::Fails(EIO), KAFKA_STORAGE_ERROR);
+fn a_failed_read_returns_an_error_and_succeeds_later() {
+    check_fetch_error(Fault::Fails(EIO), KAFKA_STORAGE_ERROR);
 }
 
 #[test]
 fn a_flipped_bit_is_never_served() {
-    is_told(Fault::Flips { at: 65, bit: 3 }, CORRUPT_MESSAGE);
+    check_fetch_error(Fault::Flips { at: 65, bit: 3 }, CORRUPT_MESSAGE);
 }
 
-/// A read that returns less than was asked for goes on. With the driver that the broker chooses itself on such a file
-/// system, see `on_fuse` in `node/src/driver.rs`.
+/// A short read is continued. The test uses the driver that the broker selects on FUSE; see `on_fuse` in
+/// `node/src/driver.rs`.
 #[test]
 fn a_short_read_is_finished() {
     let Some(disk) = FaultyDisk::mount() else { return };
@@ -65,14 +65,14 @@ fn a_short_read_is_finished() {
     broker.stop();
 }
 
-/// One log that cannot be read when the broker starts keeps nobody else from being served, and loses nothing.
+/// A log that is unreadable at startup does not affect other logs, and loses nothing.
 #[test]
 fn a_log_that_cannot_be_read_at_the_start_harms_no_other() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/hurt-0/*.log", Fault::Fails(EIO));
         let broker = disk.start(driver);
-        disk.await_strike(rule);
+        disk.await_fault(rule);
         let mut client = broker.client();
         assert_eq!(client.fetch_all("well", 0), ["a", "b", "c"], "{driver}");
         assert_eq!(client.produce("well", 0, &["d"]), (0, 3), "{driver}");
@@ -96,9 +96,9 @@ fn a_log_that_cannot_be_read_at_the_start_harms_no_other() {
 fn groups_whose_offsets_cannot_be_read_are_not_served() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = cold(&disk, driver);
-        broker.client().commit_in_time("group", "well", 2);
+        broker.client().commit_with_retries("group", "well", 2);
         broker.kill();
-        // Once: later reads would work, which must not make a part of the offsets look like all of them.
+        // The fault fires once. Later reads would succeed, and must not make a partial load look complete.
         let rule = disk.faults.inject_once(OpKind::Read, "data/__consumer_offsets-*.log", Fault::Fails(EIO));
         let broker = disk.start(driver);
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
@@ -108,27 +108,27 @@ fn groups_whose_offsets_cannot_be_read_are_not_served() {
         assert_eq!(client.fetch_all("well", 0), ["a", "b", "c"], "{driver}");
         broker.stop();
         let broker = disk.start(driver);
-        assert_eq!(broker.client().committed_in_time("group", "well"), 2, "{driver}");
+        assert_eq!(broker.client().committed_with_retries("group", "well"), 2, "{driver}");
         broker.stop();
     }
 }
 
-/// What says which topics there are must be read before anything is served: guessing would put empty logs in the place of full ones.
+/// The metadata must be read before anything is served: guessing the topics would replace full logs with empty ones.
 #[test]
 fn a_start_without_its_metadata_is_refused() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/__cluster_metadata-0/*.log", Fault::Fails(EIO));
-        let said = refused(ringlog(&disk.data(), &["--io", driver]));
-        assert!(said.contains("Input/output error") && disk.faults.struck(rule) > 0, "{driver}: {said}");
+        let message = refused(ringlog(&disk.data(), &["--io", driver]));
+        assert!(message.contains("Input/output error") && disk.faults.struck(rule) > 0, "{driver}: {message}");
         disk.faults.lift(rule);
         assert_eq!(disk.read_back(driver, "hurt"), ["a", "b", "c"], "{driver}: nothing was touched");
     }
 }
 
-/// Where it cannot be read whose a folder is, that partition takes nothing, and all others are served.
+/// If a partition directory's topic id cannot be read, that partition rejects appends and all others are served.
 #[test]
-fn a_folder_that_cannot_be_read_concerns_nobody_else() {
+fn an_unreadable_partition_directory_affects_no_other() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/hurt-0/*", Fault::Fails(EIO));

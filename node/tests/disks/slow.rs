@@ -1,5 +1,5 @@
-//! A disk that is a hundred times slower than usual, or stuck: what needs no disk is answered as ever, what is acknowledged
-//! is durable all the same, nothing is acknowledged meanwhile that is not, and a stop can be cut short.
+//! A disk that is a hundred times slower than usual, or hangs. Requests that need no disk are served normally, only
+//! durable records are acknowledged, and a shutdown can be forced.
 //!
 //! Needs root and `/dev/fuse`, for a file system that is slow on demand; counts as a skip without.
 
@@ -8,26 +8,26 @@ use crate::common::{Broker, Client, program, succeeds, timing};
 use faultfs::{Fault, OpKind};
 use std::time::{Duration, Instant};
 
-/// An operation on the disk: a hundred times the fifth of a millisecond that it takes here.
+/// The latency of a disk operation: a hundred times the usual 0.2 ms.
 const SLOW: Duration = Duration::from_millis(20);
 
 fn two_topics(broker: &Broker) -> Client {
     let mut client = crate::errors::two_topics(broker);
-    client.commit_in_time("group", "well", 1);
+    client.commit_with_retries("group", "well", 1);
     client
 }
 
 /// Times a request that does not wait for the disk. While a flush is held, any response at all proves that.
-fn soon<T>(what: &str, act: impl FnOnce() -> T) -> T {
+fn timed<T>(what: &str, act: impl FnOnce() -> T) -> T {
     timing::measure("response", what, act)
 }
 
-/// Everything that is answered from memory.
-fn answers_without_disk(client: &mut Client, driver: &str) {
-    soon("metadata", || assert_eq!(client.metadata("hurt"), (0, vec![0]), "{driver}"));
-    soon("a fetch", || assert_eq!(client.fetch("hurt", 0, 0), (0, vec!["first".to_owned()]), "{driver}"));
-    soon("an offset", || assert_eq!(client.list_offset("hurt", 0, -1), (0, 1), "{driver}: nothing more is durable"));
-    soon("a committed offset", || assert_eq!(client.committed("group", "well"), (0, 1), "{driver}"));
+/// Checks the requests that are served from memory.
+fn assert_served_from_memory(client: &mut Client, driver: &str) {
+    timed("metadata", || assert_eq!(client.metadata("hurt"), (0, vec![0]), "{driver}"));
+    timed("a fetch", || assert_eq!(client.fetch("hurt", 0, 0), (0, vec!["first".to_owned()]), "{driver}"));
+    timed("an offset", || assert_eq!(client.list_offset("hurt", 0, -1), (0, 1), "{driver}: nothing more is durable"));
+    timed("a committed offset", || assert_eq!(client.committed("group", "well"), (0, 1), "{driver}"));
 }
 
 #[test]
@@ -38,38 +38,38 @@ fn a_slow_disk_is_only_slow() {
         for kind in [OpKind::Write, OpKind::Sync, OpKind::Allocate, OpKind::Open, OpKind::Create, OpKind::Read] {
             disk.faults.inject(kind, "data/*", Fault::Slow(SLOW));
         }
-        answers_without_disk(&mut client, driver);
+        assert_served_from_memory(&mut client, driver);
         for offset in 1..6 {
             let begin = Instant::now();
             assert_eq!(client.produce("hurt", 0, &["slow"]), (0, offset), "{driver}");
             assert!(begin.elapsed() >= 2 * SLOW, "{driver}: acknowledged before it was written and flushed");
         }
         assert_eq!(client.create_topic("made-slowly", 1), 0, "{driver}");
-        client.commit_in_time("group", "well", 2);
+        client.commit_with_retries("group", "well", 2);
         broker.kill();
         disk.faults.lift_all();
         disk.faults.cut_power().expect("the folder underneath works");
         let broker = disk.start(driver);
         assert_eq!(broker.client().fetch_all("hurt", 0), ["first", "slow", "slow", "slow", "slow", "slow"], "{driver}");
-        assert_eq!(broker.client().committed_in_time("group", "well"), 2, "{driver}");
+        assert_eq!(broker.client().committed_with_retries("group", "well"), 2, "{driver}");
         broker.stop();
     }
 }
 
-/// A flush of one log that does not come back. Others go on, except with the drivers that exist for comparison.
+/// A flush of one log hangs. Other logs keep working, except with the drivers that exist for comparison.
 #[test]
-fn a_stuck_flush_is_waited_for_by_its_log_alone() {
+fn a_stuck_flush_blocks_only_its_own_log() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = two_topics(&broker);
         let rule = disk.faults.inject(OpKind::Sync, "data/hurt-0/*.log", Fault::Stuck);
         let mut producer = broker.client();
         let waiting = std::thread::spawn(move || producer.produce("hurt", 0, &["stuck"]));
-        disk.await_strike(rule);
-        answers_without_disk(&mut client, driver);
+        disk.await_fault(rule);
+        assert_served_from_memory(&mut client, driver);
         if ["uring", "posix"].contains(&driver) {
-            soon("another log", || assert_eq!(client.produce("well", 0, &["second"]), (0, 1)));
-            soon("a new topic", || assert_eq!(client.create_topic("new", 1), 0));
+            timed("another log", || assert_eq!(client.produce("well", 0, &["second"]), (0, 1)));
+            timed("a new topic", || assert_eq!(client.create_topic("new", 1), 0));
         }
         assert!(!waiting.is_finished(), "{driver}: it is not durable, so it is not acknowledged");
         disk.faults.lift(rule);
@@ -79,23 +79,23 @@ fn a_stuck_flush_is_waited_for_by_its_log_alone() {
     }
 }
 
-/// The whole disk is stuck, but for writes: with io_uring, FUSE carries them out inside the call that submits them and so
-/// stops the shard, which no file system on a block device does. A stop says what it waits for, and a second signal ends it as
-/// soon as the kernel lets go of the process.
+/// Everything on the disk hangs except writes. With io_uring, FUSE executes writes inside the submitting call and so
+/// blocks the shard, which no file system on a block device does. Shutdown logs what it waits for, and a second signal
+/// ends the process as soon as the kernel releases it.
 #[test]
-fn a_stop_on_a_stuck_disk_can_be_cut_short() {
+fn a_shutdown_on_a_stuck_disk_can_be_forced() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let mut broker = disk.start(driver);
         let mut client = two_topics(&broker);
         let stuck = disk.faults.inject(OpKind::Sync, "data/*", Fault::Stuck);
         let mut producer = broker.client();
         let send = std::thread::spawn(move || producer.produce_or_closed("hurt", 0, &["stuck"]));
-        disk.await_strike(stuck);
+        disk.await_fault(stuck);
         // Any earlier, and the write could get stuck before it reaches its flush.
         for kind in [OpKind::Create, OpKind::Open, OpKind::Allocate] {
             disk.faults.inject(kind, "data/*", Fault::Stuck);
         }
-        answers_without_disk(&mut client, driver);
+        assert_served_from_memory(&mut client, driver);
         let begin = Instant::now();
         broker.signal("TERM");
         assert!(!broker.logged("still stopping").contains(": 0 logs"), "{driver}: the line names no cause");

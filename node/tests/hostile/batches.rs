@@ -1,7 +1,7 @@
-//! Record sets that must not be appended: Kafka's error code for their partition, nothing appended there, and the other
-//! partitions of the same request unharmed.
+//! Invalid record sets. Their partition gets Kafka's error code and no append, and the other partitions of the same
+//! request are unaffected.
 
-use crate::common::memory::MOVES_MAX_KIB;
+use crate::common::memory::PEAK_GROWTH_MAX_KIB;
 use crate::common::{Broker, Client, batch_of};
 use protocol::ErrorCode;
 use protocol::batch::{layout, seal};
@@ -11,12 +11,12 @@ fn good() -> Vec<u8> {
     batch_of(&["a", "b", "c"])
 }
 
-/// A good batch with `bytes` at `at`, its checksum made right again.
+/// A valid batch with `bytes` written at `at`, and its CRC recomputed.
 fn with(at: usize, bytes: &[u8]) -> Vec<u8> {
     sealed(unsealed(at, bytes))
 }
 
-/// Makes length and checksum right.
+/// Recomputes the length and the CRC.
 fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
     let length = i32::try_from(batch.len() - layout::LENGTH_PREFIX_LEN).expect("small");
     batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
@@ -24,14 +24,14 @@ fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
     batch
 }
 
-/// The same without touching the checksum.
+/// Like `with`, but leaves the CRC unchanged.
 fn unsealed(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = good();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     batch
 }
 
-/// One record whose value is `len` zeros, compressed: some kilobytes that say they are much.
+/// A compressed batch of one record whose value is `len` zeros, which is far smaller than what it expands to.
 fn bomb(codec: Codec, len: usize) -> Vec<u8> {
     let varint = |number: usize| crate::frames::varint((number as u32) << 1);
     // Attributes, timestamp delta, offset delta, null key; the value; no headers.
@@ -49,16 +49,16 @@ pub(crate) fn with_body(codec: Codec, body: &[u8]) -> Vec<u8> {
     sealed(batch)
 }
 
-/// Produces these record sets, one a partition, in one request; each partition's error code and base offset.
+/// Produces one record set per partition in one request. Returns each partition's error code and base offset.
 fn produce(client: &mut Client, topic: &str, version: i16, sets: &[&[u8]]) -> Vec<(i16, i64)> {
     let request = requests::produce_many((0..).zip(sets).map(|(index, set)| (topic, index, *set)));
-    let answer = client.ask(version, &request);
-    let response = answer.read();
+    let reply = client.ask(version, &request);
+    let response = reply.read();
     let partitions = &response.responses[0].partition_responses;
     partitions.iter().map(|partition| (partition.error_code, partition.base_offset)).collect()
 }
 
-/// Between two good ones, a bad record set gets `expect` and nothing else happens.
+/// Sends a bad record set between two valid ones. It must get `expect` and have no other effect.
 fn check(client: &mut Client, what: &str, bad: &[u8], expect: ErrorCode) {
     let ends: Vec<i64> = (0..3).map(|partition| client.list_offset("t", partition, -1).1).collect();
     let got = produce(client, "t", 9, &[&good(), bad, &good()]);
@@ -68,7 +68,7 @@ fn check(client: &mut Client, what: &str, bad: &[u8], expect: ErrorCode) {
 }
 
 #[test]
-fn a_damaged_batch_is_refused_for_itself() {
+fn an_invalid_batch_fails_only_its_own_partition() {
     use layout::*;
     let huge = i32::MAX.to_be_bytes();
     let length = (good().len() - LENGTH_PREFIX_LEN) as i32;
@@ -115,7 +115,7 @@ fn a_damaged_batch_is_refused_for_itself() {
     let mut client = broker.client_with_topic("t", 3);
     let before = broker.peak_kib();
     cases.iter().for_each(|(what, bad, expect)| check(&mut client, what, bad, *expect));
-    broker.assert_peak_held(before, "damaged batches");
+    broker.assert_peak_bounded(before, "damaged batches");
     assert_eq!(client.fetch_all("t", 1), [""; 0]);
 }
 
@@ -125,7 +125,7 @@ fn counts(records: i32) -> Vec<u8> {
     sealed(batch)
 }
 
-/// Bombs are looked at in a stream: they cost time, but no memory.
+/// Compression bombs are validated in a stream, so they cost time but no memory.
 #[test]
 fn what_expands_beyond_the_cap_is_refused() {
     const BEYOND_CAP: usize = (128 << 20) + 1;
@@ -133,14 +133,14 @@ fn what_expands_beyond_the_cap_is_refused() {
     let mut client = broker.client_with_topic("t", 3);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let bad = bomb(codec, BEYOND_CAP);
-        let allowed = MOVES_MAX_KIB + 5 * (bad.len() as u64 >> 10);
+        let allowed = PEAK_GROWTH_MAX_KIB + 5 * (bad.len() as u64 >> 10);
         let before = broker.peak_kib();
         check(&mut client, codec.name(), &bad, ErrorCode::MessageTooLarge);
-        let moved = broker.moved_kib(before);
+        let moved = broker.peak_growth_kib(before);
         println!("{}: {} bytes moved the peak by {moved} KiB", codec.name(), bad.len());
         assert!(moved <= allowed, "{}: {moved} KiB", codec.name());
     }
-    // The same codecs are good for what is below the cap.
+    // The same codecs are accepted below the cap.
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let end = client.list_offset("t", 1, -1).1;
         assert_eq!(produce(&mut client, "t", 9, &[&good(), &bomb(codec, 1000)]).last(), Some(&(0, end)));

@@ -1,9 +1,9 @@
-//! Compression bombs: a megabyte that expands to gigabytes, in each codec and framing, against topics that must look inside,
-//! recompress, stamp or demand keys. Each is refused with Kafka's code for a batch that is too large (which makes the Java producer
-//! split it) in bounded time and memory, its neighbours in the same request are stored, and the connection goes on.
+//! Compression bombs: a megabyte that expands to gigabytes, in each codec and framing, sent to topics that must
+//! validate, recompress, timestamp or require keys. Each is rejected in bounded time and memory, and the connection
+//! stays usable. One that expands beyond the cap gets MESSAGE_TOO_LARGE, which makes the Java producer split the batch.
 
 use crate::batches::with_body;
-use crate::common::memory::MOVES_MAX_KIB;
+use crate::common::memory::PEAK_GROWTH_MAX_KIB;
 use crate::common::{Broker, timing};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
@@ -12,21 +12,21 @@ use std::time::{Duration, Instant};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
-/// About what a bomb weighs: just below the default `max.message.bytes`.
+/// The approximate size of a bomb, just below the default `max.message.bytes`.
 const BOMB_BYTES: usize = 1_000_000;
 
-/// Plain bytes of one of the pieces that a bomb consists of.
+/// The uncompressed size of each piece of a bomb.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// What begins a record whose value is two gigabytes: length, attributes, two deltas, null key, length of the value.
+/// The start of a record with a value of two gigabytes: length, attributes, two deltas, null key, value length.
 fn record_head() -> Vec<u8> {
     let huge = [0xFE, 0xFF, 0xFF, 0xFF, 0x0F];
     let value = [0x80, 0x80, 0x80, 0xFE, 0x0F];
     [&huge[..], &[0, 0, 0, 1], &value].concat()
 }
 
-/// Members or frames one behind the other, which gzip, snappy and zstd take for one stream. Of lz4 Kafka reads one frame, so there the
-/// pieces are blocks of one.
+/// Concatenated members or frames, which gzip, snappy and zstd treat as one stream. Kafka reads only one lz4 frame, so
+/// for lz4 the pieces are blocks of one frame.
 fn in_pieces(codec: Codec) -> Vec<u8> {
     const LZ4_HEADER: usize = 7;
     const LZ4_END: [u8; 4] = [0; 4];
@@ -88,8 +88,8 @@ fn bombs_are_refused_and_cost_no_memory() {
         assert_eq!(client.create_topic_with(name, 1, settings), 0);
     }
     let too_large = ErrorCode::MessageTooLarge.code();
-    // Snappy holds 21 times its bytes at most, which is allowed: what its record claims then is not there. A block that is not as long
-    // as it claims is corrupt, for which Kafka has this code.
+    // Snappy expands at most 21-fold, which is within the cap, so its record merely turns out shorter than it claims. A
+    // block that is shorter than it claims is corrupt, for which Kafka returns UNKNOWN_SERVER_ERROR.
     let bombs = [
         ("gzip", in_pieces(Codec::Gzip), too_large),
         ("snappy", in_pieces(Codec::Snappy), ErrorCode::InvalidRecord.code()),
@@ -99,7 +99,7 @@ fn bombs_are_refused_and_cost_no_memory() {
         ("zstd", in_pieces(Codec::Zstd), too_large),
         ("zstd with a large window", zstd_window(), too_large),
     ];
-    // Buffers for a megabyte that comes and goes, in the tail of each log too.
+    // Warm up the buffers for one-megabyte requests, including those in each log's tail.
     let warm_up = [&good()[..], &vec![0; BOMB_BYTES]].concat();
     for (name, _) in &topics {
         assert_eq!(client.produce_batch(name, 0, &good()).0, 0);
@@ -115,12 +115,12 @@ fn bombs_are_refused_and_cost_no_memory() {
             let (error, _) = client.produce_batch(name, 0, &good());
             assert_eq!(error, 0, "after {what} to {name}");
         }
-        let moved_kib = broker.moved_kib(before_kib);
+        let peak_growth_kib = broker.peak_growth_kib(before_kib);
         println!(
-            "figure: {what}: {} bytes moved the peak by {moved_kib} KiB, refused within {slowest:.1?}",
+            "figure: {what}: {} bytes moved the peak by {peak_growth_kib} KiB, refused within {slowest:.1?}",
             bomb.len()
         );
-        assert!(moved_kib <= MOVES_MAX_KIB, "{what}: {moved_kib} KiB");
+        assert!(peak_growth_kib <= PEAK_GROWTH_MAX_KIB, "{what}: {peak_growth_kib} KiB");
         timing::report("bomb-refused", what, slowest);
     }
     for (name, _) in &topics {
@@ -128,9 +128,9 @@ fn bombs_are_refused_and_cost_no_memory() {
     }
 }
 
-/// What expands much but within the cap is stored, and looked into without being there as a whole.
+/// A batch that expands greatly but within the cap is stored, and is scanned without being decompressed as a whole.
 #[test]
-fn what_is_just_allowed_is_looked_into_in_a_stream() {
+fn a_large_expansion_within_the_cap_is_processed_in_a_stream() {
     let broker = Broker::fresh(&["--shards", "1"]);
     let mut client = broker.client();
     assert_eq!(client.create_topic_with("plain", 1, &[]), 0);
@@ -150,8 +150,8 @@ fn what_is_just_allowed_is_looked_into_in_a_stream() {
             let (error, offset) = client.list_offset(name, 0, NOW_MS + 29);
             assert!(error == 0 && (29..base + 30).contains(&offset), "{}: {offset} of {base}", codec.name());
         }
-        let moved_kib = broker.moved_kib(before_kib);
-        println!("figure: {}: 30 MiB in {} bytes moved the peak by {moved_kib} KiB", codec.name(), large.len());
-        assert!(moved_kib <= MOVES_MAX_KIB, "{}: {moved_kib} KiB", codec.name());
+        let peak_growth_kib = broker.peak_growth_kib(before_kib);
+        println!("figure: {}: 30 MiB in {} bytes moved the peak by {peak_growth_kib} KiB", codec.name(), large.len());
+        assert!(peak_growth_kib <= PEAK_GROWTH_MAX_KIB, "{}: {peak_growth_kib} KiB", codec.name());
     }
 }

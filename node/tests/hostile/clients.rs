@@ -1,21 +1,21 @@
-//! Clients that waste the broker's patience cost themselves: one that sends a byte a second, one that dies inside a body,
-//! one that never reads its answers, one that claims much and sends little, many times over.
+//! Misbehaving clients hurt only themselves: one that sends a byte a second, one that disconnects inside a frame, one
+//! that never reads its responses, and many that announce a large frame and send little.
 
 use crate::common::witness::Witness;
-use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
+use crate::common::{Broker, Client, DRIVERS, temp_dir, tmpfs_dir};
 use crate::metadata_frame;
 use std::io::Write;
 use std::time::Duration;
 
 #[test]
-fn a_byte_a_second_is_served_in_its_own_time() {
+fn a_request_sent_byte_by_byte_is_served() {
     // In memory, so that a slow fsync for the witness cannot delay the next byte.
-    let broker = Broker::owning(memory_folder(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
+    let broker = Broker::owning(tmpfs_dir(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
     let mut witness = Witness::new(&broker, "t");
     let (mut slow, mut silent) = (broker.client(), broker.client());
     let request = metadata_frame("", Some(Vec::new()));
     silent.stream.write_all(&request[..5]).expect("it reads");
-    // Slower than the idle limit as a whole, never for a single byte.
+    // The whole request takes longer than the idle timeout, but no single gap does.
     for byte in &request {
         slow.stream.write_all(&[*byte]).expect("the connection is open");
         std::thread::sleep(Duration::from_millis(400));
@@ -26,30 +26,31 @@ fn a_byte_a_second_is_served_in_its_own_time() {
 }
 
 #[test]
-fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
+fn a_client_that_never_reads_holds_little_memory_and_delays_no_other() {
     for driver in DRIVERS {
-        let data = folder();
+        let data = temp_dir();
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
         let mut witness = Witness::new(&broker, "t");
         let mut producer = broker.client_with_topic("big", 1);
         producer.produce_each("big", 0..20, |_| "v".repeat(900_000));
         broker.stop();
-        // After a restart every answer is read from disk, into memory of its own.
+        // After a restart, each response is read from disk into its own buffer.
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
         witness.client = broker.client();
         witness.is_served();
         let before = broker.peak_kib();
         let mut greedy = broker.client();
-        // Each answer has 10 MB: together far more than the broker may hold for one connection.
+        // Each response has 10 MB. Together they far exceed what the broker may buffer for one connection.
         for _ in 0..100 {
-            greedy.ask_to_wait("big", 0, 0, 0);
+            greedy.send_long_poll("big", 0, 0, 0);
         }
         for _ in 0..20 {
             witness.is_served();
         }
-        let moved = broker.moved_kib(before);
+        let moved = broker.peak_growth_kib(before);
         println!("{driver}: 100 fetches of 10 MB moved the peak by {moved} KiB");
-        // Two answers at a time: the one that waits for its reader, and room to read into.
+        // The broker holds two responses at a time: one that waits for the client, and one that is being read from
+        // disk.
         assert!(moved <= (24 << 10), "{driver}: {moved} KiB");
         assert!((0..3).all(|_| greedy.receive().len() > 9_000_000), "{driver}: it goes on once it reads");
         drop(greedy);
@@ -68,13 +69,13 @@ fn many_that_claim_100_mb_and_send_little() {
         let mut peers: Vec<Client> = (0..64).map(|_| broker.client()).collect();
         peers.iter_mut().for_each(|peer| peer.stream.write_all(&claim).expect("it reads"));
         witness.is_served();
-        broker.assert_peak_held(before, &format!("{driver}: 64 claims of 100 MiB"));
+        broker.assert_peak_bounded(before, &format!("{driver}: 64 claims of 100 MiB"));
         drop(peers);
         witness.is_served();
     }
 }
 
-/// Killed producers leave no half record and no memory.
+/// Killed producers leave no partial record and leak no memory.
 #[test]
 fn many_that_die_inside_a_body() {
     for driver in DRIVERS {
@@ -94,6 +95,6 @@ fn many_that_die_inside_a_body() {
             die(&broker);
             witness.is_served();
         }
-        broker.assert_peak_held(before, &format!("{driver}: 90 deaths"));
+        broker.assert_peak_bounded(before, &format!("{driver}: 90 deaths"));
     }
 }

@@ -1,42 +1,42 @@
-//! A crowd of connections that want nothing but to be many: some say nothing, some send a byte a second of a small or of a
-//! large request, some ask and never read. Beside it an honest client is served as before, and the crowd costs little memory.
-//! What would break this: room for what a frame merely claims, a timer or a scan for each connection and turn, a buffer held
-//! by a connection that waits.
+//! Many useless connections: some are silent, some send a small or a large request at one byte per second, and some
+//! send requests and never read. A well-behaved client is served as before, and the crowd costs little memory. This
+//! would break if the broker allocated a frame's announced size, ran a timer or scan per connection and turn, or held a
+//! buffer for an idle connection.
 //!
-//! The data folders are in memory: a crowd does not write, and a shared disk would be measured in its place.
+//! The log directories are on tmpfs: the crowd does not write, and a shared disk would dominate the measurement.
 //!
 //! 2,000 connections by default; `RINGLOG_CROWD=10000` and `cargo xtask hostile` take as long as it needs.
 
-use crate::common::witness::{Comparison, Ends};
-use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, timing, until};
+use crate::common::witness::{Comparison, StopOnDrop};
+use crate::common::{Broker, DRIVERS, HANG_TIMEOUT, timing, tmpfs_dir, until};
 use crate::{alone, metadata_frame, without_warnings};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// What ten thousand may cost, in KiB.
+/// The memory budget for ten thousand connections, in KiB.
 const TEN_THOUSAND_KIB: u64 = 64 << 10;
 
-/// What a crowd of any size may cost beside its share of that, in KiB: pools fill and tables double, on every shard, since the
-/// crowd is dealt out among all of them.
+/// The fixed memory allowance for a crowd of any size, in KiB. Pools fill and tables grow on every shard, because the
+/// connections are distributed over all of them.
 const ANY_KIB: u64 = 28 << 10;
 
-/// The broker closes a connection whose frame crawls after this time.
+/// The broker closes a connection whose frame is still trickling in after this time.
 const FRAME_GRACE: Duration = Duration::from_secs(30);
 
-/// Requests that each of those who never read sends.
+/// The number of requests that each non-reading connection sends.
 const UNREAD: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Connects and says nothing.
+    /// Connects and sends nothing.
     Silent,
     /// A byte a second of a small request.
     CrawlsSmall,
     /// A byte a second of a request of 1 MiB.
     CrawlsLarge,
-    /// Asks, and takes no answer.
+    /// Sends requests and reads no response.
     NeverReads,
 }
 
@@ -51,7 +51,7 @@ struct Crowd {
 }
 
 impl Crowd {
-    /// Connects `count` and lets those speak who speak at once.
+    /// Opens `count` connections. Those that never read send their requests immediately.
     fn gather(broker: &Broker, count: usize) -> Crowd {
         let connect = |_| {
             let peer = TcpStream::connect(broker.address).expect("it listens");
@@ -73,7 +73,7 @@ impl Crowd {
         self.peers.iter().zip(KINDS.iter().cycle()).filter(move |(_, its)| **its == kind).map(|(peer, _)| peer)
     }
 
-    /// The next byte of everybody who crawls; those who were sent away stay away.
+    /// Sends the next byte on each slow connection. Closed connections are not reopened.
     fn crawl(&mut self) {
         for (kind, frame) in [(Kind::CrawlsSmall, &self.small), (Kind::CrawlsLarge, &self.large)] {
             let byte = frame[self.sent % frame.len()];
@@ -82,7 +82,7 @@ impl Crowd {
         self.sent += 1;
     }
 
-    /// How many of a kind the broker has let go.
+    /// The number of connections of this kind that the broker has closed.
     fn gone(&self, kind: Kind) -> usize {
         let is_gone = |mut peer: &TcpStream| match peer.read(&mut [0; 1 << 16]) {
             Ok(count) => count == 0,
@@ -105,12 +105,12 @@ fn while_crawling<T>(crowd: &mut Crowd, what: impl FnOnce() -> T) -> T {
                 }
             }
         });
-        let _ends = Ends(&is_over);
+        let _ends = StopOnDrop(&is_over);
         what()
     })
 }
 
-/// How many connections: what was asked for, as far as this process may have so many descriptors.
+/// The requested number of connections, capped by this process's file descriptor limit.
 fn crowd_size() -> usize {
     let wanted = std::env::var("RINGLOG_CROWD").ok().map_or(2_000, |text| text.parse().expect("a number"));
     let descriptors = node::sys::raise_descriptors().expect("the kernel says");
@@ -124,11 +124,11 @@ fn crowd_size() -> usize {
 }
 
 #[test]
-fn a_crowd_costs_little_and_nobody_else() {
+fn a_crowd_costs_little_memory_and_delays_no_other_client() {
     let _alone = alone();
     let count = crowd_size();
     for driver in DRIVERS {
-        let data = memory_folder();
+        let data = tmpfs_dir();
         let broker = without_warnings(data.path(), &["--io", driver]);
         let mut honest = Comparison::begin(&broker, driver);
         let (before_kib, files) = (broker.peak_kib(), broker.descriptors());
@@ -137,18 +137,18 @@ fn a_crowd_costs_little_and_nobody_else() {
         let gathered = begin.elapsed();
         until(|| broker.descriptors() >= files + count / 2, "the crowd is accepted");
         let during = while_crawling(&mut crowd, || honest.report_p99(driver));
-        let moved_kib = broker.moved_kib(before_kib);
+        let peak_growth_kib = broker.peak_growth_kib(before_kib);
         let allowed_kib = (TEN_THOUSAND_KIB * count as u64 / 10_000 + ANY_KIB).min(TEN_THOUSAND_KIB);
         println!(
-            "figure: {driver}: {count} hostile connections in {gathered:.1?}: {moved_kib} KiB more memory at the peak \
+            "figure: {driver}: {count} hostile connections in {gathered:.1?}: {peak_growth_kib} KiB more memory at the peak \
              (allowed {allowed_kib}), {during}"
         );
         assert!(broker.descriptors() >= files + count / 2, "the crowd is still there");
-        assert!(moved_kib <= allowed_kib, "{driver}: {moved_kib} KiB");
+        assert!(peak_growth_kib <= allowed_kib, "{driver}: {peak_growth_kib} KiB");
         if count >= 10_000 {
             let large = crowd.of(Kind::CrawlsLarge).count();
             let mut gone = 0;
-            while gone < large && begin.elapsed() < FRAME_GRACE + PATIENCE {
+            while gone < large && begin.elapsed() < FRAME_GRACE + HANG_TIMEOUT {
                 while_crawling(&mut crowd, || std::thread::sleep(Duration::from_secs(1)));
                 gone = crowd.gone(Kind::CrawlsLarge);
             }

@@ -1,18 +1,19 @@
-//! Floods of connections that come and go, or that come in numbers beyond the limit: honest clients are served as before, and
-//! afterwards nothing is left, neither descriptors nor memory. What would break this: a log line or a scan for each connection,
-//! descriptors that connections take from the logs' files.
+//! Floods of short-lived connections, and bursts beyond the connection limit. Well-behaved clients are served as
+//! before, and neither descriptors nor memory leak. This would break with a log line or a scan per connection, or if
+//! connections took the descriptors that log files need.
 //!
 //! A flood is a fixed number of connections. In a measured run it goes on for at least `RINGLOG_FLOOD_SECONDS`.
 
 use crate::alone;
-use crate::common::witness::{Comparison, Ends};
-use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
+use crate::common::witness::{Comparison, StopOnDrop};
+use crate::common::{Broker, DRIVERS, HANG_TIMEOUT, ringlog, timing, tmpfs_dir, until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Memory that may be resident after a flood and was not before, in KiB: pools of idle buffers, however long the flood was.
+/// Memory that may be resident after a flood and was not before, in KiB: pools of idle buffers, however long the flood
+/// was.
 const LEFT_KIB: u64 = 32 << 10;
 
 /// Descriptors that may be open after a flood and were not before: files of the honest client's topic.
@@ -23,8 +24,8 @@ fn seconds() -> Duration {
     Duration::from_secs(text.map_or(0, |text| text.parse().expect("a number of seconds")))
 }
 
-/// One connection that comes and goes; in a different way each time.
-fn come_and_go(address: SocketAddr, number: usize) -> bool {
+/// Opens and closes one connection. `number` selects what it sends.
+fn connect_and_close(address: SocketAddr, number: usize) -> bool {
     let Ok(mut peer) = TcpStream::connect(address) else {
         // Out of ports for a moment.
         std::thread::sleep(Duration::from_millis(1));
@@ -53,24 +54,24 @@ fn flood(address: SocketAddr, connections: usize, count: &AtomicUsize, is_over: 
         if number >= connections && !is_measured {
             return;
         }
-        count.fetch_add(usize::from(come_and_go(address, number)), Ordering::Relaxed);
+        count.fetch_add(usize::from(connect_and_close(address, number)), Ordering::Relaxed);
     }
 }
 
 #[test]
-fn connections_that_come_and_go_hold_nobody_up() {
+fn connections_that_come_and_go_delay_no_other_client() {
     // Each leaves a port in TIME_WAIT. An unbounded flood would take all ports from the tests that run beside it.
     const CONNECTIONS: usize = 4_000;
     let _alone = alone();
     for driver in DRIVERS {
-        let broker = Broker::owning(memory_folder(), &["--io", driver]);
+        let broker = Broker::owning(tmpfs_dir(), &["--io", driver]);
         let mut honest = Comparison::begin(&broker, driver);
         let (before_kib, files) = (broker.resident_kib(), broker.descriptors());
 
         let (address, begin, count, is_over) =
             (broker.address, Instant::now(), AtomicUsize::new(0), AtomicBool::new(false));
         let during = std::thread::scope(|scope| {
-            let _ends = Ends(&is_over);
+            let _ends = StopOnDrop(&is_over);
             for _ in 0..2 {
                 scope.spawn(|| flood(address, CONNECTIONS, &count, &is_over));
             }
@@ -79,7 +80,7 @@ fn connections_that_come_and_go_hold_nobody_up() {
                 if count.load(Ordering::Relaxed) >= CONNECTIONS && begin.elapsed() >= seconds() {
                     break during;
                 }
-                assert!(begin.elapsed() < seconds() + 2 * PATIENCE, "{driver}: connections are not accepted");
+                assert!(begin.elapsed() < seconds() + 2 * HANG_TIMEOUT, "{driver}: connections are not accepted");
             }
         });
         let count = count.into_inner();
@@ -96,16 +97,16 @@ fn connections_that_come_and_go_hold_nobody_up() {
     }
 }
 
-/// Bursts of ten times as many connections as there may be.
+/// Bursts of ten times `max.connections`.
 #[test]
-fn bursts_beyond_the_limit_are_turned_away() {
+fn bursts_beyond_the_connection_limit_are_rejected() {
     const MAX: usize = 200;
     if node::sys::raise_descriptors().expect("the kernel says") < 4096 {
         return skips::skip("needs 4096 open files (ulimit -Hn)");
     }
     let _alone = alone();
     for driver in DRIVERS {
-        let broker = Broker::owning(memory_folder(), &["--io", driver, "--override", "max.connections=200"]);
+        let broker = Broker::owning(tmpfs_dir(), &["--io", driver, "--override", "max.connections=200"]);
         let mut honest = Comparison::begin(&broker, driver);
         let files = broker.descriptors();
         let mut peak = 0;
@@ -135,7 +136,7 @@ fn bursts_beyond_the_limit_are_turned_away() {
 fn a_crowd_leaves_descriptors_for_files() {
     let _alone = alone();
     for driver in DRIVERS {
-        let data = memory_folder();
+        let data = tmpfs_dir();
         let plain = ringlog(data.path(), &["--io", driver, "--shards", "1"]);
         let mut command = crate::common::isolated("sh");
         command.args(["-c", "ulimit -n 160; exec \"$0\" \"$@\""]).arg(plain.get_program()).args(plain.get_args());

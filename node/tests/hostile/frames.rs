@@ -1,7 +1,7 @@
-//! Counts of 2³¹−1 wherever a count can stand, in every request that the broker serves, in every version: each costs its
-//! connection at most, never memory and never the process. The decoders' own bound is proven in `protocol`.
+//! Counts of 2³¹−1 at every possible position, in every version of every request that the broker serves. Each costs at
+//! most its connection, never memory or the process. The decoders' own bound is tested in `protocol`.
 
-use crate::common::{Broker, DRIVERS, folder};
+use crate::common::{Broker, DRIVERS, temp_dir};
 use crate::sample::{Rng, Sample};
 use crate::samples::each_message;
 use crate::without_warnings;
@@ -11,11 +11,12 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
-/// 2³¹−1 as a classic count, as a compact one and as a number of tagged fields; 2¹⁵−1 as the length of a classic string.
+/// 2³¹−1 as a classic count, as a compact one and as a number of tagged fields; 2¹⁵−1 as the length of a classic
+/// string.
 const COUNTS: [&[u8]; 4] =
     [&[0x7f, 0xff, 0xff, 0xff], &[0x80, 0x80, 0x80, 0x80, 0x08], &[0xff, 0xff, 0xff, 0xff, 0x07], &[0x7f, 0xff]];
 
-/// Connections at a time.
+/// The number of concurrent connections.
 const AT_ONCE: usize = 16;
 
 /// One request: its key, its versions, sample bodies, and whether a body decodes.
@@ -68,8 +69,8 @@ fn frame(request: &[u8]) -> Vec<u8> {
     [&u32::try_from(request.len()).unwrap().to_be_bytes()[..], request].concat()
 }
 
-/// `body` with each of [`COUNTS`] over each of its places. Where a count stands, nothing can follow what it promises; those
-/// that hit no count, and so still decode, are left out: they say something else, which other tests are about.
+/// Variants of `body` with each of [`COUNTS`] at each position. Variants that miss a count field and still decode are
+/// left out: they are merely different requests, which other tests cover.
 fn hostile<'a>(served: &'a Served, version: i16, body: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
     let places = (0..body.len()).flat_map(|at| COUNTS.iter().map(move |count| (at, *count)));
     let damaged = places.map(move |(at, count)| {
@@ -79,25 +80,25 @@ fn hostile<'a>(served: &'a Served, version: i16, body: &'a [u8]) -> impl Iterato
     damaged.filter(move |body| (served.decode)(body, version).is_err())
 }
 
-/// The smallest sample that has something in its lists.
+/// A small sample body with non-empty arrays.
 fn sample_body(served: &Served, version: i16) -> Vec<u8> {
     let bodies: Vec<Vec<u8>> = (0..8).map(|seed| (served.body)(seed, version)).collect();
     let enough = |body: &&Vec<u8>| (40..160).contains(&body.len());
     bodies.iter().find(enough).or(bodies.iter().max_by_key(|body| body.len().min(300))).unwrap().clone()
 }
 
-/// Sends each on a connection of its own; the broker must close every one.
+/// Sends each frame on its own connection. The broker must close every one.
 fn send_all(broker: &Broker, frames: &[Vec<u8>], what: &str) {
     for some in frames.chunks(AT_ONCE) {
         let mut peers: Vec<TcpStream> = some.iter().map(|_| broker.client().stream).collect();
         for (peer, frame) in peers.iter_mut().zip(some) {
-            // It may be closed on the way.
+            // The broker may close the connection during the write.
             let _ = peer.write_all(frame);
             let _ = peer.shutdown(Shutdown::Write);
         }
         for (mut peer, frame) in peers.into_iter().zip(some) {
-            let mut answer = Vec::new();
-            if let Err(error) = peer.read_to_end(&mut answer) {
+            let mut reply = Vec::new();
+            if let Err(error) = peer.read_to_end(&mut reply) {
                 let is_over = error.kind() == std::io::ErrorKind::ConnectionReset;
                 assert!(is_over, "{what}: {error} after {frame:?}");
             }
@@ -127,7 +128,7 @@ fn check_counts(versions: Versions) {
     for (nth, driver) in DRIVERS.into_iter().enumerate() {
         // The decoders are the same with each driver.
         let has_all_versions = versions == Versions::All && nth == 0;
-        let data = folder();
+        let data = temp_dir();
         let broker = without_warnings(data.path(), &["--io", driver, "--shards", "1"]);
         let mut witness = broker.client_with_batch("t", &["x"]);
         send_all(&broker, &vec![frame(&[0x7f, 0xff, 0, 0, 0, 0, 0, 0]); 2 * AT_ONCE], "warm-up");
@@ -144,19 +145,19 @@ fn check_counts(versions: Versions) {
             }
             assert_eq!(witness.produce("t", 0, &["x"]), (0, number as i64 + 1), "{driver}: {}", served.key.name());
         }
-        broker.assert_peak_held(before, &format!("{driver}: {sent} frames"));
+        broker.assert_peak_bounded(before, &format!("{driver}: {sent} frames"));
         let least = if has_all_versions { 50_000 } else { 5_000 };
         assert!(sent > least, "{driver}: {sent} frames");
         assert_eq!(witness.fetch_all("t", 0).len(), served.len() + 1);
     }
 }
 
-/// Request bodies of one byte repeated, so that lists nest as deep and long as their bytes allow: they may decode, and then
-/// are answered; memory stays in proportion.
+/// Request bodies of one repeated byte, so that arrays are as deep and long as the bytes allow. Some decode and get a
+/// response. Memory use stays proportional to their size.
 #[test]
 fn frames_that_are_nothing_but_lists() {
     const BODY_BYTES: usize = 30_000;
-    let data = folder();
+    let data = temp_dir();
     let broker = without_warnings(data.path(), &["--shards", "1"]);
     let mut witness = broker.client_with_batch("t", &["x"]);
     let before = broker.peak_kib();
@@ -168,11 +169,11 @@ fn frames_that_are_nothing_but_lists() {
             }
         }
     }
-    broker.assert_peak_held(before, "frames of lists");
+    broker.assert_peak_bounded(before, "frames of lists");
     assert_eq!(witness.produce("t", 0, &["y"]), (0, 1));
 }
 
-/// Tagged fields that nobody knows, `count` of them: one tag again and again, or ever lower ones, with one byte each.
+/// `count` unknown tagged fields of one byte each, with a repeated tag or with descending tags.
 fn unknown_tags(count: u32, is_repeated: bool) -> Vec<u8> {
     let mut bytes = varint(count);
     for number in (0..count).rev() {
@@ -192,17 +193,17 @@ pub(crate) fn varint(mut number: u32) -> Vec<u8> {
     bytes
 }
 
-/// Thousands of unknown tagged fields behind every struct of every flexible request, its header too (CVE-2026-111115 was two
-/// bytes each in the header of ApiVersions). They are skipped, as KIP-482 wants, and so cost nothing but their bytes; where they
-/// do not fit they end the connection.
+/// Thousands of unknown tagged fields after every struct of every flexible request, including its header
+/// (CVE-2026-111115 used two bytes each in the header of ApiVersions). They are skipped as KIP-482 requires, so they
+/// cost only their bytes. Where they are invalid, the connection is closed.
 #[test]
 fn tagged_fields_by_the_thousand() {
     const COUNT: u32 = 2_000;
-    let data = folder();
+    let data = temp_dir();
     let broker = without_warnings(data.path(), &["--shards", "1"]);
     let mut witness = broker.client_with_topic("t", 1);
     let tags = [unknown_tags(COUNT, true), unknown_tags(COUNT, false)];
-    // Tags that claim 2 GiB: of them, and of one's value.
+    // Tagged fields that claim a count of 2 Gi, and a value of 2 GiB.
     let lies = [vec![0xff, 0xff, 0xff, 0xff, 0x07], vec![1, 90, 0xff, 0xff, 0xff, 0xff, 0x07]];
     // The peak rises 2 MiB at a time with the first frames of these lengths, whatever is in them.
     let nonsense = |at: usize| frame(&vec![0x7f; tags[at % 2].len() + at % 200]);
@@ -231,33 +232,33 @@ fn tagged_fields_by_the_thousand() {
         }
         send_all(&broker, &frames, &format!("{} v{version}", served.key.name()));
     }
-    broker.assert_peak_held(before, &format!("{nested} requests with tags where tags may stand"));
+    broker.assert_peak_bounded(before, &format!("{nested} requests with tags where tags may stand"));
     assert!(nested > 100, "{nested} of them");
     assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
 }
 
-/// What is served is advertised: a request that the broker learns has to be found above.
+/// Every API that the broker advertises must be in `served`, so that the tests above cover new ones.
 #[test]
 fn every_served_request_is_here() {
     let broker = Broker::fresh(&[]);
-    let answer = broker.client().ask(0, &ApiVersionsRequest::default());
-    let advertised: Vec<i16> = answer.read().api_keys.iter().map(|key| key.api_key).collect();
+    let reply = broker.client().ask(0, &ApiVersionsRequest::default());
+    let advertised: Vec<i16> = reply.read().api_keys.iter().map(|key| key.api_key).collect();
     let known: Vec<i16> = served().iter().map(|served| served.key as i16).collect();
     let missing: Vec<_> = advertised.iter().filter(|key| !known.contains(key)).collect();
     assert!(!advertised.is_empty() && missing.is_empty(), "not in served(): {missing:?}");
 }
 
-/// Keys and versions that nobody serves end their connection and are named in the log; ApiVersions alone answers any version.
+/// Unsupported API keys and versions close the connection and are logged. Only ApiVersions responds to any version.
 #[test]
 fn unknown_keys_and_versions() {
     let broker = Broker::fresh(&[]);
-    for (key, version, said) in [
+    for (key, version, printed) in [
         (-1, 0, "API key -1"),
         (9999, 0, "9999"),
         (ApiKey::Produce as i16, 99, "Produce version 99"),
         (ApiKey::Fetch as i16, -1, "Fetch version -1"),
         (ApiKey::Metadata as i16, i16::MAX, "Metadata version 32767"),
-        // Controllers speak it among themselves.
+        // Only controllers use this API.
         (ApiKey::Vote as i16, 0, "Vote version 0"),
     ] {
         let mut peer = broker.client();
@@ -265,13 +266,13 @@ fn unknown_keys_and_versions() {
             [&key.to_be_bytes()[..], &i16::to_be_bytes(version), &[0, 0, 0, 1], &[0xFF, 0xFF], &[0; 8]].concat();
         peer.stream.write_all(&frame(&request)).expect("it reads");
         assert!(peer.is_closed(), "key {key} version {version}");
-        let line = broker.logged(said);
+        let line = broker.logged(printed);
         assert!(line.contains("WARN"), "{line}");
     }
     let mut peer = broker.client();
     let request = [&18i16.to_be_bytes()[..], &i16::MAX.to_be_bytes(), &[0, 0, 0, 1], &[0xFF, 0xFF], &[0; 8]].concat();
     peer.stream.write_all(&frame(&request)).expect("it reads");
-    let answer = peer.receive();
-    // Version 0 of the answer: correlation id, UNSUPPORTED_VERSION.
-    assert_eq!(answer[..6], [0, 0, 0, 1, 0, 35]);
+    let reply = peer.receive();
+    // A version 0 response: the correlation id, then UNSUPPORTED_VERSION.
+    assert_eq!(reply[..6], [0, 0, 0, 1, 0, 35]);
 }

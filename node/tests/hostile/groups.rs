@@ -1,12 +1,11 @@
-//! Members that are none: of another generation, of another incarnation, unknown, with megabytes to say about themselves, and so
-//! many that come at once. Each gets Kafka's error code, those who are members stay so, and memory is bounded. What would
-//! break this: an offset taken from a fenced consumer, a group that anybody can throw out of its generation, a table that
-//! grows with every request.
+//! Illegitimate group members: with a wrong generation, fenced, unknown, with megabytes of metadata, or joining in a
+//! flood. Each gets Kafka's error code, real members are unaffected, and memory is bounded. This would break if a
+//! fenced consumer could commit, if any client could force a new generation, or if a table grew with every request.
 
 use crate::alone;
 use crate::common::groups::{GROUP_MAX_SIZE_REACHED, MEMBER_ID_REQUIRED};
-use crate::common::witness::{Ends, Witness};
-use crate::common::{Broker, Client, Join, memory_folder};
+use crate::common::witness::{StopOnDrop, Witness};
+use crate::common::{Broker, Client, Join, tmpfs_dir};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -19,15 +18,15 @@ const INVALID_REQUEST: i16 = 42;
 const FENCED_INSTANCE_ID: i16 = 82;
 
 fn start() -> (Broker, Client) {
-    let broker = Broker::owning(memory_folder(), &[]);
+    let broker = Broker::owning(tmpfs_dir(), &[]);
     let client = broker.client_with_topic("t", 1);
     (broker, client)
 }
 
 #[test]
-fn whoever_is_no_member_commits_nothing_and_disturbs_nobody() {
+fn a_non_member_can_neither_commit_nor_disturb_the_group() {
     let (_broker, mut client) = start();
-    let (member, generation) = client.settle_in(&Join::of("g"));
+    let (member, generation) = client.join_as_only_member(&Join::of("g"));
     assert_eq!(client.commit_as(("g", &member, generation), None, "t", 5), 0);
     for (who, at, error) in [
         (&*member, generation - 1, ILLEGAL_GENERATION),
@@ -57,10 +56,10 @@ fn whoever_is_no_member_commits_nothing_and_disturbs_nobody() {
 }
 
 #[test]
-fn the_former_self_of_a_static_member_is_fenced() {
+fn a_replaced_static_member_is_fenced() {
     let (_broker, mut client) = start();
     let join = Join { instance: Some("i"), ..Join::of("g") };
-    let (old, generation) = client.settle_in(&join);
+    let (old, generation) = client.join_as_only_member(&join);
     assert_eq!(client.commit_as(("g", &old, generation), Some("i"), "t", 5), 0);
     let new = client.join_once(&join);
     assert_eq!((new.error, new.generation), (0, generation), "it takes its place without a rebalance");
@@ -75,11 +74,12 @@ fn the_former_self_of_a_static_member_is_fenced() {
 }
 
 #[test]
-fn a_member_with_megabytes_to_say_costs_no_more_than_they_are() {
+fn oversized_member_metadata_costs_bounded_memory() {
     let (broker, mut client) = start();
-    let (member, generation) = client.settle_in(&Join::of("honest"));
+    let (member, generation) = client.join_as_only_member(&Join::of("honest"));
     let before = broker.peak_kib();
-    // What no record can hold is let in, since it might leave again, and fails when the assignment is to be stored.
+    // Metadata too large for a record is admitted, since the member might leave again. It fails when the assignment is
+    // stored.
     let large = vec![b'x'; 2 << 20];
     let joined = client.join(&Join { metadata: &large, ..Join::of("g") });
     assert_eq!(joined.error, 0);
@@ -87,33 +87,33 @@ fn a_member_with_megabytes_to_say_costs_no_more_than_they_are() {
     assert_eq!((error, assignment.len()), (UNKNOWN_SERVER_ERROR, 0), "as Kafka 4.3.1 answers");
     let more = vec![b'x'; 17 << 20];
     assert_eq!(client.join(&Join { metadata: &more, ..Join::of("more") }).error, INVALID_REQUEST);
-    // An assignment that no record can hold fails for its group alone.
+    // An assignment too large for a record fails only its own group.
     let joined = client.join(&Join::of("assigned"));
     let (error, _) = client.sync("assigned", &joined.member, joined.generation, &[(&joined.member, &large)]);
     assert_eq!(error, UNKNOWN_SERVER_ERROR);
-    let moved = broker.moved_kib(before);
+    let moved = broker.peak_growth_kib(before);
     println!("figure: 21 MiB of metadata and assignments moved the peak by {moved} KiB");
     assert!(moved < 64 << 10, "{moved} KiB");
     assert_eq!(client.heartbeat("honest", &member, None, generation), 0);
-    let (member, generation) = client.settle_in(&Join::of("next"));
+    let (member, generation) = client.join_as_only_member(&Join::of("next"));
     assert_eq!(client.commit_as(("next", &member, generation), None, "t", 1), 0);
 }
 
-/// JoinGroups of the flood: several times as many as a group has pending members.
+/// The number of JoinGroups in the flood: several times a group's limit of pending members.
 const JOINS: u64 = 40_000;
 
 /// JoinGroups that a flooder has in flight.
 const IN_FLIGHT: usize = 50;
 
-/// What ten thousand members that never come back may cost, in KiB, with the witness's log.
+/// The memory budget for ten thousand pending members and the witness's log, in KiB.
 const PENDING_KIB: u64 = 48 << 10;
 
 #[test]
 fn joins_by_the_ten_thousand_leave_members_alone() {
     let _alone = alone();
     let (broker, mut client) = start();
-    let (member, generation) = client.settle_in(&Join::of("honest"));
-    let (inside, at) = client.settle_in(&Join::of("flooded"));
+    let (member, generation) = client.join_as_only_member(&Join::of("honest"));
+    let (inside, at) = client.join_as_only_member(&Join::of("flooded"));
     let mut witness = Witness::new(&broker, "w");
     (0..100).for_each(|_| witness.is_served());
     let (before_kib, is_over, answered, full) =
@@ -122,14 +122,14 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
     std::thread::scope(|scope| {
         let flooders =
             [broker.client(), broker.client()].map(|client| scope.spawn(|| flood(client, &is_over, &answered, &full)));
-        let _ends = Ends(&is_over);
+        let _ends = StopOnDrop(&is_over);
         while !flooders.iter().all(|flooder| flooder.is_finished()) {
             witness.is_served();
             assert_eq!(client.heartbeat("honest", &member, None, generation), 0);
             assert_eq!(client.heartbeat("flooded", &inside, None, at), 0, "ids that are handed out disturb no member");
         }
     });
-    let (count, moved) = (answered.into_inner(), broker.moved_kib(before_kib));
+    let (count, moved) = (answered.into_inner(), broker.peak_growth_kib(before_kib));
     let per_s = count as f64 / begin.elapsed().as_secs_f64();
     println!(
         "figure: {per_s:.0} joins a second, {} refused, moved the peak by {moved} KiB",
@@ -140,7 +140,7 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
     assert_eq!(client.commit_as(("flooded", &inside, at), None, "t", 4), 0);
 }
 
-/// Joins as somebody new, again and again, and never comes back with the id.
+/// Repeatedly joins as a new member, and never rejoins with the assigned member id.
 fn flood(mut client: Client, is_over: &AtomicBool, answered: &AtomicU64, full: &AtomicU64) {
     while !is_over.load(Ordering::Relaxed) && answered.load(Ordering::Relaxed) < JOINS {
         (0..IN_FLIGHT).for_each(|_| client.send_join(&Join::of("flooded")));

@@ -1,4 +1,4 @@
-//! Peers that mean harm, or behave as if they did: what they cost the real binary, and what honest clients notice of it.
+//! Malicious or misbehaving peers: what they cost the real binary, and how they affect well-behaved clients.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
@@ -24,7 +24,7 @@ use protocol::client::InFlight;
 use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Those who measure how long honest clients wait do it one after the other: each would be the other's noise.
+/// Serializes the tests that measure latency, which would otherwise disturb each other.
 static ALONE: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {

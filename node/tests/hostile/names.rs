@@ -1,6 +1,6 @@
-//! Names that no topic may have, through every door by which topics are made.
+//! Invalid topic names, through both CreateTopics and auto-creation.
 
-use crate::common::{Broker, files_with_extension, folder};
+use crate::common::{Broker, files_with_extension, temp_dir};
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const INVALID_TOPIC_EXCEPTION: i16 = 17;
@@ -13,7 +13,7 @@ fn refused() -> Vec<String> {
 
 #[test]
 fn names_that_kafka_refuses() {
-    let data = folder();
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &[]);
     let mut client = broker.client();
     for name in refused() {
@@ -23,7 +23,7 @@ fn names_that_kafka_refuses() {
     for (first, second) in [("a.b", "a_b"), ("a_c", "a.c")] {
         assert_eq!(client.create_topic(first, 1), 0);
         assert_eq!(client.create_topic(second, 1), INVALID_TOPIC_EXCEPTION, "{second} collides with {first}");
-        // As Kafka, whose client only learns that the topic still is not there.
+        // As with Kafka, the client only learns that the topic still does not exist.
         assert_eq!(client.metadata(second), (UNKNOWN_TOPIC_OR_PARTITION, vec![]), "{second} collides with {first}");
     }
     let longest = "x".repeat(249);

@@ -1,7 +1,7 @@
-//! Many that ask for much from the disk and do not take it. Without a charge before a read begins, 121 connections with one
-//! fetch of 10 MB each took 1.3 GB.
+//! Many clients fetch large responses from disk and do not read them. Unless memory is charged before each read, 121
+//! connections with one 10 MB fetch each take 1.3 GB.
 
-use crate::common::{Broker, Client, EVERY_DRIVER, folder, timing, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, temp_dir, timing, until};
 use node::budget::ShardBudget;
 use node::machine::Machine;
 
@@ -10,7 +10,7 @@ const READERS: usize = 121;
 /// Idle memory that a shard keeps for its next reads, beside the budget for what is held.
 const POOL_KIB: u64 = 64 << 10;
 
-/// Twelve megabytes that only the disk has.
+/// Writes twelve megabytes that are only on disk after the restart.
 fn prepare(data: &std::path::Path, driver: &str) {
     let broker = Broker::start(data, &["--shards", "1", "--io", driver]);
     let mut client = broker.client();
@@ -20,9 +20,9 @@ fn prepare(data: &std::path::Path, driver: &str) {
 }
 
 #[test]
-fn cold_fetches_that_nobody_takes_stay_within_their_budget() {
+fn unread_cold_fetches_stay_within_their_budget() {
     for driver in EVERY_DRIVER {
-        let data = folder();
+        let data = temp_dir();
         prepare(data.path(), driver);
         // After a restart nothing is in memory.
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
@@ -30,7 +30,7 @@ fn cold_fetches_that_nobody_takes_stay_within_their_budget() {
         assert_eq!(witness.produce("hot", 0, &["x"]), (0, 0));
         let before_kib = broker.peak_kib();
         let mut readers: Vec<Client> = (0..READERS).map(|_| broker.client()).collect();
-        readers.iter_mut().for_each(|reader| reader.ask_to_wait("cold", 0, 0, 0));
+        readers.iter_mut().for_each(|reader| reader.send_long_poll("cold", 0, 0, 0));
         for produced in 1..50 {
             assert_eq!(witness.produce("hot", 0, &["x"]), (0, produced));
             assert_eq!(witness.fetch("hot", 0, produced).1, ["x"]);
@@ -42,10 +42,12 @@ fn cold_fetches_that_nobody_takes_stay_within_their_budget() {
             !values.is_empty()
         };
         timing::measure("cold-fetch", driver, || until(is_served, "an honest consumer reads from disk"));
-        let moved_kib = broker.moved_kib(before_kib);
+        let peak_growth_kib = broker.peak_growth_kib(before_kib);
         let budget = ShardBudget::share(Machine::probe().memory_bytes, 1);
         let allowed_kib = (budget.cold_bytes as u64 >> 10) + POOL_KIB;
-        println!("figure: {driver}: {READERS} cold fetches moved the peak by {moved_kib} KiB of {allowed_kib} allowed");
-        assert!(moved_kib <= allowed_kib, "{driver}: {moved_kib} KiB");
+        println!(
+            "figure: {driver}: {READERS} cold fetches moved the peak by {peak_growth_kib} KiB of {allowed_kib} allowed"
+        );
+        assert!(peak_growth_kib <= allowed_kib, "{driver}: {peak_growth_kib} KiB");
     }
 }

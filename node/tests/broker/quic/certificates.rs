@@ -1,29 +1,26 @@
-//! Each side takes only the certificates that it was told to, and says what is wrong with others.
+//! Each side accepts only the certificates that it is configured to trust, and reports why it rejects others.
 
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, assert_contains, folder, output, program, refused, ringlog, verify};
+use crate::common::{Broker, assert_contains, output, program, refused, ringlog, temp_dir, verify};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-struct Authority {
+struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     /// Its key and certificate.
     pem: String,
 }
 
-impl Authority {
-    fn new(name: &str) -> Authority {
+impl TestCa {
+    fn new(name: &str) -> TestCa {
         let (mut params, key) = (CertificateParams::new([name.to_owned()]).unwrap(), KeyPair::generate().unwrap());
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Authority {
-            pem: key.serialize_pem() + &params.self_signed(&key).unwrap().pem(),
-            issuer: Issuer::new(params, key),
-        }
+        TestCa { pem: key.serialize_pem() + &params.self_signed(&key).unwrap().pem(), issuer: Issuer::new(params, key) }
     }
 
-    /// A key, and its certificate for `host` until `year`.
+    /// Returns a key and its certificate for `host`, valid until `year`.
     fn sign(&self, host: &str, year: i32) -> String {
         let (mut params, key) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
         params.not_after = date_time_ymd(year, 1, 1);
@@ -36,44 +33,45 @@ fn write(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
     dir.join(name).display().to_string()
 }
 
-/// Asks the broker at the address that its metadata name, with these client properties; an error is what the command said.
-fn reach(address: &str, properties: &str) -> Result<(), String> {
-    let files = folder();
+/// Runs a command with these client properties, which connects to the broker's advertised address. The error is the
+/// command's stderr.
+fn try_connect(address: &str, properties: &str) -> Result<(), String> {
+    let files = temp_dir();
     let config = write(files.path(), "client.properties", properties);
-    let (code, _, said) =
+    let (code, _, message) =
         output(&mut program(&["log-dirs", "-b", address, "--command-config", &config, "--connect-timeout", "60000"]));
-    if code == 0 { Ok(()) } else { Err(said) }
+    if code == 0 { Ok(()) } else { Err(message) }
 }
 
 #[test]
-fn a_broker_is_known_by_its_authority_or_by_its_fingerprint() {
-    let (files, ours) = (folder(), Authority::new("localhost"));
+fn a_broker_is_trusted_by_its_ca_or_by_its_fingerprint() {
+    let (files, ours) = (temp_dir(), TestCa::new("localhost"));
     let trust = format!("security.protocol=SSL\nssl.truststore.location={}", write(files.path(), "ca.pem", &ours.pem));
-    for (pem, complaint) in [
+    for (pem, expected_error) in [
         (ours.sign("localhost", 2200), None),
         (ours.pem.clone(), None),
         (ours.sign("localhost", 2020), Some("days ago; renew it")),
         (ours.sign("other.example", 2200), Some("not valid for name")),
-        (Authority::new("stranger").sign("localhost", 2200), Some("is not signed by a trusted CA")),
-        (Authority::new("localhost").pem, Some("is not signed by a trusted CA")),
+        (TestCa::new("stranger").sign("localhost", 2200), Some("is not signed by a trusted CA")),
+        (TestCa::new("localhost").pem, Some("is not signed by a trusted CA")),
     ] {
         let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", pem));
         let broker = Broker::fresh(&["--transport", "quic", "--override", &keystore]);
-        match (reach(&format!("quic://localhost:{}", broker.address.port()), &trust), complaint) {
+        match (try_connect(&format!("quic://localhost:{}", broker.address.port()), &trust), expected_error) {
             (Ok(()), None) => {}
-            (Err(said), Some(complaint)) if said.contains(complaint) => {}
+            (Err(message), Some(expected_error)) if message.contains(expected_error) => {}
             other => panic!("{other:?}"),
         }
-        assert_eq!(reach(&printed(&broker)[0], ""), Ok(()));
-        if complaint.is_some_and(|text| text.contains("renew")) {
+        assert_eq!(try_connect(&printed(&broker)[0], ""), Ok(()));
+        if expected_error.is_some_and(|text| text.contains("renew")) {
             broker.logged("ssl.keystore.location: the certificate expired");
         }
     }
 }
 
 #[test]
-fn each_listener_has_its_certificate_and_lets_in_its_clients() {
-    let (files, ours) = (folder(), Authority::new("ours"));
+fn each_listener_has_its_own_certificate_and_client_authentication() {
+    let (files, ours) = (temp_dir(), TestCa::new("ours"));
     let dir = files.path();
     let (ca, own) = (write(dir, "ca.pem", &ours.pem), ours.sign("127.0.0.1", 2200).trim().replace('\n', " \\\n  "));
     let text = format!(
@@ -84,13 +82,13 @@ fn each_listener_has_its_certificate_and_lets_in_its_clients() {
     );
     let broker = Broker::spawn(program(&[&write(dir, "server.properties", text), "--transport", "quic"]));
     let [open, closed] = &printed(&broker)[..] else { panic!("{:?}", broker.started) };
-    let showing = |pem: String| format!("ssl.keystore.location={}", write(dir, "client.pem", pem));
-    assert_eq!(reach(open, ""), Ok(()));
-    for pem in [None, Some(Authority::new("stranger").sign("client", 2200)), Some(ours.sign("client", 2020))] {
-        let said = reach(closed, &pem.map(showing).unwrap_or_default()).unwrap_err();
-        assert!(said.contains("ssl.client.auth"), "{said}");
+    let keystore_with = |pem: String| format!("ssl.keystore.location={}", write(dir, "client.pem", pem));
+    assert_eq!(try_connect(open, ""), Ok(()));
+    for pem in [None, Some(TestCa::new("stranger").sign("client", 2200)), Some(ours.sign("client", 2020))] {
+        let message = try_connect(closed, &pem.map(keystore_with).unwrap_or_default()).unwrap_err();
+        assert!(message.contains("ssl.client.auth"), "{message}");
     }
-    let config = write(dir, "client.properties", showing(ours.sign("client", 2200)));
+    let config = write(dir, "client.properties", keystore_with(ours.sign("client", 2200)));
     let gateway = gateway(
         closed.split('#').next().unwrap(),
         &["--ca", &ca, "--command-config", &config, "--connect-timeout", "60000"],
@@ -103,20 +101,20 @@ fn clients_use_only_the_suites_that_they_name() {
     let only = "ssl.cipher.suites=TLS_AES_128_GCM_SHA256,TLS_CHACHA20_POLY1305_SHA256";
     let broker = Broker::fresh(&["--transport", "quic", "--override", only]);
     let address = &printed(&broker)[0];
-    for (suites, complaint) in [
+    for (suites, expected_error) in [
         ("TLS_AES_128_GCM_SHA256", None),
         ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", None),
         ("TLS_AES_256_GCM_SHA384", Some("selected TLS_AES_128_GCM_SHA256, which is not in ssl.cipher.suites")),
         ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", None),
     ] {
-        match (reach(address, &format!("ssl.cipher.suites={suites}")), complaint) {
+        match (try_connect(address, &format!("ssl.cipher.suites={suites}")), expected_error) {
             (Ok(()), None) => {}
-            (Err(said), Some(complaint)) if said.contains(complaint) => {}
+            (Err(message), Some(expected_error)) if message.contains(expected_error) => {}
             other => panic!("{suites}: {other:?}"),
         }
     }
 
-    let files = folder();
+    let files = temp_dir();
     let for_tcp = write(files.path(), "tcp.properties", "ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384");
     gateway(address, &["--command-config", &for_tcp]).logged("ssl.cipher.suites has no effect over QUIC");
 
@@ -130,32 +128,32 @@ fn clients_use_only_the_suites_that_they_name() {
 }
 
 #[test]
-fn a_client_without_a_suite_in_common_is_told_the_setting() {
+fn a_cipher_suite_mismatch_names_the_setting() {
     let only = "ssl.cipher.suites=TLS_AES_256_GCM_SHA384";
     let broker = Broker::fresh(&["--transport", "quic", "--override", only]);
-    let said = reach(&printed(&broker)[0], "ssl.cipher.suites=TLS_AES_128_GCM_SHA256").unwrap_err();
-    assert!(said.contains("ssl.cipher.suites"), "{said}");
+    let message = try_connect(&printed(&broker)[0], "ssl.cipher.suites=TLS_AES_128_GCM_SHA256").unwrap_err();
+    assert!(message.contains("ssl.cipher.suites"), "{message}");
 }
 
 #[test]
 fn a_client_can_disable_hostname_verification() {
-    let (files, ours) = (folder(), Authority::new("ours"));
+    let (files, ours) = (temp_dir(), TestCa::new("ours"));
     let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", ours.sign("other", 2200)));
     let broker = Broker::fresh(&["--transport", "quic", "--override", &keystore]);
     let trusting = |pem: &str| {
         let truststore = write(files.path(), "ca.pem", pem);
         let text = format!("ssl.truststore.location={truststore}\nssl.endpoint.identification.algorithm=");
-        reach(&format!("quic://{}", broker.address), &text)
+        try_connect(&format!("quic://{}", broker.address), &text)
     };
     assert_eq!(trusting(&ours.pem), Ok(()));
-    assert!(trusting(&Authority::new("stranger").pem).unwrap_err().contains("is not signed by a trusted CA"));
+    assert!(trusting(&TestCa::new("stranger").pem).unwrap_err().contains("is not signed by a trusted CA"));
 }
 
 #[test]
-fn what_cannot_be_followed_stops_the_start() {
-    let files = folder();
+fn invalid_tls_settings_stop_the_start() {
+    let files = temp_dir();
     let keystore = |name, bytes: &[u8]| format!("ssl.keystore.location={}", write(files.path(), name, bytes));
-    for (transport, setting, complaint) in [
+    for (transport, setting, expected_error) in [
         ("quic", keystore("a.jks", &[0xFE, 0xED, 0xFE, 0xED]), "a.jks: it also requires ssl.keystore.password"),
         ("quic", keystore("a.p12", &[0x30, 0x82, 1, 1]), "a.p12: it is damaged"),
         ("quic", keystore("a.pem", b""), "no certificate in it"),
@@ -165,14 +163,14 @@ fn what_cannot_be_followed_stops_the_start() {
         ("tcp,quic", "ssl.client.auth=required".to_owned(), "would let every client in over TCP"),
     ] {
         let data = files.path().join("data");
-        let said = refused(ringlog(&data, &["--transport", transport, "--override", &setting]));
-        assert!(said.contains(complaint) && !data.exists(), "{said}");
+        let message = refused(ringlog(&data, &["--transport", transport, "--override", &setting]));
+        assert!(message.contains(expected_error) && !data.exists(), "{message}");
     }
 }
 
 #[test]
-fn the_key_that_a_start_makes_is_private_and_never_replaced() {
-    let data = folder();
+fn the_generated_key_is_private_and_never_replaced() {
+    let data = temp_dir();
     Broker::start(data.path(), &QUIC).stop();
     let kept = data.path().join(".ringlog/quic.pem");
     assert_eq!(kept.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -182,8 +180,8 @@ fn the_key_that_a_start_makes_is_private_and_never_replaced() {
 }
 
 #[test]
-fn a_command_that_was_told_to_use_tls_does_not_go_on_without() {
+fn a_command_configured_for_tls_does_not_fall_back_to_plaintext() {
     let broker = Broker::fresh(&[]);
-    let said = reach(&broker.address.to_string(), "security.protocol=SSL").unwrap_err();
-    assert!(said.contains("it speaks no TLS"), "{said}");
+    let message = try_connect(&broker.address.to_string(), "security.protocol=SSL").unwrap_err();
+    assert!(message.contains("it speaks no TLS"), "{message}");
 }

@@ -1,14 +1,14 @@
-//! An address translator between one client and a broker, which gives the client another address again and again.
+//! A NAT between one client and a broker, which repeatedly rebinds the client to a new address.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Bytes from the client after which it moves.
-const STAY_BYTES: usize = 700_000;
+/// The relay rebinds after this many bytes from the client.
+const REBIND_BYTES: usize = 700_000;
 
-/// Ends when dropped.
+/// Stops when dropped.
 pub(super) struct Relay {
     pub(super) address: SocketAddr,
     moves: Arc<AtomicUsize>,
@@ -29,8 +29,9 @@ impl Relay {
             while let Some(moves) = moves.upgrade() {
                 while let Ok((len, from)) = inner.recv_from(&mut datagram) {
                     (client, bytes) = (Some(from), bytes + len);
-                    if bytes > STAY_BYTES {
-                        // Every other time only the port changes. What is on its way to the old one is lost.
+                    if bytes > REBIND_BYTES {
+                        // Every second rebinding changes only the port. Datagrams in flight to the old address are
+                        // lost.
                         (outer, bytes) = (bind(moves.fetch_add(1, Ordering::Relaxed) / 2), 0);
                     }
                     let _ = outer.send_to(&datagram[..len], broker);

@@ -1,8 +1,8 @@
-//! Records over QUIC are those over TCP, whatever the driver, the shard and the client's address.
+//! QUIC serves the same records as TCP, whatever the driver, the shard and the client's address.
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, output, program, refused, ringlog_at, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, output, program, refused, ringlog_at, temp_dir, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ fn both_transports_serve_the_same_records_on_every_driver() {
 
 #[test]
 fn a_gateway_verifies_the_cluster_id_without_sasl_credentials() {
-    let data = folder();
+    let data = temp_dir();
     let settings =
         ["--override=listeners=SASL_PLAINTEXT://127.0.0.1:0", "--override=sasl.enabled.mechanisms=SCRAM-SHA-512"];
     let mut command = program(&[QUIC, settings].concat());
@@ -47,7 +47,7 @@ fn a_gateway_verifies_the_cluster_id_without_sasl_credentials() {
 }
 
 #[test]
-fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
+fn a_nat_rebinding_is_transparent_and_keeps_the_shard() {
     let broker = Broker::fresh(&["--transport", "quic", "--shards", "3"]);
     let relay = Relay::to(broker.address);
     let gateway = gateway(&format!("quic://{}", relay.address), &[]);
@@ -60,8 +60,8 @@ fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
 }
 
 #[test]
-fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() {
-    let data = folder();
+fn a_restarted_broker_keeps_its_fingerprint_and_resets_old_connections() {
+    let data = temp_dir();
     let broker = Broker::start(data.path(), &QUIC);
     let (known, address) = (printed(&broker), broker.address.to_string());
     // The relay passes no ICMP, which would reveal the kill before the restart does.
@@ -71,7 +71,7 @@ fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() 
     broker.kill();
     let broker = Broker::spawn(ringlog_at(&address, data.path(), &QUIC));
     assert_eq!(printed(&broker), known);
-    client.ask_to_wait("t", 0, 0, 0);
+    client.send_long_poll("t", 0, 0, 0);
     gateway.logged("as after a restart");
     assert!(client.is_closed());
     assert_eq!(gateway.client().fetch_all("t", 0), ["kept"]);
@@ -90,25 +90,25 @@ fn a_killed_broker_is_detected_without_a_timeout() {
 
 #[test]
 fn a_second_broker_cannot_share_the_port() {
-    let (data, other) = (folder(), folder());
+    let (data, other) = (temp_dir(), temp_dir());
     let broker = Broker::start(data.path(), &["--transport", "quic", "--shards", "2"]);
-    let said = refused(ringlog_at(&broker.address.to_string(), other.path(), &QUIC));
-    assert!(said.contains("UDP") && said.contains("Another process is using this port"), "{said}");
+    let message = refused(ringlog_at(&broker.address.to_string(), other.path(), &QUIC));
+    assert!(message.contains("UDP") && message.contains("Another process is using this port"), "{message}");
 }
 
 #[test]
 fn cores_with_ports_of_their_own_are_each_reached() {
     let broker = Broker::fresh(&["--transport", "quic", "--shards", "2", "--override", "core.endpoints=true"]);
     let gateway = gateway(&printed(&broker)[0], &[]);
-    let answer = gateway.client().ask(1, &MetadataRequest::default());
+    let reply = gateway.client().ask(1, &MetadataRequest::default());
     let reach =
         |port: i32| broker.shard_of(&mut Client::connect(SocketAddr::new(gateway.address.ip(), port as u16)), 2);
-    assert_eq!(answer.read().brokers.iter().map(|core| reach(core.port)).collect::<Vec<_>>(), [0, 1]);
+    assert_eq!(reply.read().brokers.iter().map(|core| reach(core.port)).collect::<Vec<_>>(), [0, 1]);
 }
 
 #[test]
-fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
-    let (data, files) = (folder(), folder());
+fn a_command_delivers_its_records_and_closes_its_connections_before_it_exits() {
+    let (data, files) = (temp_dir(), temp_dir());
     let broker = Broker::start(data.path(), &["--transport", "tcp,quic", "--override", "max.connections.per.ip=6"]);
     let lines = files.path().join("lines");
     std::fs::write(&lines, "record\n".repeat(1_000)).unwrap();
@@ -124,16 +124,16 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
 }
 
 #[test]
-fn what_a_client_sent_before_it_reset_its_connection_counts() {
+fn requests_sent_before_a_connection_reset_are_processed() {
     let broker = Broker::fresh(&QUIC);
     let gateway = gateway(&printed(&broker)[0], &[]);
-    let mut hasty = gateway.client_with_topic("t", 1);
-    let frame = hasty.produce_frame(9, "t", 0, &batch_of(&["record"]));
-    // A socket that is closed with an unread answer resets.
-    hasty.stream.write_all(&frame).unwrap();
-    hasty.stream.peek(&mut [0]).unwrap();
-    hasty.stream.write_all(&frame.repeat(49)).unwrap();
-    drop(hasty);
+    let mut resetting = gateway.client_with_topic("t", 1);
+    let frame = resetting.produce_frame(9, "t", 0, &batch_of(&["record"]));
+    // Closing a socket with an unread response sends a TCP reset.
+    resetting.stream.write_all(&frame).unwrap();
+    resetting.stream.peek(&mut [0]).unwrap();
+    resetting.stream.write_all(&frame.repeat(49)).unwrap();
+    drop(resetting);
     let mut client = gateway.client();
     until(|| client.list_offset("t", 0, -1) == (0, 50), "all records are stored");
 }

@@ -1,5 +1,5 @@
-//! Topics, configurations, cluster and producer ids as clients manage them, on one shard and on three, in every version. If this
-//! breaks, topics are made twice, vanish, or are announced before they can be written to.
+//! The admin APIs for topics, configs, the cluster and producer ids, on one shard and on three, in every version. If
+//! this breaks, topics are created twice, vanish, or are announced before they are writable.
 
 use crate::calls::{Calls, encoded};
 use broker::ConnId;
@@ -35,9 +35,9 @@ fn create(name: &str, partitions: i32) -> CreateTopicsRequest<'_> {
 
 /// Creates a topic through the API, and returns its id.
 pub(crate) fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) -> Uuid {
-    let made = world.call(conn, 7, &create(name, partitions));
-    assert_eq!(made.topics[0].error_code, OK, "{:?}", made.topics[0]);
-    made.topics[0].topic_id
+    let created = world.call(conn, 7, &create(name, partitions));
+    assert_eq!(created.topics[0].error_code, OK, "{:?}", created.topics[0]);
+    created.topics[0].topic_id
 }
 
 fn fresh_producer() -> InitProducerIdRequest<'static> {
@@ -45,12 +45,12 @@ fn fresh_producer() -> InitProducerIdRequest<'static> {
 }
 
 #[test]
-fn topics_are_made_shown_and_deleted_in_every_version() {
+fn topics_are_created_described_and_deleted_in_every_version() {
     for (mut world, conn) in worlds() {
         for version in 2..=7 {
             let name = format!("t{version}");
-            let made = world.call(conn, version, &create(&name, 3));
-            let [topic] = &made.topics[..] else { panic!("{made:?}") };
+            let created = world.call(conn, version, &create(&name, 3));
+            let [topic] = &created.topics[..] else { panic!("{created:?}") };
             assert_eq!((topic.error_code, &*topic.name), (OK, &*name));
             assert_eq!(topic.topic_id.is_zero(), version < 7);
             assert_eq!(topic.num_partitions, if version < 5 { -1 } else { 3 });
@@ -80,7 +80,7 @@ fn topics_are_made_shown_and_deleted_in_every_version() {
 }
 
 #[test]
-fn a_restart_remembers_and_ids_do_not_repeat() {
+fn a_restart_keeps_the_metadata_and_never_reuses_producer_ids() {
     let (mut world, conn) = started(3, 5, BrokerSettings::default());
     let id = make(&mut world, conn, "kept", 4);
     let first = world.call(conn, 4, &fresh_producer());
@@ -103,15 +103,15 @@ fn metadata_names_lists_and_ids() {
         assert_eq!(world.call(conn, 0, &none).topics.len(), 2, "version 0: empty is all");
         assert_eq!(world.call(conn, 1, &none).topics.len(), 0);
         assert_eq!(world.call(conn, 1, &all).topics.len(), 2);
-        for (asked, version, code) in [
+        for (requested, version, code) in [
             (id, 12, ErrorCode::None),
             (Uuid([9; 16]), 13, ErrorCode::UnknownTopicId),
             (id, 11, ErrorCode::InvalidRequest),
         ] {
-            let topic = MetadataRequestTopic { topic_id: asked, name: (version < 12).then(|| "a".into()) };
+            let topic = MetadataRequestTopic { topic_id: requested, name: (version < 12).then(|| "a".into()) };
             let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-            let answer = world.call(conn, version, &request);
-            assert_eq!(answer.topics[0].error_code, code.code(), "version {version}");
+            let reply = world.call(conn, version, &request);
+            assert_eq!(reply.topics[0].error_code, code.code(), "version {version}");
         }
         let invalid = world.call(conn, 9, &requests::metadata("no spaces"));
         assert_eq!(invalid.topics[0].error_code, ErrorCode::InvalidTopicException.code());
@@ -119,24 +119,24 @@ fn metadata_names_lists_and_ids() {
 }
 
 #[test]
-fn asking_for_a_topic_makes_it_where_both_sides_allow_it() {
+fn metadata_auto_creates_a_topic_if_client_and_broker_allow_it() {
     for (mut world, conn) in worlds() {
         let kept = MetadataRequest { allow_auto_topic_creation: false, ..requests::metadata("auto") };
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         assert_eq!(world.call(conn, 12, &kept).topics[0].error_code, unknown);
-        let made = world.call(conn, 12, &requests::metadata("auto"));
-        assert_eq!((made.topics[0].error_code, made.topics[0].partitions.len()), (OK, 1));
+        let created = world.call(conn, 12, &requests::metadata("auto"));
+        assert_eq!((created.topics[0].error_code, created.topics[0].partitions.len()), (OK, 1));
         let offsets = world.call(conn, 12, &requests::metadata("__consumer_offsets"));
         assert_eq!((offsets.topics[0].is_internal, offsets.topics[0].partitions.len()), (true, 50));
     }
     let strict = BrokerSettings { auto_create_topics_enable: false, ..BrokerSettings::default() };
     let (mut world, conn) = started(1, 1, strict);
-    let answer = world.call(conn, 12, &requests::metadata("auto"));
-    assert_eq!(answer.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    let reply = world.call(conn, 12, &requests::metadata("auto"));
+    assert_eq!(reply.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
 }
 
 #[test]
-fn an_answer_waits_for_the_disk_and_gives_up_in_time() {
+fn create_topics_waits_for_the_flush_and_times_out() {
     let (mut world, conn) = started(1, 1, BrokerSettings::default());
     world.flushes = false;
     let request = CreateTopicsRequest { timeout_ms: 500, ..create("late", 1) };
@@ -145,12 +145,12 @@ fn an_answer_waits_for_the_disk_and_gives_up_in_time() {
     world.advance(499);
     assert_eq!(world.outcome(conn, seq), None);
     world.advance(1);
-    let answer = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
-    assert_eq!(answer.topics[0].error_code, ErrorCode::RequestTimedOut.code());
+    let reply = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
+    assert_eq!(reply.topics[0].error_code, ErrorCode::RequestTimedOut.code());
 }
 
 #[test]
-fn a_refusal_waits_for_the_change_that_is_its_reason() {
+fn topic_already_exists_waits_until_the_topic_is_durable() {
     let (mut world, conn) = started(1, 1, BrokerSettings::default());
     world.flushes = false;
     let ask = |world: &mut World, conn| {
@@ -158,17 +158,17 @@ fn a_refusal_waits_for_the_change_that_is_its_reason() {
         (conn, world.send(conn, encoded(7, &request)))
     };
     let other = world.connect(0);
-    let asked = [ask(&mut world, conn), ask(&mut world, other)];
+    let requested = [ask(&mut world, conn), ask(&mut world, other)];
     world.run();
-    for (conn, seq) in asked {
+    for (conn, seq) in requested {
         assert_eq!(world.outcome(conn, seq), None, "a power cut would leave no topic");
     }
     world.flushes = true;
     world.flush();
     world.run();
-    for ((conn, seq), code) in asked.into_iter().zip([ErrorCode::None, ErrorCode::TopicAlreadyExists]) {
-        let answer = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
-        assert_eq!(answer.topics[0].error_code, code.code());
+    for ((conn, seq), code) in requested.into_iter().zip([ErrorCode::None, ErrorCode::TopicAlreadyExists]) {
+        let reply = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
+        assert_eq!(reply.topics[0].error_code, code.code());
     }
 }
 
@@ -179,21 +179,21 @@ fn requests_that_change_nothing() {
         assert_eq!(world.call(conn, 7, &dry).topics[0].error_code, OK);
         let twice =
             CreateTopicsRequest { topics: [create("x", 1).topics, create("x", 1).topics].concat(), ..create("x", 1) };
-        let answer = world.call(conn, 7, &twice);
-        assert_eq!((answer.topics.len(), answer.topics[0].error_code), (1, ErrorCode::InvalidRequest.code()));
+        let reply = world.call(conn, 7, &twice);
+        assert_eq!((reply.topics.len(), reply.topics[0].error_code), (1, ErrorCode::InvalidRequest.code()));
         let null = CreatableTopicConfig { name: "retention.ms".into(), value: None };
         let mut configured = create("x", 1);
         configured.topics[0].configs = vec![null];
-        let answer = world.call(conn, 7, &configured);
-        assert_eq!(answer.topics[0].error_code, ErrorCode::InvalidConfig.code());
+        let reply = world.call(conn, 7, &configured);
+        assert_eq!(reply.topics[0].error_code, ErrorCode::InvalidConfig.code());
         assert_eq!(world.brokers[0].image().topic_count(), 0);
     }
     let kept = BrokerSettings { delete_topic_enable: false, ..BrokerSettings::default() };
     let (mut world, conn) = started(1, 1, kept);
     make(&mut world, conn, "t", 1);
     for (version, code) in [(1, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
-        let answer = world.call(conn, version, &requests::delete_topic("t"));
-        assert_eq!(answer.responses[0].error_code, code.code());
+        let reply = world.call(conn, version, &requests::delete_topic("t"));
+        assert_eq!(reply.responses[0].error_code, code.code());
     }
 }
 
@@ -210,8 +210,8 @@ fn partitions_are_added_on_every_shard() {
         ] {
             let topic = CreatePartitionsTopic { name: "t".into(), count, assignments: None };
             let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1000, validate_only: false };
-            let answer = world.call(conn, version, &request);
-            assert_eq!(answer.results[0].error_code, code.code(), "version {version}");
+            let reply = world.call(conn, version, &request);
+            assert_eq!(reply.results[0].error_code, code.code(), "version {version}");
         }
         for partition in 0..6 {
             world.log_of(id, partition);
@@ -227,9 +227,9 @@ fn producer_ids_are_new_on_every_shard() {
         for shard in 0..3 {
             let conn = world.connect(shard);
             let request = fresh_producer();
-            let answer = world.call(conn, version, &request);
-            assert_eq!((answer.error_code, answer.producer_epoch), (OK, 0), "version {version}");
-            ids.push(answer.producer_id);
+            let reply = world.call(conn, version, &request);
+            assert_eq!((reply.error_code, reply.producer_epoch), (OK, 0), "version {version}");
+            ids.push(reply.producer_id);
         }
     }
     ids.sort_unstable();
@@ -243,8 +243,8 @@ fn producer_ids_are_new_on_every_shard() {
         (Some("tx".into()), -1, -1, ErrorCode::NotCoordinator),
     ] {
         let request = InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..Default::default() };
-        let answer = world.call(conn, 4, &request);
-        assert_eq!(answer.error_code, code.code());
+        let reply = world.call(conn, 4, &request);
+        assert_eq!(reply.error_code, code.code());
     }
 }
 
@@ -255,7 +255,7 @@ fn described(world: &mut World, conn: ConnId, version: i16, kind: i8, name: &str
 }
 
 #[test]
-fn configurations_say_where_they_come_from() {
+fn described_configs_report_their_source() {
     let (mut world, conn) = started(2, 1, settings_with(&[("log.retention.hours", "1")]));
     let configured = requests::create_topic("t", 1, -1, &[("cleanup.policy", "compact")]);
     assert_eq!(world.call(conn, 7, &configured).topics[0].error_code, OK);
@@ -304,11 +304,11 @@ fn the_cluster_is_described() {
                 endpoint_type,
                 include_fenced_brokers: false,
             };
-            let answer = world.call(conn, version, &request);
-            assert_eq!(answer.error_code, code.code());
+            let reply = world.call(conn, version, &request);
+            assert_eq!(reply.error_code, code.code());
             if code == ErrorCode::None {
-                assert_eq!(Some(&*answer.cluster_id), world.brokers[0].image().cluster_id());
-                assert_eq!((answer.controller_id, answer.cluster_authorized_operations), (1, 8096));
+                assert_eq!(Some(&*reply.cluster_id), world.brokers[0].image().cluster_id());
+                assert_eq!((reply.controller_id, reply.cluster_authorized_operations), (1, 8096));
             }
         }
     }
@@ -336,15 +336,15 @@ fn partitions_are_described_page_by_page() {
             (page(&["b", "zz"], 9, None), (&[("b", 3), ("zz", 0)], None)),
         ];
         for (request, (topics, cursor)) in table {
-            let answer = world.call(conn, 0, &request);
+            let reply = world.call(conn, 0, &request);
             let got: Vec<(&str, usize)> =
-                answer.topics.iter().map(|topic| (topic.name.as_deref().unwrap(), topic.partitions.len())).collect();
+                reply.topics.iter().map(|topic| (topic.name.as_deref().unwrap(), topic.partitions.len())).collect();
             assert_eq!(got, topics);
-            let next = answer.next_cursor.as_ref().map(|cursor| (&*cursor.topic_name, cursor.partition_index));
+            let next = reply.next_cursor.as_ref().map(|cursor| (&*cursor.topic_name, cursor.partition_index));
             assert_eq!(next, cursor);
         }
-        let answer = world.call(conn, 0, &page(&["a"], 0, None));
-        assert_eq!(answer.topics[0].error_code, ErrorCode::InvalidRequest.code());
+        let reply = world.call(conn, 0, &page(&["a"], 0, None));
+        assert_eq!(reply.topics[0].error_code, ErrorCode::InvalidRequest.code());
     }
 }
 

@@ -1,6 +1,6 @@
-//! Negotiation: what a client learns first. If this breaks, clients disconnect, or silently do without what they could have.
+//! ApiVersions negotiation. If this breaks, clients disconnect or silently fall back to older features.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use broker::testing::{Call, Outcome, World, body_of};
 use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsResponse};
@@ -126,7 +126,7 @@ fn keys_that_are_not_served_close_the_connection() {
 }
 
 #[test]
-fn a_body_that_is_cut_closes_the_connection() {
+fn a_truncated_body_closes_the_connection() {
     let mut world = World::new(1, 1);
     let conn = world.connect(0);
     let request = request("a", "1");

@@ -1,7 +1,7 @@
-//! Deletions that a crash has cut short: the metadata remembers them beyond the next snapshot. If this breaks, deleted topics
-//! come back, their logs stay for ever, or a start removes what nobody has deleted.
+//! Topic deletions that a crash interrupted: the metadata remembers them beyond the next snapshot. If this breaks,
+//! deleted topics reappear, their logs are never removed, or startup removes logs that were not deleted.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::Calls;
 use broker::config::resource::ResourceType;
@@ -13,13 +13,13 @@ use protocol::Uuid;
 
 const SHARDS: u16 = 3;
 
-fn make(world: &mut World, name: &str) -> Uuid {
+fn create(world: &mut World, name: &str) -> Uuid {
     let conn = world.connect(0);
     world.call(conn, 7, &requests::create_topic(name, 5, 1, &[]));
     world.brokers[0].image().topic(name).unwrap().id
 }
 
-/// Deletes a topic; its logs stay where they are, as when a crash follows at once.
+/// Deletes a topic but leaves its logs in place, as an immediate crash would.
 fn delete_and_crash(world: &mut World, name: &str) {
     let conn = world.connect(0);
     world.brokers.iter_mut().for_each(|broker| broker.store_mut().keeps_names = true);
@@ -28,7 +28,7 @@ fn delete_and_crash(world: &mut World, name: &str) {
     world.restart_from_metadata(SHARDS);
 }
 
-/// Logs of topics.
+/// The number of partition logs on all shards.
 fn logs(world: &World) -> usize {
     world.brokers.iter().map(|broker| broker.store().log_count()).sum()
 }
@@ -40,18 +40,18 @@ fn take_over(world: &mut World, found: Vec<FoundTopic>) -> Vec<Uuid> {
 }
 
 #[test]
-fn logs_of_a_deleted_topic_go_at_the_next_start() {
+fn logs_of_a_deleted_topic_are_removed_at_the_next_start() {
     for seed in 0..20 {
         let mut world = World::new(SHARDS, seed).started();
-        let id = make(&mut world, "a");
-        make(&mut world, "b");
+        let id = create(&mut world, "a");
+        create(&mut world, "b");
         delete_and_crash(&mut world, "a");
         assert_eq!(logs(&world), 5, "those of b");
-        // No checkpoint knows the logs: they look like another broker's.
+        // No checkpoint lists the logs, so they look like another broker's.
         let found = FoundTopic { name: "a".to_owned(), id, leader_epochs: vec![Some(0); 5] };
         assert_eq!(take_over(&mut world, vec![found]), []);
         assert!(world.brokers[0].image().topic("a").is_none());
-        make(&mut world, "a");
+        create(&mut world, "a");
         assert_eq!(logs(&world), 10);
     }
 }
@@ -59,11 +59,11 @@ fn logs_of_a_deleted_topic_go_at_the_next_start() {
 #[test]
 fn a_deletion_is_remembered_until_the_second_snapshot() {
     let mut world = World::new(SHARDS, 1).started();
-    let id = make(&mut world, "a");
+    let id = create(&mut world, "a");
     world.brokers[1].store_mut().keeps_names = true;
     world.change(&[record::remove_topic(id)]);
 
-    // The start has only the snapshot to learn it from.
+    // The restart can learn of the deletion only from the snapshot.
     world.stop();
     (world.metadata.log, world.metadata.log_start) = (Vec::new(), world.brokers[0].image().version());
     world.restart_from_metadata(SHARDS);
@@ -80,10 +80,10 @@ fn a_deletion_is_remembered_until_the_second_snapshot() {
 fn frequent_snapshots_do_not_shorten_that_on_a_single_node() {
     let settings = settings_with(&[("metadata.log.max.record.bytes.between.snapshots", "1")]);
     let mut world = World::with(SHARDS, 1, settings).started();
-    let id = make(&mut world, "a");
+    let id = create(&mut world, "a");
     world.change(&[record::remove_topic(id)]);
     for name in ["b", "c", "d"] {
-        make(&mut world, name);
+        create(&mut world, name);
         let newest = world.metadata.snapshot.as_ref().map(|(id, _)| id.offset);
         assert_eq!(newest, Some(world.brokers[0].image().version()));
     }
@@ -94,7 +94,7 @@ fn frequent_snapshots_do_not_shorten_that_on_a_single_node() {
 #[test]
 fn a_deletion_of_an_earlier_run_is_forgotten_after_a_minute() {
     let mut world = World::new(SHARDS, 1).started();
-    let id = make(&mut world, "a");
+    let id = create(&mut world, "a");
     world.change(&[record::remove_topic(id)]);
     for (run_ms, is_remembered) in [(0, true), (50_000, true), (70_000, false)] {
         world.advance(run_ms);
@@ -104,16 +104,17 @@ fn a_deletion_of_an_earlier_run_is_forgotten_after_a_minute() {
     }
 }
 
-/// A log whose topic id the metadata never knew is nobody's to remove; one that is in the way of another topic is put aside.
+/// A log with a topic id that the metadata never had is not deleted. If it conflicts with another topic, it is moved
+/// aside.
 #[test]
-fn what_nobody_deleted_stays() {
+fn logs_of_unknown_topics_are_not_deleted() {
     let mut world = World::new(SHARDS, 3).started();
-    make(&mut world, "a");
-    // Another broker's metadata: it knows neither of these.
+    create(&mut world, "a");
+    // This is another broker's metadata, which has none of the first broker's topic ids.
     let mut other = World::with(SHARDS, 4, BrokerSettings { incarnation: 9, ..BrokerSettings::default() }).started();
-    make(&mut other, "a");
-    let strange = world.brokers[1].store().clone();
-    other.brokers[1].store_mut().receive(&strange);
+    create(&mut other, "a");
+    let foreign = world.brokers[1].store().clone();
+    other.brokers[1].store_mut().receive(&foreign);
     let before = logs(&other);
     other.restart_from_metadata(SHARDS);
     assert_eq!(logs(&other), 5, "{before} before: those in the way of a are put aside");

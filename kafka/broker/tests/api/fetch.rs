@@ -1,4 +1,4 @@
-//! Fetching: limits, long polls, reads from disk. If this breaks, consumers stall, spin or lose their place.
+//! Fetch: size limits, long polls and disk reads. If this breaks, consumers stall, spin or lose their position.
 
 use crate::calls::{Calls, NOW_MS, with_topic, worlds};
 use broker::ConnId;
@@ -37,7 +37,7 @@ fn every_version_by_name_and_by_id() {
 }
 
 #[test]
-fn errors_are_of_their_partition() {
+fn errors_are_per_partition() {
     for (mut world, conn, id) in worlds_with_topic(2) {
         world.new_epoch(id, 1, 3);
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["a"]))]);
@@ -58,7 +58,7 @@ fn errors_are_of_their_partition() {
 }
 
 #[test]
-fn limits_hold_but_for_the_first_batch() {
+fn size_limits_apply_except_to_the_first_batch() {
     for (mut world, conn, _) in worlds_with_topic(3) {
         for _ in 0..3 {
             let set = kilobyte();
@@ -111,7 +111,7 @@ fn the_backlog_of_one_shard_ends_a_wait_for_more_than_its_share() {
 }
 
 #[test]
-fn a_long_poll_ends_with_enough_bytes_or_with_time() {
+fn a_long_poll_ends_at_min_bytes_or_max_wait() {
     for (mut world, conn, _) in worlds_with_topic(3) {
         let producer = world.connect(0);
         let all = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
@@ -149,7 +149,7 @@ fn a_long_poll_sees_nothing_that_is_not_durable() {
 }
 
 #[test]
-fn an_error_ends_the_wait_and_so_does_the_end_of_the_topic() {
+fn an_error_or_a_topic_deletion_ends_a_long_poll() {
     for (mut world, conn, id) in worlds_with_topic(2) {
         let call = FetchCall { max_wait_ms: 500, ..FetchCall::default() };
         let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 9)]));
@@ -176,7 +176,7 @@ fn polls_of_a_closed_connection_are_forgotten() {
 }
 
 #[test]
-fn cold_data_comes_from_disk_and_damage_stays_where_it_is() {
+fn cold_data_is_read_from_disk_and_read_errors_are_per_partition() {
     for (mut world, conn, id) in worlds_with_topic(3) {
         for _ in 0..2 {
             let set = kilobyte();
@@ -200,13 +200,13 @@ fn cold_data_comes_from_disk_and_damage_stays_where_it_is() {
 }
 
 #[test]
-fn a_partition_that_the_disk_refuses_does_not_starve_those_behind_it() {
+fn an_unreadable_partition_does_not_starve_later_ones() {
     let (mut world, conn, id) = with_topic(World::new(1, 1), 2);
     produce(&mut world, conn, &[("t", 0, &kilobyte()), ("t", 1, &kilobyte())]);
     world.brokers[0].store_mut().cool();
     let (_, log) = world.log_of(id, 0);
     world.brokers[0].store_mut().spoiled.push(Spoiled::Io(log));
-    // Less than a batch: only the first that has something gets it.
+    // The limit is below one batch, so only the first partition with records gets any.
     let call = FetchCall { max_bytes: 100, ..FetchCall::default() };
     let parts = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)];
     for batches in [&[][..], &[0]] {

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227): requests and answers carry what changed. If this breaks, consumers miss partitions.
+//! Fetch sessions (KIP-227): requests and responses carry only changes. If this breaks, consumers miss partitions.
 
 use crate::calls::{NOW_MS, encoded, with_topic, worlds, worlds_with_topic};
 use broker::BrokerSettings;
@@ -9,8 +9,8 @@ use protocol::{ErrorCode, Uuid};
 
 const ALL: [(&str, Uuid, i32, i64); 3] = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
 
-/// Fetches within a session; returns the code, the session's id, and partition and number of batches of what was told.
-fn ask(
+/// Fetches in a session. Returns the error code, the session id, and each returned partition with its batch count.
+fn session_fetch(
     world: &mut World,
     session: (i32, i32),
     parts: &[(&str, Uuid, i32, i64)],
@@ -22,18 +22,18 @@ fn ask(
 }
 
 #[test]
-fn a_session_tells_what_changed() {
+fn an_incremental_fetch_returns_only_changes() {
     for (mut world, producer, _) in worlds_with_topic(3) {
-        let (code, id, told) = ask(&mut world, (0, 0), &ALL);
-        assert_eq!((code, told), (ErrorCode::None, vec![(0, 0), (1, 0), (2, 0)]));
+        let (code, id, returned) = session_fetch(&mut world, (0, 0), &ALL);
+        assert_eq!((code, returned), (ErrorCode::None, vec![(0, 0), (1, 0), (2, 0)]));
         assert!(id > 0);
-        assert_eq!(ask(&mut world, (id, 1), &[]), (ErrorCode::None, id, vec![]));
+        assert_eq!(session_fetch(&mut world, (id, 1), &[]), (ErrorCode::None, id, vec![]));
         produce(&mut world, producer, &[("t", 1, &records(NOW_MS, &["a"]))]);
-        assert_eq!(ask(&mut world, (id, 2), &[]), (ErrorCode::None, id, vec![(1, 1)]));
-        assert_eq!(ask(&mut world, (id, 3), &[("t", Uuid::ZERO, 1, 1)]), (ErrorCode::None, id, vec![]));
-        assert_eq!(ask(&mut world, (id, 4), &[("t", Uuid::ZERO, 1, 5)]).2, [(1, 0)], "out of range is told");
-        assert_eq!(ask(&mut world, (id, 5), &[("t", Uuid::ZERO, 1, 1)]).2, [(1, 0)], "and its end, too");
-        assert_eq!(ask(&mut world, (id, 6), &[]).2, []);
+        assert_eq!(session_fetch(&mut world, (id, 2), &[]), (ErrorCode::None, id, vec![(1, 1)]));
+        assert_eq!(session_fetch(&mut world, (id, 3), &[("t", Uuid::ZERO, 1, 1)]), (ErrorCode::None, id, vec![]));
+        assert_eq!(session_fetch(&mut world, (id, 4), &[("t", Uuid::ZERO, 1, 5)]).2, [(1, 0)], "out of range is told");
+        assert_eq!(session_fetch(&mut world, (id, 5), &[("t", Uuid::ZERO, 1, 1)]).2, [(1, 0)], "and its end, too");
+        assert_eq!(session_fetch(&mut world, (id, 6), &[]).2, []);
     }
 }
 
@@ -41,11 +41,11 @@ fn a_session_tells_what_changed() {
 fn wrong_ids_and_epochs() {
     for mut world in worlds() {
         world.topic("t", 3, &[]);
-        let (_, id, _) = ask(&mut world, (0, 0), &ALL);
-        assert_eq!(ask(&mut world, (id, 2), &[]), (ErrorCode::InvalidFetchSessionEpoch, 0, vec![]));
-        assert_eq!(ask(&mut world, (id + 1, 1), &[]), (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
-        assert_eq!(ask(&mut world, (id, -1), &ALL).1, 0, "the last fetch closes the session");
-        assert_eq!(ask(&mut world, (id, 1), &[]), (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
+        let (_, id, _) = session_fetch(&mut world, (0, 0), &ALL);
+        assert_eq!(session_fetch(&mut world, (id, 2), &[]), (ErrorCode::InvalidFetchSessionEpoch, 0, vec![]));
+        assert_eq!(session_fetch(&mut world, (id + 1, 1), &[]), (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
+        assert_eq!(session_fetch(&mut world, (id, -1), &ALL).1, 0, "the last fetch closes the session");
+        assert_eq!(session_fetch(&mut world, (id, 1), &[]), (ErrorCode::FetchSessionIdNotFound, 0, vec![]));
     }
 }
 
@@ -53,7 +53,7 @@ fn wrong_ids_and_epochs() {
 fn another_shard_does_not_know_the_session() {
     let mut world = World::new(3, 5);
     world.topic("t", 3, &[]);
-    let (_, id, _) = ask(&mut world, (0, 0), &ALL);
+    let (_, id, _) = session_fetch(&mut world, (0, 0), &ALL);
     let elsewhere = world.connect(2);
     let call = FetchCall { session: (id, 1), ..FetchCall::default() };
     assert_eq!(call.run(&mut world, elsewhere, &[]).0, ErrorCode::FetchSessionIdNotFound);
@@ -72,8 +72,8 @@ fn topics_are_forgotten_by_id() {
             ..FetchRequest::default()
         };
         let outcome = world.ask(conn, encoded(15, &request));
-        let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
-        assert_eq!(told, [1]);
+        let returned: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
+        assert_eq!(returned, [1]);
         assert!(!body_of(&outcome, ApiKey::Fetch, 15).is_empty());
     }
 }
@@ -81,12 +81,12 @@ fn topics_are_forgotten_by_id() {
 #[test]
 fn a_topic_that_comes_later_is_found_by_the_session() {
     for mut world in worlds() {
-        let (_, id, told) = ask(&mut world, (0, 0), &ALL[..1]);
-        assert_eq!(told, [(0, 0)]);
-        assert_eq!(ask(&mut world, (id, 1), &[]).2, [(0, 0)], "an error is told again and again");
+        let (_, id, returned) = session_fetch(&mut world, (0, 0), &ALL[..1]);
+        assert_eq!(returned, [(0, 0)]);
+        assert_eq!(session_fetch(&mut world, (id, 1), &[]).2, [(0, 0)], "an error is told again and again");
         world.topic("t", 1, &[]);
-        assert_eq!(ask(&mut world, (id, 2), &[]).2, [(0, 0)]);
-        assert_eq!(ask(&mut world, (id, 3), &[]).2, []);
+        assert_eq!(session_fetch(&mut world, (id, 2), &[]).2, [(0, 0)]);
+        assert_eq!(session_fetch(&mut world, (id, 3), &[]).2, []);
     }
 }
 
@@ -94,11 +94,11 @@ fn a_topic_that_comes_later_is_found_by_the_session() {
 fn without_slots_there_are_no_sessions() {
     let mut world = World::with(1, 1, BrokerSettings { fetch_session_slots: 0, ..BrokerSettings::default() });
     world.topic("t", 3, &[]);
-    assert_eq!(ask(&mut world, (0, 0), &ALL), (ErrorCode::None, 0, vec![(0, 0), (1, 0), (2, 0)]));
+    assert_eq!(session_fetch(&mut world, (0, 0), &ALL), (ErrorCode::None, 0, vec![(0, 0), (1, 0), (2, 0)]));
 }
 
 #[test]
-fn partitions_take_turns_when_the_answer_is_full() {
+fn partitions_rotate_when_the_response_is_full() {
     let (mut world, conn, _) = with_topic(World::new(1, 1), 3);
     let set = records(NOW_MS, &["x".repeat(900).as_str()]);
     produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set), ("t", 2, &set)]);
@@ -112,17 +112,17 @@ fn partitions_take_turns_when_the_answer_is_full() {
     assert_eq!(served, [1, 2, 0]);
 }
 
-/// Keeps the shape of a request in one place.
+/// An incremental fetch can name a new partition, and the response then includes it.
 #[test]
 fn a_partition_may_be_added_to_a_session() {
     for mut world in worlds() {
         world.topic("t", 3, &[]);
-        let (_, id, _) = ask(&mut world, (0, 0), &ALL[..1]);
+        let (_, id, _) = session_fetch(&mut world, (0, 0), &ALL[..1]);
         let request = FetchRequest { session_id: id, session_epoch: 1, ..requests::fetch_many([("t", 2, 0)], 1000) };
         let conn = world.connect(0);
         let call = FetchCall { session: (id, 1), ..FetchCall::default() };
         let outcome = world.ask(conn, encoded(12, &request));
-        let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
-        assert_eq!(told, [2]);
+        let returned: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
+        assert_eq!(returned, [2]);
     }
 }

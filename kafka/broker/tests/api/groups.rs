@@ -1,5 +1,6 @@
-//! Groups over the wire, with one shard and with several: every version of every API, answers put together from all shards,
-//! and what a power cut leaves. If this breaks, consumers cannot join, or start again from the wrong place.
+//! Classic groups through the protocol, on one shard and on several: every version of every API, responses merged from
+//! all shards, and durability across a power cut. If this breaks, consumers cannot join, or resume from the wrong
+//! offset.
 
 use crate::calls::{Calls, encoded, with_topic};
 use broker::ConnId;
@@ -20,7 +21,7 @@ use protocol::{ErrorCode, Uuid};
 
 const NONE: i16 = ErrorCode::None as i16;
 
-/// With one shard and with three, and `__consumer_offsets` there. Heartbeats wait where clients bear it.
+/// Brokers of one and of three shards, with `__consumer_offsets`. They hold the heartbeats of clients that tolerate it.
 fn worlds() -> impl Iterator<Item = World> {
     [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| {
         let mut world = World::with(shards, seed, settings_with(&[("group.heartbeat.hold.ms", "5000")]));
@@ -45,14 +46,14 @@ fn join_request(group: &str, member: &str) -> JoinGroupRequest<'static> {
     }
 }
 
-/// Becomes the only member of a group; its member id, in generation 1.
+/// Joins as the only member of a group, in generation 1. Returns the member id.
 #[expect(clippy::unwrap_used, reason = "a test helper")]
-fn enter(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
+fn join_alone(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
     let mut member = String::new();
     if version >= 4 {
-        let told = world.call(conn, version, &join_request(group, ""));
-        assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
-        member = told.member_id.into_owned();
+        let id_required = world.call(conn, version, &join_request(group, ""));
+        assert_eq!(id_required.error_code, ErrorCode::MemberIdRequired.code());
+        member = id_required.member_id.into_owned();
     }
     let seq = world.submit(conn, encoded(version, &join_request(group, &member)));
     assert_eq!(world.outcome(conn, seq), None, "the join waits for company");
@@ -75,9 +76,9 @@ fn assign(world: &mut World, conn: ConnId, group: &str, member: &str, version: i
     assert_eq!((synced.error_code, &*synced.assignment), (NONE, &b"mine"[..]));
 }
 
-/// As [`enter`], and completes the rebalance.
+/// As [`join_alone`], and completes the rebalance.
 fn stable_member(world: &mut World, conn: ConnId, group: &str) -> String {
-    let member = enter(world, conn, group, 9);
+    let member = join_alone(world, conn, group, 9);
     assign(world, conn, group, &member, 5);
     member
 }
@@ -90,7 +91,7 @@ fn commit_request<'a>(group: &'a str, topic: (&'a str, Uuid), partition: i32, of
     request
 }
 
-/// Commits without being a member; the partition's code.
+/// Commits offsets. Returns the first partition's error code.
 fn commit(world: &mut World, conn: ConnId, version: i16, request: OffsetCommitRequest<'_>) -> i16 {
     let response = world.call(conn, version, &request);
     response.topics[0].partitions[0].error_code
@@ -115,11 +116,11 @@ fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), 
 }
 
 #[test]
-fn a_members_life_in_every_version() {
+fn the_member_lifecycle_works_in_every_version() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         for version in 0..=10 {
             let group = format!("group-{version}");
-            let member = enter(&mut world, conn, &group, version.min(9));
+            let member = join_alone(&mut world, conn, &group, version.min(9));
             assign(&mut world, conn, &group, &member, version.min(5));
             let beat = world.call(conn, version.min(4), &heartbeat(&group, &member));
             assert_eq!(beat.error_code, NONE);
@@ -150,8 +151,8 @@ fn two_members_on_two_connections_share_a_group() {
         let shards = world.brokers.len();
         let (one, two) = (world.connect(0), world.connect(shards - 1));
         let first = stable_member(&mut world, one, "g");
-        let told = world.call(two, 9, &join_request("g", ""));
-        let second = world.send(two, encoded(9, &join_request("g", &told.member_id)));
+        let id_required = world.call(two, 9, &join_request("g", ""));
+        let second = world.send(two, encoded(9, &join_request("g", &id_required.member_id)));
         let rejoin = world.submit(one, encoded(9, &join_request("g", &first)));
         let leader = world.response::<JoinGroupRequest>(one, 9, rejoin).unwrap();
         let follower = world.response::<JoinGroupRequest>(two, 9, second).unwrap();
@@ -178,7 +179,7 @@ fn offsets_survive_a_power_cut_and_another_number_of_shards() {
 }
 
 #[test]
-fn a_coordinator_goes_on_loading_after_a_read_error() {
+fn a_coordinator_resumes_loading_after_a_read_error() {
     let (mut world, conn, id) = with_topic(World::new(1, 1), 1);
     let offsets = world.topic("__consumer_offsets", 1, &[]);
     assert_eq!(commit(&mut world, conn, 8, commit_request("g", ("t", id), 0, 5)), NONE);
@@ -310,7 +311,7 @@ fn groups_and_offsets_are_deleted() {
         for group in ["a", "b"] {
             commit(&mut world, conn, 8, commit_request(group, ("t", id), 0, 1));
         }
-        enter(&mut world, conn, "live", 9);
+        join_alone(&mut world, conn, "live", 9);
         for version in 0..=2 {
             let name = ["a", "b", "a"][version as usize];
             let request = DeleteGroupsRequest { groups_names: vec![name.into(), "live".into()] };
@@ -379,7 +380,7 @@ fn without_the_offsets_topic_there_is_no_coordinator() {
 }
 
 #[test]
-fn anybody_can_read_the_offsets_topic() {
+fn clients_can_fetch_the_offsets_topic() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         for offset in 0..3 {
             commit(&mut world, conn, 8, commit_request("group", ("t", id), 0, offset));
@@ -391,7 +392,7 @@ fn anybody_can_read_the_offsets_topic() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_offsets() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         commit(&mut world, conn, 8, commit_request("g", ("t", id), 0, 5));
         world.change(&[broker::metadata::record::remove_topic(id)]);
@@ -400,7 +401,7 @@ fn a_deleted_topic_takes_its_offsets_along() {
     }
 }
 
-/// Connects and tells the broker who the client is, as clients do first.
+/// Connects and sends ApiVersions with this client software name, as clients do first.
 fn connect_as(world: &mut World, shard: usize, software: &str) -> ConnId {
     let conn = world.connect(shard);
     let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: "1".into() };
@@ -413,7 +414,7 @@ fn heartbeat<'a>(group: &'a str, member: &'a str) -> HeartbeatRequest<'a> {
 }
 
 #[test]
-fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
+fn a_heartbeat_is_held_on_any_shard_until_a_request_or_a_rebalance() {
     for mut world in worlds() {
         for shard in 0..world.brokers.len() {
             let group = format!("g{shard}");
@@ -422,27 +423,28 @@ fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
             let beat = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             world.advance(3_000);
             assert_eq!(world.outcome(conn, beat), None, "there is nothing to tell");
-            // Whatever comes behind it ends the wait: its own answer could not overtake.
+            // A later request on the connection releases the heartbeat, because its response cannot overtake the
+            // heartbeat's.
             let committed = world.call(conn, 8, &commit_request(&group, ("none", Uuid::ZERO), 0, 1));
             assert_eq!(committed.topics.len(), 1);
-            let beaten = world.response::<HeartbeatRequest>(conn, 4, beat).unwrap();
-            assert_eq!(beaten.error_code, NONE);
-            // In one go with the next request, so that the second is there before the first was taken for one that waits.
+            let heartbeat_response = world.response::<HeartbeatRequest>(conn, 4, beat).unwrap();
+            assert_eq!(heartbeat_response.error_code, NONE);
+            // Send both together, so that the second arrives before the first is held.
             let beat = world.send(conn, encoded(4, &heartbeat(&group, &member)));
             let next = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             assert_eq!(world.response::<HeartbeatRequest>(conn, 4, beat).unwrap().error_code, NONE);
             assert_eq!(world.outcome(conn, next), None);
-            // A rebalance is told when it begins.
-            let told = world.call(other, 9, &join_request(&group, ""));
-            world.submit(other, encoded(9, &join_request(&group, &told.member_id)));
-            let beaten = world.response::<HeartbeatRequest>(conn, 4, next).unwrap();
-            assert_eq!(beaten.error_code, ErrorCode::RebalanceInProgress.code());
+            // A rebalance releases the heartbeat as soon as it begins.
+            let id_required = world.call(other, 9, &join_request(&group, ""));
+            world.submit(other, encoded(9, &join_request(&group, &id_required.member_id)));
+            let heartbeat_response = world.response::<HeartbeatRequest>(conn, 4, next).unwrap();
+            assert_eq!(heartbeat_response.error_code, ErrorCode::RebalanceInProgress.code());
         }
     }
 }
 
 #[test]
-fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
+fn heartbeats_of_other_clients_are_not_held() {
     for mut world in worlds() {
         for software in [None, Some("kafkajs"), Some("sarama"), Some("apache-kafka-java.")] {
             let group = format!("g{software:?}");
@@ -451,14 +453,14 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
                 None => world.connect(0),
             };
             let member = stable_member(&mut world, conn, &group);
-            let beaten = world.call(conn, 4, &heartbeat(&group, &member));
-            assert_eq!(beaten.error_code, NONE, "{software:?}");
+            let heartbeat_response = world.call(conn, 4, &heartbeat(&group, &member));
+            assert_eq!(heartbeat_response.error_code, NONE, "{software:?}");
         }
     }
 }
 
 #[test]
-fn a_client_that_lost_its_connection_while_it_waited_waits_no_more_and_no_stop_waits_for_it() {
+fn a_disconnect_disables_the_hold_and_shutdown_releases_it() {
     for mut world in worlds() {
         let shards = world.brokers.len();
         let conn = connect_as(&mut world, shards - 1, "apache-kafka-java");
@@ -467,8 +469,8 @@ fn a_client_that_lost_its_connection_while_it_waited_waits_no_more_and_no_stop_w
         world.disconnect(conn);
         world.run();
         let conn = connect_as(&mut world, 0, "apache-kafka-java");
-        let beaten = world.call(conn, 4, &heartbeat("g", &member));
-        assert_eq!(beaten.error_code, NONE, "it may be one that waits for a shorter time only");
+        let heartbeat_response = world.call(conn, 4, &heartbeat("g", &member));
+        assert_eq!(heartbeat_response.error_code, NONE, "it may be one that waits for a shorter time only");
         let member = stable_member(&mut world, conn, "h");
         let beat = world.submit(conn, encoded(4, &heartbeat("h", &member)));
         assert_eq!(world.outcome(conn, beat), None);

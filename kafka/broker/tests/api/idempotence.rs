@@ -1,4 +1,4 @@
-//! Idempotent producers: a batch that is sent again is in the log once, also across restarts and lost writes. If this breaks,
+//! Idempotent producers: a retried batch is appended once, even across restarts and lost writes. If this breaks,
 //! retries duplicate or lose records.
 
 use crate::calls::{Calls, NOW_MS, worlds_with_topic};
@@ -8,7 +8,7 @@ use protocol::{ErrorCode, Uuid};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A batch of producer 7: records with sequences `first ..= last`, counted on the ring.
+/// A batch of producer 7 with the sequences `first..=last`, which may wrap around.
 fn batch(epoch: i16, first: i32, last: i32) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(7, epoch, first);
     for _ in 0..=(last.wrapping_sub(first) & i32::MAX) {
@@ -29,7 +29,7 @@ fn end_of(world: &mut World) -> i64 {
 }
 
 #[test]
-fn a_repeated_batch_is_answered_with_its_first_offset() {
+fn a_duplicate_batch_gets_its_original_offset() {
     for (mut world, ..) in worlds_with_topic(1) {
         for (offset, sequence) in (0..7).map(|i| (10 * i64::from(i), 10 * i)) {
             assert_eq!(send(&mut world, &batch(0, sequence, sequence + 9)), Ok(offset));
@@ -77,7 +77,7 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn a_repeat_of_what_is_not_durable_waits_with_it() {
+fn a_duplicate_waits_until_the_original_is_durable() {
     for (mut world, conn, _) in worlds_with_topic(1) {
         world.flushes = false;
         let frame = produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 0, 4))]);
@@ -94,7 +94,7 @@ fn a_repeat_of_what_is_not_durable_waits_with_it() {
 }
 
 #[test]
-fn silence_is_forgotten_after_a_day() {
+fn producer_state_expires_after_a_day() {
     for (mut world, ..) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 4)).unwrap();
         world.advance(DAY_MS - 1);
@@ -153,7 +153,7 @@ fn a_snapshot_waits_until_what_it_covers_is_durable() {
 }
 
 #[test]
-fn what_was_rejected_may_be_sent_again() {
+fn a_rejected_batch_can_be_retried() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();
         let (shard, log) = world.log_of(id, 0);
@@ -185,7 +185,7 @@ fn on_a_single_node_no_batch_overtakes_the_parts_of_a_first_batch_that_was_too_l
 }
 
 #[test]
-fn a_power_cut_takes_what_was_not_acknowledged_and_nothing_else() {
+fn a_power_cut_loses_only_unacknowledged_batches() {
     for (mut world, conn, _) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();
         world.flushes = false;

@@ -1,4 +1,5 @@
-//! Replication works on what changed, not on what exists. If this breaks, every record pays for all idle partitions of its brokers.
+//! The cost of replication depends on what changed, not on the number of partitions. If this breaks, every record pays
+//! for all idle partitions of its brokers.
 //!
 //! Work is counted as accesses to the state of partitions, and as messages between shards.
 
@@ -35,7 +36,8 @@ fn change_first(cluster: &mut Replicas, change: PartitionChangeRecord) {
     cluster.change(&[PartitionChangeRecord { topic_id: ID, partition_id: 0, ..change }.into()]);
 }
 
-/// Visits and messages of resting, of 100 records, of an ISR change and of a leader change, each with the rest that follows it.
+/// Counts partition visits and messages for idling, 100 records, an ISR change and a leader change, each including the
+/// idle time that follows.
 fn work(shards: u16, partitions: i32) -> [(u64, u64); 4] {
     let steps: [fn(&mut Replicas); 4] = [
         |_| {},

@@ -1,4 +1,5 @@
-//! A consumer's fetch session skips idle partitions. If this breaks, consumers pay for them in every fetch, or miss their changes.
+//! A consumer's fetch session skips idle partitions. If this breaks, consumers pay for them in every fetch, or miss
+//! their changes.
 
 use crate::calls::{Calls, NOW_MS};
 use broker::metadata::record;

@@ -1,7 +1,7 @@
-//! What earlier releases stored and this one would refuse: it is served so that every consumer can read it. If this breaks, Java's
-//! consumers stop for good at a batch that was acknowledged.
+//! Batches that earlier releases stored and this one would reject are served in a form that every consumer can read. If
+//! this breaks, Java consumers get stuck at an acknowledged batch.
 
-#![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
+#![expect(clippy::expect_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, NOW_MS, with_topic};
 use broker::testing::{World, produce, records};
@@ -12,7 +12,7 @@ use protocol::messages::FetchRequest;
 /// lz4's header without the flag of independent blocks.
 const LINKED: [u8; 7] = [0x04, 0x22, 0x4D, 0x18, 0x40, 0x40, 0xC0];
 
-/// A batch of lz4 whose blocks may refer to each other, which the first release took.
+/// An lz4 batch with linked blocks, which the first release accepted.
 fn linked(values: &[String]) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     values.iter().for_each(|value| builder.append(NOW_MS, None, Some(value.as_bytes()), &[]));
@@ -35,7 +35,7 @@ fn values(from: usize, count: usize) -> Vec<String> {
     (from..from + count).map(|at| format!("value {at} {}", "x".repeat(90))).collect()
 }
 
-/// All that a fetch from `offset` has, every batch as a consumer of Kafka's reads it.
+/// Fetches from `offset`, checks that Kafka's consumers can read each batch, and returns the records.
 fn read(world: &mut World, offset: i64) -> Vec<(i64, String)> {
     let conn = world.connect(0);
     let request = FetchRequest { min_bytes: 1, max_bytes: 1 << 20, ..requests::fetch("t", 0, offset) };
@@ -60,7 +60,7 @@ fn records_of(batch: &BatchView<'_>) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn lz4_that_java_cannot_read_is_restored_between_the_others() {
+fn lz4_that_java_cannot_read_is_rewritten_on_fetch() {
     for shards in [1, 3] {
         let (mut world, conn, id) = with_topic(World::new(shards, 1), 1);
         let mut all = Vec::new();

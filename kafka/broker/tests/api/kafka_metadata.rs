@@ -1,10 +1,10 @@
-//! The metadata log of a Kafka 4.3.1 is read as Kafka reads it: each record there and back byte for byte, and the checkpoint with what
-//! follows it comes to the same as the log from its beginning. What would break without it: topics that a move from Kafka finds
-//! without their settings, or that were deleted there.
+//! The metadata log of Kafka 4.3.1 is read as Kafka reads it. Each record round-trips byte for byte, and the checkpoint
+//! plus the later records gives the same image as the whole log. If this breaks, a migration from Kafka loses topic
+//! configs or revives deleted topics.
 //!
-//! The files were written by a Kafka on which topics, brokers, groups, users, rules and quotas were made, altered and deleted.
+//! Kafka wrote the files while topics, brokers, groups, users, ACLs and quotas were created, altered and deleted.
 
-#![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
+#![expect(clippy::expect_used, reason = "a failure in a helper should fail its test")]
 
 use broker::config::resource::ResourceType;
 use broker::controller::plan::{TakeOver, first_image};
@@ -19,7 +19,7 @@ const LOG: &[u8] = include_bytes!("../kafka_metadata/00000000000000000000.log");
 const CHECKPOINT: &[u8] = include_bytes!("../kafka_metadata/00000000000000000097-0000000001.checkpoint");
 
 #[test]
-fn every_record_there_and_back() {
+fn every_record_round_trips() {
     let mut kinds = std::collections::BTreeSet::new();
     for batch in iter_batches(LOG).chain(iter_batches(CHECKPOINT)) {
         let batch = batch.expect("sound");
@@ -62,19 +62,19 @@ fn a_checkpoint_and_what_follows_is_the_whole_log() {
 }
 
 #[test]
-fn what_was_done_on_that_kafka() {
+fn the_replayed_image_has_kafkas_changes() {
     let image = replayed(None).finish().expect("all is known");
     let topics: Vec<_> = image.topics().map(|topic| (&*topic.name, topic.partitions.len())).collect();
     assert_eq!(topics, [("__consumer_offsets", 5), ("again", 2), ("orders", 3), ("plain", 2), ("state", 2)]);
-    let said = |owner, name: &str, pairs: &[(&str, &str)]| {
+    let assert_configs = |owner, name: &str, pairs: &[(&str, &str)]| {
         assert_eq!(image.configs(owner, name).cloned().unwrap_or_default(), values(pairs), "{name}");
     };
-    said(ResourceType::Topic, "orders", &[("max.message.bytes", "2000000"), ("retention.ms", "86400000")]);
-    said(ResourceType::Topic, "state", &[("cleanup.policy", "compact"), ("segment.bytes", "2097152")]);
-    said(ResourceType::Topic, "again", &[]);
-    said(ResourceType::Topic, "plain", &[]);
-    said(ResourceType::Broker, "1", &[("log.cleaner.threads", "2")]);
-    said(ResourceType::Group, "billing", &[("consumer.session.timeout.ms", "50000")]);
+    assert_configs(ResourceType::Topic, "orders", &[("max.message.bytes", "2000000"), ("retention.ms", "86400000")]);
+    assert_configs(ResourceType::Topic, "state", &[("cleanup.policy", "compact"), ("segment.bytes", "2097152")]);
+    assert_configs(ResourceType::Topic, "again", &[]);
+    assert_configs(ResourceType::Topic, "plain", &[]);
+    assert_configs(ResourceType::Broker, "1", &[("log.cleaner.threads", "2")]);
+    assert_configs(ResourceType::Group, "billing", &[("consumer.session.timeout.ms", "50000")]);
     let clients = image.clients();
     assert_eq!((clients.acls.iter().len(), clients.quotas.len(), clients.credentials.len()), (1, 1, 1));
     assert_eq!(image.metadata_version(), 30);
@@ -110,9 +110,9 @@ fn our_snapshot_of_its_log_has_the_records_of_its_own() {
     assert_eq!(ours.len(), kafkas.len());
 }
 
-/// Wherever Kafka stopped, within a transaction too.
+/// This holds wherever Kafka stopped, even inside a metadata transaction.
 #[test]
-fn our_first_segment_leads_from_any_end_of_its_log_to_what_is_served() {
+fn the_first_segment_turns_any_prefix_of_kafkas_log_into_the_served_image() {
     let found = TakeOver { kafka: Some(replayed(None).image().clone().into()), ..TakeOver::default() };
     let taken = first_image(MetadataImage::default(), &found, &mut || 7);
     let id = |name| taken.topic(name).expect("it was taken").id;

@@ -26,7 +26,7 @@ impl Node {
         Node { conn: world.connect(2), world }
     }
 
-    /// The same with `__consumer_offsets` and the topic `t`.
+    /// Like `start`, with `__consumer_offsets` and the topic `t`.
     fn with_topics(statics: &[(&str, &str)]) -> Node {
         let mut node = Node::start(statics);
         assert_eq!([OFFSETS, "t"].map(|name| node.create(name, &[]).error_code), [0, 0]);

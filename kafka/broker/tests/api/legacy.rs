@@ -1,7 +1,8 @@
-//! Clients that Kafka 4.0 turned away: what they produce, what they are given, and that nobody is told of it who did not ask.
-//! If this breaks, applications of ten years ago lose their broker, or newer ones fall back to what they should not.
+//! Clients that Kafka 4.0 no longer supports: what they produce, what they fetch, and that their API versions are
+//! advertised only on request. If this breaks, old applications lose their broker, or newer ones fall back to old
+//! versions.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, NOW_MS, code, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
@@ -31,7 +32,7 @@ fn set(magic: Magic, codec: Codec, values: &[&str]) -> Vec<u8> {
     down([&batch(codec, values)[..]], &rules).unwrap().set
 }
 
-fn ask_produce(world: &mut World, conn: ConnId, version: i16, set: &[u8]) -> Produced {
+fn produce_at_version(world: &mut World, conn: ConnId, version: i16, set: &[u8]) -> Produced {
     let outcome = world.ask(conn, produce_frame(version, -1, &[("t", Uuid::ZERO, 0, set)]));
     produced(&outcome, version).remove(0)
 }
@@ -47,7 +48,7 @@ fn fetch_at(world: &mut World, conn: ConnId, call: FetchCall, offsets: &[i64]) -
     parts.map(|part| (code(part.error_code), part.high_watermark, part.records.bytes().unwrap().to_vec())).collect()
 }
 
-fn ask_fetch(world: &mut World, conn: ConnId, call: FetchCall, offset: i64) -> (ErrorCode, i64, Vec<u8>) {
+fn fetch_first(world: &mut World, conn: ConnId, call: FetchCall, offset: i64) -> (ErrorCode, i64, Vec<u8>) {
     fetch_at(world, conn, call, &[offset]).remove(0)
 }
 
@@ -72,13 +73,13 @@ fn every_old_version_produces_and_fetches() {
         for version in 0..3 {
             let magic = if version < 2 { Magic::V0 } else { Magic::V1 };
             for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4] {
-                let got = ask_produce(&mut world, conn, version, &set(magic, codec, &["a", "b"]));
+                let got = produce_at_version(&mut world, conn, version, &set(magic, codec, &["a", "b"]));
                 assert_eq!(got, Produced::at(at), "version {version} {codec:?}");
                 at += 2;
             }
         }
         for version in 0..4 {
-            let (code, high_watermark, set) = ask_fetch(&mut world, conn, old(version), 1);
+            let (code, high_watermark, set) = fetch_first(&mut world, conn, old(version), 1);
             assert_eq!((code, high_watermark), (ErrorCode::None, at), "version {version}");
             let all: Vec<Message<'_>> = messages(&set).map(Result::unwrap).collect();
             assert_eq!(all[0].offset, 1, "plain messages begin where they were asked for");
@@ -95,7 +96,7 @@ fn every_old_version_produces_and_fetches() {
 }
 
 #[test]
-fn bad_sets_are_refused_by_their_partition() {
+fn invalid_message_sets_fail_their_partition() {
     let mut world = World::new(1, 1);
     world.topic("t", 1, &[("max.message.bytes", "2000")]);
     let conn = world.connect(0);
@@ -117,46 +118,50 @@ fn bad_sets_are_refused_by_their_partition() {
         (&large, ErrorCode::MessageTooLarge),
         (&set(Magic::V1, Codec::None, &many), ErrorCode::MessageTooLarge),
     ] {
-        assert_eq!(ask_produce(&mut world, conn, 2, set), Produced::failed(code));
+        assert_eq!(produce_at_version(&mut world, conn, 2, set), Produced::failed(code));
     }
-    assert_eq!(ask_produce(&mut world, conn, 2, &good), Produced::at(0));
+    assert_eq!(produce_at_version(&mut world, conn, 2, &good), Produced::at(0));
     assert_eq!(
-        ask_produce(&mut world, conn, 2, &batch(Codec::None, &["b"])),
+        produce_at_version(&mut world, conn, 2, &batch(Codec::None, &["b"])),
         Produced::at(1),
         "Kafka took these as well"
     );
-    assert_eq!(ask_produce(&mut world, conn, 3, &good), Produced::failed(ErrorCode::InvalidRecord), "as Kafka does");
+    assert_eq!(
+        produce_at_version(&mut world, conn, 3, &good),
+        Produced::failed(ErrorCode::InvalidRecord),
+        "as Kafka does"
+    );
 }
 
 #[test]
-fn topics_keep_their_rules() {
+fn topic_configs_apply_to_old_clients() {
     let mut world = World::new(1, 1);
     let id = world.topic("t", 1, &[("compression.type", "zstd"), ("message.timestamp.type", "LogAppendTime")]);
     let conn = world.connect(0);
-    let got = ask_produce(&mut world, conn, 2, &set(Magic::V1, Codec::Gzip, &["a", "b"]));
+    let got = produce_at_version(&mut world, conn, 2, &set(Magic::V1, Codec::Gzip, &["a", "b"]));
     assert_eq!(got, Produced { append_time_ms: NOW_MS, ..Produced::at(0) });
     let log = world.brokers[0].store().log_of(id.0, 0).unwrap();
     let bytes = world.brokers[0].store().bytes_of(log);
     assert_eq!(protocol::batch::BatchView::parse(&bytes).unwrap().0.codec(), Codec::Zstd);
-    let (code, _, set) = ask_fetch(&mut world, conn, old(3), 0);
+    let (code, _, set) = fetch_first(&mut world, conn, old(3), 0);
     assert_eq!((code, set.len()), (ErrorCode::UnsupportedCompressionType, 0), "zstd is nothing for old clients");
 }
 
 #[test]
-fn a_limit_cuts_the_first_message_for_the_oldest_and_gives_it_whole_from_version_3_on() {
+fn the_size_limit_truncates_the_first_message_only_before_version_3() {
     for (mut world, conn, _) in worlds_with_topic(1) {
         produce(&mut world, conn, &[("t", 0, &batch(Codec::None, &["x".repeat(500).as_str(), "y"]))]);
         produce(&mut world, conn, &[("t", 0, &batch(Codec::None, &["z"]))]);
         for (version, bytes) in [(0, 100), (1, 100), (2, 100), (3, 535)] {
             let call = FetchCall { partition_bytes: 100, ..old(version) };
-            assert_eq!(ask_fetch(&mut world, conn, call, 0).2.len(), bytes, "version {version}");
+            assert_eq!(fetch_first(&mut world, conn, call, 0).2.len(), bytes, "version {version}");
         }
         let call = FetchCall { partition_bytes: 100, ..old(2) };
-        assert_eq!(offsets(&ask_fetch(&mut world, conn, call, 1).2), [1], "what comes first and fits");
+        assert_eq!(offsets(&fetch_first(&mut world, conn, call, 1).2), [1], "what comes first and fits");
     }
 }
 
-/// Before version 3 there is no limit for all partitions, so that each has to move by itself.
+/// Before version 3 there is no response-wide limit, so each partition must make progress on its own.
 #[test]
 fn every_partition_of_an_old_fetch_has_its_first_message() {
     for (mut world, conn, _) in worlds_with_topic(2) {
@@ -168,22 +173,22 @@ fn every_partition_of_an_old_fetch_has_its_first_message() {
     }
 }
 
-/// A limit full of control batches must not stop a client that cannot have them.
+/// Control batches that fill the size limit must not stall a client that cannot receive them.
 #[test]
-fn an_old_fetch_reads_on_behind_what_it_cannot_have() {
+fn an_old_fetch_skips_control_batches() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         for _ in 0..5 {
             world.append_own(id, 0, commit_marker());
         }
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"]))]);
         let call = FetchCall { partition_bytes: 90, ..old(2) };
-        assert_eq!(offsets(&ask_fetch(&mut world, conn, call, 0).2), [5]);
+        assert_eq!(offsets(&fetch_first(&mut world, conn, call, 0).2), [5]);
     }
 }
 
-/// A partition that has records all the time must not hold up one whose next batch the client cannot have.
+/// A partition that always has records must not stall one whose next batch the client cannot receive.
 #[test]
-fn reading_on_is_for_each_partition() {
+fn control_batches_are_skipped_per_partition() {
     for (mut world, conn, id) in worlds_with_topic(2) {
         world.append_own(id, 1, commit_marker());
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["b"]))]);
@@ -194,12 +199,12 @@ fn reading_on_is_for_each_partition() {
 }
 
 #[test]
-fn who_wants_no_bytes_gets_none() {
+fn a_limit_of_zero_bytes_returns_no_records() {
     let (mut world, conn, _) = with_topic(World::new(1, 1), 1);
     produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"]))]);
     for version in 0..3 {
         let call = FetchCall { partition_bytes: 0, ..old(version) };
-        assert_eq!(ask_fetch(&mut world, conn, call, 0), (ErrorCode::None, 1, vec![]), "version {version}");
+        assert_eq!(fetch_first(&mut world, conn, call, 0), (ErrorCode::None, 1, vec![]), "version {version}");
     }
 }
 
@@ -210,7 +215,7 @@ fn conversion_waits_for_its_memory() {
     produce(&mut world, conn, &[("t", 0, &batch(Codec::Gzip, &["a"]))]);
     let one = set(Magic::V1, Codec::None, &["b"]);
     world.brokers[0].store_mut().rebuilt_elsewhere = 1 << 20;
-    let (code, _, set) = ask_fetch(&mut world, conn, old(2), 0);
+    let (code, _, set) = fetch_first(&mut world, conn, old(2), 0);
     assert_eq!((code, set.len()), (ErrorCode::None, 0), "nothing now, and no error: it asks again");
     let seq = world.submit(conn, produce_frame(2, -1, &[("t", Uuid::ZERO, 0, &one)]));
     assert_eq!(world.outcome(conn, seq), None, "an append waits");
@@ -218,18 +223,18 @@ fn conversion_waits_for_its_memory() {
     world.advance(10);
     let outcome = world.outcome(conn, seq).unwrap();
     assert_eq!(produced(outcome, 2), [Produced::at(1)]);
-    assert_eq!(offsets(&ask_fetch(&mut world, conn, old(2), 0).2), [0, 1]);
+    assert_eq!(offsets(&fetch_first(&mut world, conn, old(2), 0).2), [0, 1]);
 }
 
-/// A batch that can never be converted must not leave its reader asking for ever.
+/// A batch that can never be converted must not leave its consumer retrying forever.
 #[test]
-fn what_is_larger_than_the_budget_is_an_error() {
+fn a_batch_above_the_conversion_budget_is_an_error() {
     let settings = BrokerSettings { legacy_bytes_max: 4096, ..BrokerSettings::default() };
     let (mut world, conn, _) = with_topic(World::with(1, 1, settings), 1);
     let large = "x".repeat(3000);
     produce(&mut world, conn, &[("t", 0, &batch(Codec::Gzip, &[large.as_str()]))]);
-    assert_eq!(ask_fetch(&mut world, conn, old(2), 0).0, ErrorCode::MessageTooLarge);
-    let got = ask_produce(&mut world, conn, 2, &set(Magic::V1, Codec::Gzip, &[large.as_str()]));
+    assert_eq!(fetch_first(&mut world, conn, old(2), 0).0, ErrorCode::MessageTooLarge);
+    let got = produce_at_version(&mut world, conn, 2, &set(Magic::V1, Codec::Gzip, &[large.as_str()]));
     assert_eq!(got, Produced::failed(ErrorCode::MessageTooLarge));
 }
 
@@ -241,7 +246,7 @@ fn listed(clients: LegacyClients) -> Vec<(i16, i16)> {
 }
 
 #[test]
-fn old_versions_are_listed_only_where_the_operator_says_so() {
+fn old_versions_are_advertised_only_if_configured() {
     let stock = listed(LegacyClients::Off);
     assert_eq!(listed(LegacyClients::Unadvertised), stock);
     for (key, min) in listed(LegacyClients::Advertised) {
@@ -253,7 +258,7 @@ fn old_versions_are_listed_only_where_the_operator_says_so() {
 }
 
 #[test]
-fn off_means_refused_as_kafka_refuses() {
+fn disabled_old_versions_close_the_connection_as_in_kafka() {
     let settings = BrokerSettings { legacy_clients: LegacyClients::Off, ..BrokerSettings::default() };
     for (key, version) in
         [(ApiKey::Produce, 2), (ApiKey::Fetch, 3), (ApiKey::OffsetCommit, 1), (ApiKey::CreateTopics, 0)]
@@ -299,7 +304,7 @@ fn fetch_offset(world: &mut World, conn: ConnId, version: i16, partition: i32) -
 }
 
 #[test]
-fn offsets_of_zookeepers_time_are_stored_like_any_others() {
+fn offset_commit_versions_0_and_1_are_stored_like_later_ones() {
     for mut world in worlds() {
         world.topic("t", 2, &[]);
         world.topic("__consumer_offsets", 3, &[("cleanup.policy", "compact")]);

@@ -1,7 +1,7 @@
-//! What lies in which log directory, moves between them, and what producers a partition knows. If this breaks, kafka-log-dirs.sh and
-//! kafka-reassign-partitions.sh show or do something else than what is asked.
+//! DescribeLogDirs, AlterReplicaLogDirs and DescribeProducers. If this breaks, kafka-log-dirs.sh and
+//! kafka-reassign-partitions.sh report or do the wrong thing.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::Calls;
 use broker::log_dirs::LogDir;
@@ -71,7 +71,7 @@ fn alter(world: &mut World, conn: ConnId, moves: &[(&'static str, &'static str, 
 }
 
 #[test]
-fn all_shards_say_what_they_have() {
+fn describe_log_dirs_covers_all_shards() {
     for mut world in worlds() {
         world.topic("a", 3, &[]);
         world.topic("b", 1, &[]);
@@ -92,7 +92,7 @@ fn all_shards_say_what_they_have() {
 }
 
 #[test]
-fn a_move_is_seen_until_it_ends() {
+fn the_future_replica_is_described_until_the_move_completes() {
     for mut world in worlds() {
         let id = world.topic("a", 1, &[]);
         let conn = world.connect(0);
@@ -110,14 +110,14 @@ fn a_move_is_seen_until_it_ends() {
         world.brokers[shard].store_mut().copy_to(log, 3);
         assert_eq!(describe(&mut world, conn, 5, None)[0].2, []);
         assert_eq!(describe(&mut world, conn, 5, None)[1].2, [current]);
-        // Where it is already: nothing to do.
+        // A move to the current directory does nothing.
         assert_eq!(alter(&mut world, conn, &[("/d1", "a", &[0])]), [("a".to_owned(), 0, OK)]);
         assert_eq!(describe(&mut world, conn, 5, None)[0].2, []);
     }
 }
 
 #[test]
-fn what_cannot_be_moved_says_why() {
+fn invalid_moves_get_their_error_codes() {
     for mut world in worlds() {
         let id = world.topic("a", 2, &[]);
         let conn = world.connect(0);
@@ -150,7 +150,7 @@ fn what_cannot_be_moved_says_why() {
 }
 
 #[test]
-fn a_partition_is_made_where_it_was_wished_for() {
+fn a_partition_is_created_in_its_preferred_directory() {
     for mut world in worlds() {
         let conn = world.connect(0);
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -163,7 +163,7 @@ fn a_partition_is_made_where_it_was_wished_for() {
 }
 
 #[test]
-fn wishes_are_bounded() {
+fn preferred_directories_are_bounded() {
     let mut world = worlds().next().unwrap();
     let conn = world.connect(0);
     let far: Vec<i32> = (0..30_000).collect();
@@ -174,7 +174,7 @@ fn wishes_are_bounded() {
 }
 
 #[test]
-fn an_offline_directory_hides_what_may_lie_in_it() {
+fn partitions_that_may_be_in_an_offline_directory_stay_offline() {
     for shards in [1, 3] {
         let mut world = World::with(shards, 5, settings(&[false, true], &[]));
         world.topic("old", 1, &[]);
@@ -207,10 +207,10 @@ fn a_cordoned_directory_takes_no_replicas() {
     assert_eq!(response.results.iter().map(|result| result.is_cordoned).collect::<Vec<_>>(), [false, true]);
 }
 
-/// The code of a partition; id, epoch, last sequence and last timestamp of its producers.
+/// A partition's error code, and the id, epoch, last sequence and last timestamp of each of its producers.
 type Producers = (i16, Vec<(i64, i32, i32, i64)>);
 
-/// Error, and (id, epoch, last sequence, last timestamp) of each producer.
+/// Sends DescribeProducers for these partitions.
 fn producers(world: &mut World, conn: ConnId, topic: &'static str, indexes: &[i32]) -> Vec<Producers> {
     let topics = vec![TopicRequest { name: topic.into(), partition_indexes: indexes.to_vec() }];
     let response = world.call(conn, 0, &DescribeProducersRequest { topics });
@@ -227,7 +227,7 @@ fn producers(world: &mut World, conn: ConnId, topic: &'static str, indexes: &[i3
 }
 
 #[test]
-fn producers_are_told_by_id() {
+fn producers_are_described_in_order_of_id() {
     for mut world in worlds() {
         world.topic("t", 2, &[]);
         let conn = world.connect(0);

@@ -1,4 +1,5 @@
-//! The broker through Kafka's APIs, on in-memory storage. One test binary, because each binary compiles `Broker<Memory>` again.
+//! The broker through Kafka's APIs, on in-memory storage. One test binary, because each binary compiles
+//! `Broker<Memory>` again.
 
 mod admin;
 mod api_versions;

@@ -1,7 +1,7 @@
-//! Each table refuses at its memory limit, keeps serving the clients that it has, and gives its memory back. If this breaks, one client
-//! can run the broker out of memory, or lock the others out for good.
+//! Each table rejects new entries at its memory limit, keeps serving existing clients, and releases its memory. If this
+//! breaks, one client can run the broker out of memory, or lock the others out permanently.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, code, consumer_join, encoded};
 use broker::config::resource::ResourceType;

@@ -1,5 +1,5 @@
-//! The metadata log and its snapshots: a start takes up the newest one and replays what follows. If this breaks, a start reads
-//! the whole history of the cluster, or a crash between a snapshot and its log makes topics appear or vanish.
+//! The metadata log and its snapshots: startup loads the newest snapshot and replays the rest. If this breaks, startup
+//! reads the cluster's whole history, or a crash between a snapshot and its log makes topics appear or vanish.
 
 use crate::calls::{Calls, encoded};
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
@@ -15,7 +15,7 @@ fn started() -> World {
     World::new(SHARDS, 3).started()
 }
 
-fn make(world: &mut World, name: &str, partitions: i32) {
+fn create(world: &mut World, name: &str, partitions: i32) {
     let conn = world.connect(0);
     let request = CreateTopicsRequest { timeout_ms: 1000, ..requests::create_topic(name, partitions, 1, &[]) };
     world.submit(conn, encoded(7, &request));
@@ -23,13 +23,13 @@ fn make(world: &mut World, name: &str, partitions: i32) {
 
 /// Removes the batches that the snapshot covers.
 fn lose_covered(world: &mut World) {
-    let end = kept(world);
+    let end = snapshot_end(world);
     let rest = iter_batches(&world.metadata.log).flatten().filter(|batch| batch.base_offset() >= end);
     (world.metadata.log, world.metadata.log_start) = (rest.flat_map(|batch| batch.bytes().to_vec()).collect(), end);
 }
 
-/// The offset that the kept snapshot covers up to, 0 without one.
-fn kept(world: &World) -> i64 {
+/// The end offset of the stored snapshot, or 0 if there is none.
+fn snapshot_end(world: &World) -> i64 {
     world.metadata.snapshot.as_ref().map_or(0, |(id, _)| id.offset)
 }
 
@@ -38,7 +38,7 @@ fn stop_and_start(world: &mut World) {
     world.restart_from_metadata(SHARDS);
 }
 
-/// Topics, and the version that they are of, on both shards.
+/// The topic names and the image version, which must be the same on both shards.
 fn contents(world: &World) -> (Vec<String>, i64) {
     let of = |shard: usize| {
         let image = world.brokers[shard].image();
@@ -73,7 +73,7 @@ fn an_upgrade_of_kraft_version_is_reported_and_survives_restarts() {
     world.restart_from_metadata(SHARDS);
     assert_eq!(levels(&mut world), [1, 1], "from the log");
     stop_and_start(&mut world);
-    assert!(kept(&world) > 0);
+    assert!(snapshot_end(&world) > 0);
     assert_eq!(levels(&mut world), [1, 1], "from a snapshot");
 }
 
@@ -81,15 +81,15 @@ fn an_upgrade_of_kraft_version_is_reported_and_survives_restarts() {
 fn a_clean_start_replays_nothing() {
     let mut world = started();
     for name in ["a", "b", "c"] {
-        make(&mut world, name, 3);
+        create(&mut world, name, 3);
     }
     let before = contents(&world);
     world.stop();
-    assert_eq!(kept(&world), before.1);
+    assert_eq!(snapshot_end(&world), before.1);
     lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    make(&mut world, "d", 1);
+    create(&mut world, "d", 1);
     assert_eq!(contents(&world).0, ["a", "b", "c", "d"]);
     stop_and_start(&mut world);
     assert_eq!(contents(&world).0, ["a", "b", "c", "d"]);
@@ -98,10 +98,10 @@ fn a_clean_start_replays_nothing() {
 #[test]
 fn a_crash_replays_what_followed_the_snapshot() {
     let mut world = started();
-    make(&mut world, "a", 3);
+    create(&mut world, "a", 3);
     stop_and_start(&mut world);
-    let covered = kept(&world);
-    make(&mut world, "b", 2);
+    let covered = snapshot_end(&world);
+    create(&mut world, "b", 2);
     let before = contents(&world);
     assert!(before.1 > covered);
     lose_covered(&mut world);
@@ -110,47 +110,47 @@ fn a_crash_replays_what_followed_the_snapshot() {
 }
 
 #[test]
-fn many_changes_make_a_snapshot_of_their_own() {
+fn many_changes_trigger_a_snapshot() {
     let mut world = started();
-    let mut made = 0;
-    while kept(&world) == 0 {
-        assert!(made < 40, "1 MiB of changes and no snapshot");
-        make(&mut world, &format!("t{made:02}"), 1000);
-        made += 1;
+    let mut created = 0;
+    while snapshot_end(&world) == 0 {
+        assert!(created < 40, "1 MiB of changes and no snapshot");
+        create(&mut world, &format!("t{created:02}"), 1000);
+        created += 1;
     }
     let written = world.metadata.log.len();
     assert!((SNAPSHOT_EVERY_BYTES..SNAPSHOT_EVERY_BYTES + 100_000).contains(&written), "{written} bytes");
-    let (before, covered) = (contents(&world), kept(&world));
+    let (before, covered) = (contents(&world), snapshot_end(&world));
     lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    make(&mut world, "one.more", 1);
-    assert_eq!(kept(&world), covered, "the next one has to be earned again");
+    create(&mut world, "one.more", 1);
+    assert_eq!(snapshot_end(&world), covered, "the next one has to be earned again");
 }
 
 #[test]
-fn what_is_not_durable_is_in_no_snapshot() {
+fn a_snapshot_contains_only_durable_changes() {
     let mut world = started();
-    make(&mut world, "durable", 1);
+    create(&mut world, "durable", 1);
     let before = contents(&world);
     world.flushes = false;
-    make(&mut world, "lost", 1);
+    create(&mut world, "lost", 1);
     world.stop();
-    assert_eq!(kept(&world), before.1);
+    assert_eq!(snapshot_end(&world), before.1);
     world.flushes = true;
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    make(&mut world, "next", 1);
+    create(&mut world, "next", 1);
     stop_and_start(&mut world);
     assert_eq!(contents(&world).0, ["durable", "next"]);
 }
 
 #[test]
-fn a_broker_that_does_not_serve_yet_keeps_nothing() {
+fn a_broker_that_is_not_ready_writes_no_snapshot() {
     let mut world = World::new(SHARDS, 3);
     let now = world.now;
     world.flushes = false;
     world.brokers.iter_mut().for_each(|broker| broker.start(now));
     world.stop();
-    assert_eq!(kept(&world), 0);
+    assert_eq!(snapshot_end(&world), 0);
 }

@@ -1,6 +1,6 @@
-//! Offsets by name, time and epoch, and deleting records up to one. If this breaks, consumers start in the wrong place.
+//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords. If this breaks, consumers start at the wrong offset.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, NOW_MS, with_topic, worlds, worlds_with_topic};
 use broker::ConnId;
@@ -85,7 +85,7 @@ fn duplicates_unknown_partitions_and_epochs() {
 }
 
 #[test]
-fn offsets_tell_the_epoch_of_the_record() {
+fn listed_offsets_have_the_leader_epoch_of_their_record() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a", "b"]))]);
         world.new_epoch(id, 0, 4);
@@ -150,7 +150,7 @@ fn records_are_deleted_up_to_an_offset() {
 }
 
 #[test]
-fn some_topics_keep_their_records() {
+fn delete_records_rejects_compact_only_and_internal_topics() {
     for mut world in worlds() {
         world.topic("compacted", 1, &[("cleanup.policy", "compact")]);
         world.topic("both", 1, &[("cleanup.policy", "compact,delete")]);
@@ -163,7 +163,7 @@ fn some_topics_keep_their_records() {
 }
 
 #[test]
-fn a_debugging_replica_is_told_of_what_is_not_committed_yet() {
+fn a_debugging_replica_sees_the_log_end_offset() {
     let (mut world, conn) = filled(World::new(1, 1));
     world.flushes = false;
     let topic = world.brokers[0].image().topic("t").unwrap().id;

@@ -1,4 +1,4 @@
-//! Producing: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry for ever.
+//! Produce: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry forever.
 
 use crate::calls::{Calls, NOW_MS, encoded, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
@@ -11,7 +11,7 @@ use protocol::messages::produce::ProduceRequest;
 use protocol::{ErrorCode, Uuid};
 
 #[test]
-fn offsets_follow_each_other_in_every_partition() {
+fn offsets_are_consecutive_in_every_partition() {
     for (mut world, conn, _) in worlds_with_topic(3) {
         let (two, three) = (records(NOW_MS, &["a", "b"]), records(NOW_MS, &["c", "d", "e"]));
         let got = produce(&mut world, conn, &[("t", 0, &two), ("t", 2, &three)]);
@@ -112,7 +112,7 @@ fn a_transactional_id_does_not_make_a_batch_transactional() {
 }
 
 #[test]
-fn an_answer_waits_for_the_disk_and_readers_too() {
+fn responses_and_consumers_wait_for_the_flush() {
     for acks in [1, -1] {
         for (mut world, conn, _) in worlds_with_topic(1) {
             world.flushes = false;
@@ -128,7 +128,7 @@ fn an_answer_waits_for_the_disk_and_readers_too() {
 }
 
 #[test]
-fn without_acks_there_is_no_answer_and_failure_closes() {
+fn acks_0_gets_no_response_and_a_failure_closes_the_connection() {
     for (mut world, conn, _) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         let parts = [("t", Uuid::ZERO, 0, set.as_slice()), ("t", Uuid::ZERO, 1, set.as_slice())];
@@ -176,7 +176,7 @@ fn an_append_that_is_not_durable_in_time_times_out() {
 }
 
 #[test]
-fn topics_may_choose_the_clock_and_the_codec() {
+fn topics_can_override_the_timestamp_and_the_codec() {
     for mut world in worlds() {
         world.topic("clock", 1, &[("message.timestamp.type", "LogAppendTime")]);
         let zipped = world.topic("zip", 1, &[("compression.type", "zstd")]);

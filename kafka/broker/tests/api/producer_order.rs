@@ -1,7 +1,8 @@
-//! In a cluster, a leader rejects a batch for its order only if it has rejected an earlier one that the producer will retry.
+//! In a cluster, a leader rejects a batch for its order only if it has rejected an earlier one that the producer will
+//! retry.
 //!
-//! If it rejects more, KafkaJS rolls back the sequences of the whole request and loses records. If it rejects less, a pipelined batch
-//! overtakes its producer's first, which can then never be appended.
+//! If it rejects more, KafkaJS rolls back the sequences of the whole request and loses records. If it rejects less, a
+//! pipelined batch overtakes its producer's first, which can then never be appended.
 
 use crate::calls::NOW_MS;
 use broker::ConnId;

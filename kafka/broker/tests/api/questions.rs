@@ -1,5 +1,5 @@
-//! What administrators' tools ask any broker, answered as by a Kafka without authorizer, users, quotas and transactions. If this
-//! breaks, such tools fail before they begin.
+//! The admin requests that tools send to any broker get the responses of a Kafka without an authorizer, users, quotas
+//! or transactions. If this breaks, such tools fail at their first request.
 
 use crate::calls::Calls;
 use broker::ConnId;
@@ -26,7 +26,7 @@ fn world_with_topic() -> (World, ConnId) {
     (world, conn)
 }
 
-/// Asks in every version and hands each answer to `check`.
+/// Sends the request in every version, and passes each response to `check`.
 #[expect(clippy::expect_used, reason = "a test helper")]
 fn each_version<Q: protocol::client::Api>(request: &Q, check: impl Fn(Q::Response<'static>, i16)) {
     let range = supported(Q::KEY).expect("it is Kafka's");
@@ -52,7 +52,7 @@ fn lists_are_empty() {
 }
 
 #[test]
-fn nobody_is_known() {
+fn no_users_transactions_or_acls_exist() {
     let users = |names: &[&'static str]| {
         let users = names.iter().map(|name| UserName { name: (*name).into() });
         DescribeUserScramCredentialsRequest { users: Some(users.collect()) }
@@ -81,7 +81,7 @@ fn nobody_is_known() {
 }
 
 #[test]
-fn every_partition_has_its_leader() {
+fn no_partition_needs_an_election() {
     let asked = TopicPartitions { topic: "t".into(), partitions: vec![1, 2] };
     let request = ElectLeadersRequest { topic_partitions: Some(vec![asked]), ..Default::default() };
     each_version(&request, |response, _| {
@@ -98,7 +98,7 @@ fn every_partition_has_its_leader() {
 }
 
 #[test]
-fn replicas_stay_where_they_are() {
+fn reassignments_on_a_single_node_change_nothing() {
     let to = |partition_index, replicas: Option<&[i32]>| ReassignablePartition {
         partition_index,
         replicas: replicas.map(<[i32]>::to_vec),

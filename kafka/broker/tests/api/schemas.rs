@@ -1,7 +1,7 @@
-//! Conditional appends, the protection of the registry's topic, and validation of schema ids. If this breaks, two registries give one
-//! id to two schemas, or a topic accepts records that its consumers cannot decode.
+//! Conditional appends, the protection of the registry's topic, and validation of schema ids. If this breaks, two
+//! registries give one id to two schemas, or a topic accepts records that its consumers cannot decode.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, code, encoded, with_topic};
 use broker::ConnId;

@@ -1,5 +1,5 @@
-//! Logins, rules and quotas on several shards, whose messages a seed orders. What Kafka answers to each API is compared by
-//! testing/clients/test_rights.py.
+//! Authentication, ACLs and quotas on several shards, whose messages are ordered by a seed.
+//! testing/clients/test_rights.py compares each API's response with Kafka's.
 #![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
 
 use crate::calls::{Calls, alter_quota, code, create_acl, encoded};
@@ -48,24 +48,24 @@ fn ask<Q: Api>(world: &mut World, conn: ConnId, request: &Q) -> Q::Response<'sta
     world.call(conn, Q::VERSIONS.max, request)
 }
 
-fn proof(user: &str) -> SaslAuthenticateRequest<'static> {
+fn authenticate_request(user: &str) -> SaslAuthenticateRequest<'static> {
     SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0{user}").into_bytes().into() }
 }
 
-fn log_in(world: &mut World, conn: ConnId, user: &str) -> ConnId {
+fn authenticate(world: &mut World, conn: ConnId, user: &str) -> ConnId {
     assert_eq!(ask(world, conn, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).error_code, 0);
-    assert_eq!(ask(world, conn, &proof(user)).session_lifetime_ms, SESSION_MS as i64);
+    assert_eq!(ask(world, conn, &authenticate_request(user)).session_lifetime_ms, SESSION_MS as i64);
     conn
 }
 
 fn session(world: &mut World, shard: usize, user: &str) -> ConnId {
     let conn = world.connect(shard);
-    log_in(world, conn, user)
+    authenticate(world, conn, user)
 }
 
 fn create(world: &mut World, conn: ConnId, name: &str, num_partitions: i32) -> (i16, i32) {
-    let answer = ask(world, conn, &requests::create_topic(name, num_partitions, 1, &[]));
-    (answer.topics[0].error_code, answer.throttle_time_ms)
+    let reply = ask(world, conn, &requests::create_topic(name, num_partitions, 1, &[]));
+    (reply.topics[0].error_code, reply.throttle_time_ms)
 }
 
 fn has_ended(world: &mut World, conn: ConnId) -> bool {
@@ -73,8 +73,8 @@ fn has_ended(world: &mut World, conn: ConnId) -> bool {
     world.controls.iter().any(|(to, control)| *to == conn && matches!(control, Control::End(_)))
 }
 
-/// Whether the connection ends in that request's turn, behind the answers to those before it.
-fn is_cut(world: &World, conn: ConnId, seq: u64) -> bool {
+/// Whether the connection is closed at that request, after the responses to earlier ones.
+fn is_closed_at(world: &World, conn: ConnId, seq: u64) -> bool {
     matches!(world.outcome(conn, seq), Some(Outcome::Close(_)))
 }
 
@@ -93,7 +93,7 @@ fn only_an_authenticated_health_check_learns_the_build() {
 }
 
 #[test]
-fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
+fn nothing_is_served_after_a_session_expires_or_an_acl_is_deleted() {
     let mut seen = BTreeMap::new();
     for seed in 0..20 {
         let (mut world, mut random) = (world(seed), Random::new(seed));
@@ -127,7 +127,7 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
                     } else {
                         frame(&DeleteAclsRequest { filters: vec![all] })
                     };
-                    // No further than the answer: what is still under way then must not matter.
+                    // Run only until the response: messages that are still in flight then must not matter.
                     let seq = world.send(admin, request);
                     world.run_until_answered(admin, seq);
                 }
@@ -137,7 +137,7 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
                     let batch = calls::records(1, &["v"]);
                     let seq =
                         world.submit(conn, calls::produce_frame(9, 1, &[("t", Uuid::ZERO, draw(3) as i32, &batch)]));
-                    let code = (!is_cut(&world, conn, seq))
+                    let code = (!is_closed_at(&world, conn, seq))
                         .then(|| world.outcome(conn, seq).map(|it| calls::produced(it, 9)[0].code).unwrap());
                     sessions.retain(|(other, _)| code.is_some() || *other != conn);
                     let expect = if is_allowed { ErrorCode::None } else { ErrorCode::TopicAuthorizationFailed };
@@ -151,7 +151,7 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
 }
 
 #[test]
-fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
+fn only_authentication_requests_are_served_until_the_authentication_timeout() {
     let mut world = world(1);
     for row in VERSIONS
         .iter()
@@ -159,7 +159,7 @@ fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
     {
         let conn = world.connect(1);
         let seq = world.submit(conn, [Call::new(row.key, row.min).frame(|_, _| Ok(())), vec![0; 64]].concat());
-        assert!(is_cut(&world, conn, seq), "{:?}", row.key);
+        assert!(is_closed_at(&world, conn, seq), "{:?}", row.key);
     }
     let silent = world.connect(0);
     world.advance(broker::limits::LOGIN_MS - 1);
@@ -169,21 +169,21 @@ fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
 }
 
 #[test]
-fn a_second_login_is_the_same_users() {
+fn reauthentication_must_keep_the_principal() {
     let mut world = world(1);
     let conn = session(&mut world, 0, "alice");
     world.advance(SESSION_MS + 1);
-    log_in(&mut world, conn, "alice");
+    authenticate(&mut world, conn, "alice");
     let again = SaslHandshakeRequest { mechanism: "PLAIN".into() };
     assert_eq!(ask(&mut world, conn, &again).error_code, ErrorCode::IllegalSaslState.code(), "not twice in a second");
     world.advance(1_000);
     ask(&mut world, conn, &again);
-    let seq = world.send(conn, frame(&proof("admin")));
+    let seq = world.send(conn, frame(&authenticate_request("admin")));
     world.advance(99);
     assert!(world.outcome(conn, seq).is_none());
     world.advance(1);
-    let Some(Outcome::Reply(answer)) = world.outcome(conn, seq) else { panic!("it is told") };
-    assert!(String::from_utf8_lossy(answer).contains("from User.alice: User.admin") && has_ended(&mut world, conn));
+    let Some(Outcome::Reply(reply)) = world.outcome(conn, seq) else { panic!("it is told") };
+    assert!(String::from_utf8_lossy(reply).contains("from User.alice: User.admin") && has_ended(&mut world, conn));
 }
 
 fn set_quota(world: &mut World, entity: &[(&str, Option<&str>)], key: &str, value: f64) {
@@ -192,7 +192,7 @@ fn set_quota(world: &mut World, entity: &[(&str, Option<&str>)], key: &str, valu
 }
 
 #[test]
-fn the_most_specific_quota_counts_for_all_shards_together() {
+fn the_most_specific_quota_applies_across_all_shards() {
     let mut world = world(1);
     let request = calls::produce_frame(13, 1, &[("", Uuid([1; 16]), 0, &[0; 50_000])]);
     let (admin, test, user, client) =
@@ -204,9 +204,9 @@ fn the_most_specific_quota_counts_for_all_shards_together() {
         for shard in 0..3 {
             let conn = session(&mut world, shard, "admin");
             let seq = world.submit(conn, request.clone());
-            let answer = world.response::<ProduceRequest<'_>>(conn, 13, seq).unwrap();
+            let reply = world.response::<ProduceRequest<'_>>(conn, 13, seq).unwrap();
             let expect_ms = ((shard + 1) as i32 * request.len() as i32 * 1_000 / rate - 10_000).min(14_000);
-            assert!((answer.throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
+            assert!((reply.throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
             assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))));
         }
     }
@@ -216,7 +216,7 @@ fn the_most_specific_quota_counts_for_all_shards_together() {
 }
 
 #[test]
-fn time_partitions_and_connections_have_quotas_too() {
+fn request_mutation_and_connection_quotas_apply() {
     let mut world = world(1);
     set_quota(&mut world, &[("user", None)], "controller_mutation_rate", 1.0);
     set_quota(&mut world, &[("user", None)], "request_percentage", 1.0);
@@ -293,7 +293,7 @@ fn telemetry_needs_a_subscription_and_no_acl() {
     assert_eq!(ask(&mut world, admin, &subscription).responses[0].error_code, 0);
     assert_eq!(errors(&mut world), [ErrorCode::None; 2]);
 
-    // A failed last push is no way around the interval.
+    // A failed terminating push does not bypass the push interval.
     let last = PushTelemetryRequest { client_instance_id: Uuid([1; 16]), terminating: true, ..Default::default() };
     assert_eq!(code(ask(&mut world, alice, &last).error_code), ErrorCode::UnknownSubscriptionId);
     assert_eq!(code(ask(&mut world, alice, &last).error_code), ErrorCode::InvalidRequest);
@@ -335,7 +335,7 @@ fn region_settings_need_cluster_action() {
 fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
     const RATE: usize = 10_000;
     const SECONDS: usize = 120;
-    // Batches below and above a connection's part of the window.
+    // Batch sizes below and above one connection's share of the quota window.
     for batch_bytes in [2_000, 30_000] {
         let mut world = World::new(3, 1);
         world.restart_from_metadata(3);
@@ -365,7 +365,8 @@ fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
             world.advance(100);
         }
 
-        // The window is 10 s: that much was saved at the start, and as much again plus one response may be owed at the end.
+        // The window is 10 s. That much credit exists at the start, and as much again plus one response may be owed at
+        // the end.
         let total: usize = consumers.iter().map(|(.., bytes)| bytes).sum();
         assert!((SECONDS * RATE..=(SECONDS + 30) * RATE).contains(&total), "{batch_bytes}: {total}");
         assert!(batch_bytes > RATE || consumers.iter().all(|(.., bytes)| *bytes > total / 24), "{consumers:?}");

@@ -1,7 +1,7 @@
-//! Broker keys change what a client observes, whether they are set statically or, where that is allowed, dynamically. If this breaks, a
-//! setting is accepted and ignored. Keys with tests of their own are left out.
+//! Broker settings change what a client observes, whether they are set statically or, where allowed, dynamically. If
+//! this breaks, a setting is accepted and ignored. Settings with their own tests are left out.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, alter_quota, consumer_join, create_acl, encoded};
 use broker::config::broker::{Scope, find};
@@ -24,7 +24,7 @@ type Effect = (&'static str, &'static str, fn(&mut Node) -> bool);
 
 const EFFECTS: &[Effect] = &[
     ("connection.failed.authentication.delay.ms", "5000", |node| {
-        let conn = node.log_in("wrong");
+        let conn = node.authenticate("wrong");
         node.world.advance(4_999);
         !node.world.controls.iter().any(|(to, control)| *to == conn && matches!(control, Control::End(_)))
     }),
@@ -79,7 +79,7 @@ const EFFECTS: &[Effect] = &[
     }),
     ("group.members.bytes.max", "1048576", |node| {
         // A node's only member may exceed the limit, which leaves no room for the next.
-        let first = node.log_in("secret");
+        let first = node.authenticate("secret");
         node.world.submit(first, encoded(3, &join_request("connect", "p", 1_100_000)));
         node.join("a") == ErrorCode::GroupMaxSizeReached
     }),
@@ -116,7 +116,7 @@ fn each_key_has_its_effect() {
     }
 }
 
-/// Joins `g` with one protocol, whose metadata is so many zero bytes.
+/// A JoinGroup for `g` with one protocol, whose metadata is `metadata_bytes` zeros.
 fn join_request(protocol_type: &'static str, name: &'static str, metadata_bytes: usize) -> JoinGroupRequest<'static> {
     let protocol = join_group::JoinGroupRequestProtocol { name: name.into(), metadata: vec![0; metadata_bytes].into() };
     JoinGroupRequest {
@@ -147,7 +147,7 @@ fn a_producer_that_recovery_found_in_the_log_lasts_for_its_expiration_time() {
 
     node.world.restart_from_metadata(2);
     (0..2).for_each(|_| node.world.advance(600_000));
-    let conn = node.log_in("secret");
+    let conn = node.authenticate("secret");
     assert_eq!(produce(&mut node.world, conn, &[("t", 0, &batch)])[0].base_offset, 0);
 }
 
@@ -182,12 +182,12 @@ fn a_topic_that_trusts_its_producers_does_not_decompress() {
 
     let mut builder = BatchBuilder::new().compression(Codec::Lz4, None);
     builder.append(node.world.now.wall_ms, None, Some(b"v"), &[]);
-    let mut boastful = builder.build();
+    let mut inflated_count = builder.build();
     // The last offset delta, and the record count.
-    boastful[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
-    boastful[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
-    protocol::batch::seal(&mut boastful);
-    assert_ne!(produce(&mut node.world, node.conn, &[("t", 0, &boastful)])[0].code.code(), 0);
+    inflated_count[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
+    inflated_count[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
+    protocol::batch::seal(&mut inflated_count);
+    assert_ne!(produce(&mut node.world, node.conn, &[("t", 0, &inflated_count)])[0].code.code(), 0);
 
     assert!(node.set(ResourceType::Topic, "t", "compression.type", "zstd"));
     assert!(!is_stored(&mut node, Codec::Lz4, true) && is_stored(&mut node, Codec::Zstd, true));
@@ -290,12 +290,12 @@ impl Node {
         let mut world = World::with(2, 7, settings);
         world.restart_from_metadata(2);
         let mut node = Node { conn: world.connect(1), world };
-        node.conn = node.log_in("secret");
+        node.conn = node.authenticate("secret");
         [OFFSETS, TRANSACTIONS, "t"].into_iter().for_each(|name| node.create(name, 1));
         node
     }
 
-    fn log_in(&mut self, password: &str) -> ConnId {
+    fn authenticate(&mut self, password: &str) -> ConnId {
         let conn = self.world.connect(1);
         self.world.ask(conn, encoded(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }));
         let auth_bytes = format!("\0alice\0{password}").into_bytes().into();
@@ -332,20 +332,20 @@ impl Node {
         self.call(1, &request).error_code.try_into().unwrap()
     }
 
-    /// Of a new delegation token: without renewal, and at most.
+    /// The lifetime of a new delegation token without renewal, and its maximum lifetime.
     fn token_lifetimes_ms(&mut self) -> (i64, i64) {
         let token = self.call(3, &CreateDelegationTokenRequest::default());
         (token.expiry_timestamp_ms - token.issue_timestamp_ms, token.max_timestamp_ms - token.issue_timestamp_ms)
     }
 
-    /// Whether 20 seconds' worth of the quota pass at once.
+    /// Whether a burst of 20 seconds' worth of the produce quota passes without throttling.
     fn may_produce_a_burst(&mut self) -> bool {
         self.call(1, &alter_quota(&[("user", None)], "producer_byte_rate", 100.0));
         self.produce(2_000);
         !self.is_throttled()
     }
 
-    /// The same for partitions.
+    /// The same for the controller mutation quota.
     fn may_create_a_burst(&mut self) -> bool {
         self.call(1, &alter_quota(&[("user", None)], "controller_mutation_rate", 1.0));
         self.create("burst", 20);

@@ -1,15 +1,15 @@
-//! The tables in `docs/configuration.md` are those of the code. If this breaks, the page tells operators of settings as they were:
-//! `cargo xtask fix` writes it anew.
+//! The tables in `docs/configuration.md` match the code. If this breaks, the page is stale, and `cargo xtask fix`
+//! regenerates it.
 
 use broker::config::broker::{BrokerKey, Fate, Scope, dynamic, is_of_protection, keys};
 use broker::config::{client_metrics, group, topic};
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// What `cargo xtask fix` sets so that the page is written instead of compared.
+/// `cargo xtask fix` sets this variable, so that the page is written instead of compared.
 const WRITE: &str = "RINGLOG_WRITE_DOCS";
 const BEGIN: &str = "<!-- tables: written by `cargo xtask fix` -->\n";
-/// How the description of a key begins that Kafka does not have.
+/// The prefix of the description of a key that Kafka does not have.
 const OWN: &str = "Ringlog only: ";
 
 #[test]
@@ -132,7 +132,7 @@ fn effective_default(key: &BrokerKey) -> String {
     }
 }
 
-/// A heading, a sentence and a table, its rows by name.
+/// Appends a heading, a sentence and a table whose rows are sorted by name.
 fn section(page: &mut String, title: &str, about: &str, columns: &[&str], rows: impl Iterator<Item = Vec<String>>) {
     let mut rows: Vec<Vec<String>> = rows.collect();
     rows.sort_by_cached_key(|row| row[0].trim_matches('`').to_owned());

@@ -1,7 +1,8 @@
-//! Producers and consumers against shards whose messages, flushes and disks take turns at random: what was acknowledged is there once
-//! and in order, and a consumer that follows a session sees all of it. A seed reproduces everything.
+//! Producers and consumers against shards whose messages, flushes and disk states interleave at random. Acknowledged
+//! records are in the log once and in order, and a consumer with a fetch session sees them all. A seed reproduces
+//! everything.
 
-#![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
+#![expect(clippy::expect_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, NOW_MS};
 use broker::ConnId;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 
 const PARTITIONS: i32 = 4;
 
-/// One idempotent producer that writes to one partition and sends a batch again until it is acknowledged.
+/// An idempotent producer that writes to one partition, and retries a batch until it is acknowledged.
 struct Producer {
     conn: ConnId,
     id: i64,
@@ -33,7 +34,7 @@ impl Producer {
         self.sent = Some(world.send(self.conn, produce_frame(9, -1, &[("t", Uuid::ZERO, self.partition, &set)])));
     }
 
-    fn hear(&mut self, world: &World) {
+    fn handle_response(&mut self, world: &World) {
         let Some(outcome) = self.sent.and_then(|seq| world.outcome(self.conn, seq)) else { return };
         match produced(outcome, 9)[0].code {
             ErrorCode::None => self.next += 3,
@@ -57,7 +58,7 @@ struct Consumer {
 impl Consumer {
     /// Takes the response if there is one, and keeps one fetch in flight.
     fn poll(&mut self, world: &mut World) {
-        self.hear(world);
+        self.handle_response(world);
         if self.sent.is_none() {
             let call = FetchCall { session: self.session, max_wait_ms: 100, max_bytes: 400, ..FetchCall::default() };
             let parts = self.changed.drain(..).map(|index| ("t", Uuid::ZERO, index, self.positions[&index]));
@@ -65,7 +66,7 @@ impl Consumer {
         }
     }
 
-    fn hear(&mut self, world: &World) {
+    fn handle_response(&mut self, world: &World) {
         let Some(response) = self.sent.and_then(|seq| world.response::<FetchRequest>(self.conn, 12, seq)) else {
             return;
         };
@@ -122,7 +123,7 @@ fn soak(shards: u16, seed: u64) {
     };
     for _ in 0..400 {
         for producer in &mut producers {
-            producer.hear(&world);
+            producer.handle_response(&world);
             if producer.sent.is_none() && draw(3) == 0 {
                 producer.send(&mut world);
             }
@@ -141,7 +142,7 @@ fn soak(shards: u16, seed: u64) {
     world.flushes = true;
     for _ in 0..200 {
         world.advance(101);
-        producers.iter_mut().for_each(|producer| producer.hear(&world));
+        producers.iter_mut().for_each(|producer| producer.handle_response(&world));
         consumer.poll(&mut world);
         world.run();
     }

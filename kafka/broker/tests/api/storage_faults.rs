@@ -1,4 +1,4 @@
-//! Disks that are full or broken: typed errors, other partitions unharmed, and no acknowledgement of what is not there.
+//! Full or failed disks: the right error codes, no effect on other partitions, and no acknowledgement of lost records.
 
 use crate::calls::{Calls, NOW_MS, worlds, worlds_with_topic};
 use broker::config::resource::ResourceType;
@@ -7,7 +7,7 @@ use broker::testing::{Produced, fetch, produce, produce_frame, produced, records
 use protocol::{ErrorCode, Uuid};
 
 #[test]
-fn a_full_disk_refuses_and_heals() {
+fn a_full_disk_rejects_appends_until_space_is_freed() {
     for (mut world, conn, id) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         let (shard, _) = world.log_of(id, 0);

@@ -1,7 +1,7 @@
-//! Streams groups through the wire. If this breaks, an application waits for internal topics that never come, or
-//! gets topics that its ACLs forbid.
+//! Streams groups through the protocol. If this breaks, an application waits for internal topics that are never
+//! created, or gets topics that its ACLs forbid.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::create_acl;
 use crate::setting_effects::Node;

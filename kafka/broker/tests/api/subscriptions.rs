@@ -1,7 +1,7 @@
-//! Subscriptions that Kafka accepts are accepted, and take effect when they do there. If this breaks, consumers fail in `poll`, or read
-//! other topics than on Kafka.
+//! Subscriptions that Kafka accepts are accepted, and take effect when they do there. If this breaks, consumers fail in
+//! `poll`, or read other topics than on Kafka.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 use crate::calls::{Calls, code, consumer_join};
 use broker::ConnId;
@@ -17,7 +17,7 @@ fn world_with(topics: &[&str]) -> (World, ConnId) {
     (world, conn)
 }
 
-/// Sorted, and separated by spaces.
+/// The names of the assigned topics, sorted and separated by spaces.
 fn assigned(world: &World, response: &ConsumerGroupHeartbeatResponse<'_>) -> String {
     let name = |it: &TopicPartitions| &*world.brokers[0].image().topic_by_id(it.topic_id).unwrap().name;
     let mut names = Vec::from_iter(response.assignment.as_ref().unwrap().topic_partitions.iter().map(name));

@@ -6,7 +6,7 @@ use broker::testing::Memory;
 use protocol::messages::unregister_broker::UnregisterBrokerRequest;
 
 #[test]
-fn the_pace_of_compaction_follows_on_every_shard_and_goes_back() {
+fn dynamic_cleaner_settings_apply_on_every_shard_and_can_be_reverted() {
     let mut cluster = Cluster::started(3, &[("log.cleaner.backoff.ms", "900")]);
     let paces = |cluster: &Cluster| -> Vec<_> {
         let pace = |broker: &Broker<Memory>| broker.store().cleaner.map(|set| (set.backoff_ms, set.bytes_per_s));
@@ -27,7 +27,7 @@ fn the_pace_of_compaction_follows_on_every_shard_and_goes_back() {
 }
 
 #[test]
-fn brokers_are_configured_one_by_one_and_together() {
+fn per_broker_configs_override_cluster_wide_defaults() {
     let mut cluster = Cluster::started(3, &[("log.retention.ms", "1")]);
     let id = cluster.topic("t", 3);
     let retention = |cluster: &Cluster| {
@@ -60,7 +60,7 @@ fn brokers_are_configured_one_by_one_and_together() {
 }
 
 #[test]
-fn what_brokers_refuse() {
+fn invalid_broker_config_changes_are_rejected() {
     let mut cluster = Cluster::started(2, &[]);
     let request = |message| (ErrorCode::InvalidRequest, message);
     let config = |message| (ErrorCode::InvalidConfig, message);
@@ -89,7 +89,7 @@ fn what_brokers_refuse() {
 }
 
 #[test]
-fn names_that_nobody_knows_are_stored_for_plug_ins_and_shown_like_secrets() {
+fn unknown_configs_are_stored_for_plug_ins_and_described_as_sensitive() {
     let statics = [("my.static", "hidden"), ("listener.name.out.max.connections", "7"), ("my.own", "hidden")];
     let mut cluster = Cluster::started(2, &statics);
     assert_eq!(cluster.alter(BROKER, "1", &[("my.own", SET, Some("hidden")), ("", SET, Some("hidden"))]), expect(OK));
@@ -130,7 +130,7 @@ fn a_set_value_of_a_secret_is_never_shown() {
 fn brokers_are_unregistered_when_they_are_gone() {
     let mut cluster = Cluster::started(2, &[]);
     for (broker_id, code) in [(9, ErrorCode::BrokerIdNotRegistered), (1, ErrorCode::InvalidRequest)] {
-        let answer = cluster.world.call(cluster.conn, 0, &UnregisterBrokerRequest { broker_id });
-        assert_eq!(answer.error_code, code.code());
+        let reply = cluster.world.call(cluster.conn, 0, &UnregisterBrokerRequest { broker_id });
+        assert_eq!(reply.error_code, code.code());
     }
 }

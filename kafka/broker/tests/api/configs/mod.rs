@@ -1,5 +1,5 @@
-//! Configurations altered at run time: what clients are answered, that shards act on what was acknowledged, and that a restart
-//! remembers it. If this breaks, settings that were acknowledged have no effect, come back half, or are lost.
+//! Dynamic configuration: the responses, that shards apply acknowledged changes, and that the changes survive a
+//! restart. If this breaks, acknowledged settings have no effect, are partly restored, or are lost.
 
 mod brokers;
 mod describe;
@@ -45,7 +45,7 @@ impl Cluster {
         Cluster { world, conn }
     }
 
-    /// The same with the topic `t` of one partition.
+    /// Like `started`, with the topic `t` of one partition.
     fn with_topic(shards: u16, statics: &[(&str, &str)]) -> Cluster {
         let mut cluster = Cluster::started(shards, statics);
         cluster.topic("t", 1);
@@ -65,7 +65,11 @@ impl Cluster {
         let resources = resources.iter().map(|(kind, name, steps)| resource(*kind, name, steps)).collect();
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
         let answer = self.world.call(self.conn, 1, &request);
-        answer.responses.iter().map(|result| said(result.error_code, result.error_message.as_deref())).collect()
+        answer
+            .responses
+            .iter()
+            .map(|result| error_and_message(result.error_code, result.error_message.as_deref()))
+            .collect()
     }
 
     fn alter(&mut self, kind: i8, name: &str, steps: &[Step<'_>]) -> (ErrorCode, String) {
@@ -88,7 +92,7 @@ impl Cluster {
         };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
         let answer = self.world.call(self.conn, 2, &request);
-        said(answer.responses[0].error_code, answer.responses[0].error_message.as_deref())
+        error_and_message(answer.responses[0].error_code, answer.responses[0].error_message.as_deref())
     }
 
     fn described(&mut self, kind: i8, name: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
@@ -96,7 +100,7 @@ impl Cluster {
         self.world.call(self.conn, 4, &request).results.remove(0).configs
     }
 
-    /// The value of a key and where it comes from.
+    /// The value of a config and its source.
     fn value(&mut self, kind: i8, name: &str, key: &str) -> (String, i8) {
         let configs = self.described(kind, name);
         let config = configs.iter().find(|config| config.name == key).unwrap_or_else(|| panic!("{key} of {name}"));
@@ -111,7 +115,7 @@ impl Cluster {
         resources.map(|resource| (resource.resource_name.to_string(), resource.resource_type)).collect()
     }
 
-    /// What was set on a topic itself.
+    /// The topic's own config overrides.
     fn overrides(&mut self, name: &str) -> Vec<(String, String)> {
         let configs = self.described(TOPIC, name);
         let own = configs.iter().filter(|config| config.config_source == 1);
@@ -136,7 +140,7 @@ fn resource<'a>(kind: i8, name: &'a str, steps: &[Step<'a>]) -> AlterConfigsReso
     AlterConfigsResource { resource_type: kind, resource_name: name.into(), configs: configs.collect() }
 }
 
-fn said(code: i16, message: Option<&str>) -> (ErrorCode, String) {
+fn error_and_message(code: i16, message: Option<&str>) -> (ErrorCode, String) {
     (ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError), message.unwrap_or_default().to_owned())
 }
 

@@ -71,12 +71,12 @@ fn groups_and_client_metrics_are_stored_described_and_listed() {
     assert_eq!(cluster.alter(CLIENT_METRICS, "m", &[("interval.ms", DELETE, None)]), expect(OK));
     assert_eq!(cluster.listed(1, &[GROUP, CLIENT_METRICS]), [], "without a value there is no resource");
     let unknown = ListConfigResourcesRequest { resource_types: vec![77] };
-    let answer = cluster.world.call(cluster.conn, 1, &unknown);
-    assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
+    let reply = cluster.world.call(cluster.conn, 1, &unknown);
+    assert_eq!(reply.error_code, ErrorCode::UnsupportedVersion.code());
 }
 
 #[test]
-fn loggers_have_levels_until_the_process_ends() {
+fn logger_levels_last_until_the_process_ends() {
     let mut cluster = Cluster::started(3, &[]);
     assert_eq!(cluster.value(LOGGER, "1", "root"), ("INFO".to_owned(), 6));
     let steps = [("root", SET, Some("WARN")), ("engine::log", SET, Some("DEBUG"))];

@@ -5,7 +5,7 @@ use broker::store::Durability;
 use broker::testing::{produce, records};
 
 #[test]
-fn what_is_acknowledged_acts_on_every_shard_and_outlives_a_restart() {
+fn an_acknowledged_change_applies_on_every_shard_and_survives_a_restart() {
     for shards in [1, 3] {
         let mut cluster = Cluster::started(shards, &[]);
         let id = cluster.topic("t", 5);
@@ -58,9 +58,9 @@ fn a_change_is_answered_once_it_is_durable() {
     assert_eq!(cluster.overrides("t"), pairs([("retention.ms", "1")]));
 }
 
-/// The second is planned while the first is on its way to the disk, and has to stand on it.
+/// The second change is validated while the first is not yet durable, and must build on it.
 #[test]
-fn two_alterations_at_once_both_count() {
+fn concurrent_alterations_both_apply() {
     let mut cluster = Cluster::with_topic(2, &[]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("cleanup.policy", SET, Some(""))]), expect(OK));
     cluster.world.flushes = false;
@@ -69,7 +69,7 @@ fn two_alterations_at_once_both_count() {
     for (conn, steps) in [
         (cluster.conn, [("cleanup.policy", APPEND, Some("delete")), ("max.compaction.lag.ms", SET, Some("10"))]),
         (other, [("cleanup.policy", APPEND, Some("compact")), ("retention.ms", SET, Some("7"))]),
-        // Right by itself, and not beside what the first one is about to set.
+        // This is valid on its own, but conflicts with the first, pending change.
         (other, [("min.compaction.lag.ms", SET, Some("11")), ("segment.ms", SET, Some("1000"))]),
     ] {
         sent.push((conn, cluster.world.submit(conn, alter_t(&steps))));
@@ -82,7 +82,7 @@ fn two_alterations_at_once_both_count() {
 }
 
 #[test]
-fn lists_grow_and_shrink_from_what_stands() {
+fn append_and_subtract_start_from_the_effective_value() {
     let mut cluster = Cluster::with_topic(1, &[]);
     let key = "cleanup.policy";
     for (operation, value, expected) in [
@@ -100,7 +100,7 @@ fn lists_grow_and_shrink_from_what_stands() {
 }
 
 #[test]
-fn refusals_are_kafkas_and_change_nothing() {
+fn errors_match_kafkas_and_change_nothing() {
     let mut cluster = Cluster::with_topic(2, &[]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("retention.ms", SET, Some("7"))]), expect(OK));
     let config = |message| (ErrorCode::InvalidConfig, message);
@@ -162,7 +162,7 @@ fn refusals_are_kafkas_and_change_nothing() {
 }
 
 #[test]
-fn resources_stand_for_themselves_and_appear_once() {
+fn resources_are_independent_and_must_be_unique() {
     let mut cluster = Cluster::started(2, &[]);
     cluster.topic("a", 1);
     cluster.topic("b", 1);
@@ -201,13 +201,13 @@ fn the_legacy_request_replaces_everything() {
 }
 
 #[test]
-fn alterations_at_once_follow_each_other_and_are_answered_in_their_order() {
+fn concurrent_alterations_are_serialized() {
     let mut cluster = Cluster::with_topic(2, &[]);
     let other = cluster.world.connect(0);
     cluster.world.flushes = false;
     let send =
         |cluster: &mut Cluster, conn: ConnId, steps: &[Step<'_>]| (conn, cluster.world.send(conn, alter_t(steps)));
-    // None of them is durable while the next one comes, over two connections.
+    // The changes arrive over two connections, each before the previous one is durable.
     let conn = cluster.conn;
     let sent = [
         send(&mut cluster, conn, &[("retention.ms", SET, Some("1")), ("cleanup.policy", APPEND, Some("compact"))]),
@@ -227,7 +227,7 @@ fn alterations_at_once_follow_each_other_and_are_answered_in_their_order() {
     let invalid = ErrorCode::InvalidConfig.code();
     let set = cluster.overrides("t");
     let value = |key: &str| set.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone());
-    // Two connections have no order between them, so each pair may have happened either way round, but whole.
+    // The two connections are unordered, so each pair may apply in either order, but each change is atomic.
     let last = value("retention.ms").unwrap();
     assert!(["1", "2"].contains(&last.as_str()), "{set:?}");
     assert_eq!(value("cleanup.policy").as_deref(), Some("compact"), "neither step was lost: {set:?}");

@@ -18,7 +18,7 @@ pub(super) fn each_rig(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
     crate::transactions::rig::each_rig_with(&[&defaults, statics].concat(), test);
 }
 
-/// The same where `g` is empty, has epoch 2, and starts at offset 0 of `t-0`.
+/// Like `each_rig`, where `g` is empty, has epoch 2, and starts at offset 0 of `t-0`.
 pub(super) fn each_group(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
     each_rig(statics, |rig| {
         let seq = rig.send(0, &alter_request(0, 0));

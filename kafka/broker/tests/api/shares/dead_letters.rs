@@ -96,7 +96,8 @@ fn only_records_get_a_dead_letter() {
             enable(q);
             q.set("errors.deadletterqueue.copy.record.enable", copies);
 
-            // Offset 0 is deleted, 1 is compacted away, 2 has a record and 3 a marker. The batch from 4 to 7 lacks 4 and 6.
+            // Offset 0 is deleted, 1 is compacted away, 2 has a record and 3 a marker. The batch from 4 to 7 lacks 4
+            // and 6.
             q.produce(0, &[1, 1]);
             let producer = q.rig.init();
             q.rig.transact(producer, "v", true);

@@ -4,7 +4,7 @@ use super::queue::*;
 use broker::testing::{Memory, Spoiled};
 
 #[test]
-fn only_released_records_come_again() {
+fn only_released_records_are_redelivered() {
     each_queue(|q| {
         let [a, b] = &mut q.members();
         q.produce(0, &[5, 5, 5]);

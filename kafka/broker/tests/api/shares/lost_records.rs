@@ -5,7 +5,8 @@ use broker::internal::LogStorage;
 use broker::metadata::record::Record;
 use protocol::messages::RegisterBrokerRecord;
 
-/// Offsets 0 to 5, each in a batch of its own, get these acknowledgements. Then a crash takes the records from `end` on.
+/// Produces offsets 0 to 5, one batch each, and acknowledges them with `acks`. Then a crash loses the records from
+/// `end` on.
 fn consume_and_lose(q: &mut Queue<'_>, acks: &[i8; 6], end: i64) {
     let [a] = &mut q.members();
     q.produce(0, &[1; 6]);
@@ -73,7 +74,7 @@ fn a_reset_into_a_later_epoch_is_no_loss() {
     });
 }
 
-/// Kafka leaves an old leader epoch in the state while the group goes on.
+/// Kafka leaves an old leader epoch in the state while the group continues to consume.
 #[test]
 fn an_epoch_that_was_stored_with_kafka_in_the_cluster_is_not_compared() {
     use protocol::messages::{UnregisterBrokerRecord, WriteShareGroupStateRequest, write_share_group_state as write};

@@ -1,4 +1,5 @@
-//! Seeded histories of concurrent fetches, acknowledgements, crashes and expiries, against a model with one entry per record.
+//! Seeded histories of concurrent fetches, acknowledgements, crashes and expiries, against a model with one entry per
+//! record.
 
 use super::queue::*;
 use broker::controller::random::Random;

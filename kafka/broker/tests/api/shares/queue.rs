@@ -1,4 +1,5 @@
-//! Share group `g` on the two partitions of topic `t`, and its members' requests. Membership plays no part in the data path.
+//! Share group `g` on the two partitions of topic `t`, and its members' requests. Membership plays no part in the data
+//! path.
 
 use crate::calls::{Calls, encoded};
 pub(super) use crate::transactions::rig::{ApiResult, result_of};
@@ -125,7 +126,7 @@ impl Queue<'_> {
         member
     }
 
-    /// Of both partitions, for up to 500 records unless `adjust` changes that.
+    /// Sends a ShareFetch for both partitions, for up to 500 records unless `adjust` changes that.
     pub(super) fn send_fetch(&mut self, member: &mut Member, adjust: impl FnOnce(&mut Fetch)) -> Sent {
         let partitions =
             [0, 1].map(|partition_index| share_fetch::FetchPartition { partition_index, ..Default::default() });
@@ -157,7 +158,7 @@ impl Queue<'_> {
         self.response::<Fetch>(sent).unwrap()
     }
 
-    /// What a fetch acquires in partition 0.
+    /// Fetches, and returns the records acquired in partition 0.
     pub(super) fn fetch(&mut self, member: &mut Member, max_records: i32) -> Vec<Acquired> {
         acquired(&self.fetch_with(member, |it| it.max_records = max_records), 0)
     }
@@ -190,7 +191,7 @@ impl Queue<'_> {
         Some(result_of(response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)))
     }
 
-    /// In partition 0.
+    /// Acknowledges records of partition 0.
     pub(super) fn ack(&mut self, member: &mut Member, acks: &[Ack<'_>]) -> ApiResult {
         let sent = self.send_acks(member, 0, acks);
         self.acknowledged(sent).unwrap()
@@ -219,7 +220,7 @@ pub(super) fn piggyback(first_offset: i64, last_offset: i64, kind: i8) -> impl F
     |request| request.topics[0].partitions[0].acknowledgement_batches.push(batch)
 }
 
-/// Also checks that the response has exactly the batches with those offsets, in order.
+/// Returns the acquired ranges, and checks that the response has exactly the batches with those offsets, in order.
 pub(super) fn acquired(response: &ShareFetchResponse<'_>, partition: i32) -> Vec<Acquired> {
     result_of(response.error_code).unwrap();
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);

@@ -1,4 +1,4 @@
-//! The coordinator: epochs, fencing, timeouts, and a decision that holds whatever fails behind it.
+//! The transaction coordinator: epochs, fencing, timeouts, and decisions that hold despite later failures.
 
 use super::rig::{
     ID, OVERDUE_MS, Rig, add_request, batch, each_rig, each_rig_with, end_request, init_request, result_of,
@@ -9,7 +9,7 @@ use protocol::messages::*;
 const NOTHING: [&str; 0] = [];
 
 #[test]
-fn an_end_that_comes_again_gets_the_same_answer_after_a_restart_too() {
+fn a_retried_end_txn_gets_the_same_response_even_after_a_restart() {
     for (version, is_commit) in [(4, true), (4, false), (5, true), (5, false)] {
         each_rig(|rig| {
             let producer = rig.init();
@@ -29,7 +29,7 @@ fn an_end_that_comes_again_gets_the_same_answer_after_a_restart_too() {
 }
 
 #[test]
-fn a_twin_aborts_what_is_open_and_the_first_is_fenced_in_its_own_words() {
+fn a_new_instance_aborts_the_open_transaction_and_fences_the_old_one() {
     each_rig(|rig| {
         let first = rig.begin("zombie");
         let second = rig.init();
@@ -47,11 +47,11 @@ fn a_twin_aborts_what_is_open_and_the_first_is_fenced_in_its_own_words() {
 }
 
 #[test]
-fn a_commit_after_the_timeout_is_refused_and_an_abort_goes_on() {
+fn after_the_timeout_a_commit_is_rejected_and_an_abort_succeeds() {
     each_rig(|rig| {
         let producer = rig.begin("slow");
         rig.world.advance(30_000);
-        // The restart does not give it its time again.
+        // The restart does not reset the transaction's timeout.
         rig.restart();
         assert_eq!(rig.read(0, 0, true).last_stable_offset, 0);
         rig.world.advance(OVERDUE_MS - 30_000);
@@ -81,8 +81,8 @@ fn a_producer_that_runs_out_of_epochs_gets_another_id_once() {
     each_rig(|rig| {
         let last = (0..=Rig::EPOCH_MAX).map(|_| rig.init()).last().unwrap();
         rig.write(12, last, 0, 0, "open").unwrap();
-        let twin = rig.init();
-        assert_ne!(twin.0, last.0);
+        let successor = rig.init();
+        assert_ne!(successor.0, last.0);
         assert!(rig.end(5, last, false).is_err() && rig.init_with(5, last).is_err());
         assert_eq!(rig.committed(0), NOTHING);
     });
@@ -159,21 +159,21 @@ fn a_full_disk_delays_markers_and_costs_no_epoch() {
 }
 
 #[test]
-fn a_transaction_ends_though_its_topic_was_deleted_or_made_again() {
-    for is_made_again in [false, true] {
+fn a_transaction_ends_although_its_topic_was_deleted_or_recreated() {
+    for is_recreated in [false, true] {
         each_rig(|rig| {
             let producer = rig.begin("a");
             rig.ask(5, &requests::delete_topic("t"));
-            is_made_again.then(|| rig.create("t"));
+            is_recreated.then(|| rig.create("t"));
             rig.end(5, producer, false).unwrap();
             assert_eq!(rig.state(), Ok(("CompleteAbort".to_owned(), 1)));
-            assert!(!is_made_again || rig.read(0, 0, true).aborted == Some(vec![]));
+            assert!(!is_recreated || rig.read(0, 0, true).aborted == Some(vec![]));
         });
     }
 }
 
 #[test]
-fn a_silent_id_is_forgotten_and_its_producer_id_never_given_again() {
+fn an_idle_transactional_id_expires_and_its_producer_id_is_never_reused() {
     each_rig(|rig| {
         let old = rig.init();
         rig.stores(|store| store.full = true);
@@ -188,7 +188,7 @@ fn a_silent_id_is_forgotten_and_its_producer_id_never_given_again() {
 }
 
 #[test]
-fn what_is_no_request_of_a_right_client_gets_kafkas_code() {
+fn invalid_requests_get_kafkas_error_codes() {
     each_rig_with(&[("transaction.max.timeout.ms", "60000")], |rig| {
         for (id, transaction_timeout_ms, code) in
             [("", 1, InvalidRequest), (ID, 0, InvalidTransactionTimeout), (ID, 60_001, InvalidTransactionTimeout)]
@@ -242,7 +242,7 @@ fn many_ids_are_listed_by_state_producer_age_and_pattern() {
 }
 
 #[test]
-fn a_record_that_is_late_holds_no_answer_for_long() {
+fn a_slow_state_log_write_times_out() {
     each_rig(|rig| {
         let producer = rig.begin("a");
         rig.world.flushes = false;
@@ -277,12 +277,12 @@ fn an_id_is_described_once_and_with_the_partitions_that_lack_their_marker() {
 }
 
 #[test]
-fn the_end_of_a_twins_transaction_is_not_taken_for_ones_own() {
+fn a_fenced_producer_cannot_claim_the_outcome_of_its_successor() {
     each_rig(|rig| {
         for (theirs, ours) in [(false, false), (false, true), (true, false), (true, true)] {
-            let (first, twin) = (rig.init(), rig.init());
-            rig.add(3, twin, &[0]);
-            rig.end(4, twin, theirs).unwrap();
+            let (first, successor) = (rig.init(), rig.init());
+            rig.add(3, successor, &[0]);
+            rig.end(4, successor, theirs).unwrap();
             assert_eq!(rig.end(5, first, ours), Err(ProducerFenced));
         }
     });

@@ -1,7 +1,7 @@
-//! Transactions request by request, on one shard and on three: the mistakes that Kafka and its relatives have made, and what has to
-//! come out instead. If this breaks, a transaction is torn, an aborted record is read, or a reader waits for ever.
+//! Transactions, request by request, on one shard and on three. The cases come from bugs in Kafka and compatible
+//! brokers. If this breaks, a transaction is not atomic, an aborted record is read, or a consumer waits forever.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+#![expect(clippy::unwrap_used, reason = "a failure in a helper should fail its test")]
 
 mod ending;
 mod offsets;

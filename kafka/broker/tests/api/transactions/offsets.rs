@@ -23,15 +23,15 @@ impl Rig {
     }
 
     fn offset(&mut self, require_stable: bool) -> ApiResult<i64> {
-        let answer = self.ask(7, &OffsetFetchRequest { require_stable, ..requests::offset_fetch("g", "t", 0) });
-        let part = &answer.topics[0].partitions[0];
+        let reply = self.ask(7, &OffsetFetchRequest { require_stable, ..requests::offset_fetch("g", "t", 0) });
+        let part = &reply.topics[0].partitions[0];
         result_of(part.error_code).map(|()| part.committed_offset)
     }
 }
 
-/// Every order of up to four of: a staged offset, a plain one, COMMIT, ABORT.
+/// Tries every sequence of four steps, each a transactional offset commit, a plain one, a COMMIT or an ABORT.
 #[test]
-fn the_newest_record_that_counts_wins_before_and_after_a_restart() {
+fn the_newest_committed_offset_wins_before_and_after_a_restart() {
     each_rig(|rig| {
         let (mut producer, mut counting, mut next) = (rig.init(), -1, 0);
         for order in 0..256 {
@@ -81,7 +81,7 @@ fn offsets_are_added_at_the_first_attempt_before_any_group_exists() {
 }
 
 #[test]
-fn an_offset_is_never_the_old_one_once_its_commit_is_answered() {
+fn a_stable_offset_fetch_never_returns_the_old_offset_after_a_commit() {
     each_rig(|rig| {
         let producer = rig.init();
         rig.commit(1);
@@ -102,7 +102,7 @@ fn an_offset_is_never_the_old_one_once_its_commit_is_answered() {
 }
 
 #[test]
-fn staged_offsets_do_not_expire_and_go_with_their_timeout() {
+fn pending_offsets_do_not_expire_and_are_dropped_by_the_transaction_timeout() {
     each_rig_with(&[("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")], |rig| {
         rig.commit(1);
         rig.world.advance(50_000);
@@ -150,7 +150,7 @@ fn version_6_has_topic_ids_and_reports_a_missing_group() {
 }
 
 #[test]
-fn who_names_a_generation_must_be_a_member() {
+fn a_commit_with_a_generation_requires_membership() {
     each_rig(|rig| {
         let producer = rig.init();
         let zombie =
@@ -164,7 +164,7 @@ fn who_names_a_generation_must_be_a_member() {
 }
 
 #[test]
-fn an_offset_that_waits_for_its_coordinator_goes_with_its_topic() {
+fn a_pending_offset_is_deleted_with_its_topic() {
     each_rig(|rig| {
         let producer = rig.init();
         let other = rig.world.connect(0);

@@ -1,4 +1,4 @@
-//! Readers: where the stable part of a log ends, and what they are told of aborted records.
+//! Consumers: the last stable offset, and the aborted transactions in fetch responses.
 
 use super::rig::{Read, each_rig, fetch_request, read_of};
 use broker::internal::LogStorage;
@@ -12,7 +12,7 @@ fn a_reader_from_any_offset_gets_what_was_committed() {
         for (value, is_commit) in [("a", true), ("b", false), ("c", true), ("d", false)] {
             producer = rig.transact(producer, value, is_commit);
         }
-        // Without records, so that no reader hears of it.
+        // This transaction has no records, so no fetch lists it as aborted.
         rig.add(3, producer, &[0]);
         producer = rig.end(5, producer, false).unwrap();
         rig.write(12, producer, 0, 0, "open").unwrap();
@@ -35,7 +35,7 @@ fn a_reader_from_any_offset_gets_what_was_committed() {
             }
             let all = rig.read(0, 0, false);
             assert_eq!((all.values.len(), all.last_stable_offset, all.aborted), (5, 9, None));
-            // First from the log's batches, then from a snapshot.
+            // The state is rebuilt first from the log's batches, and then from a snapshot.
             if turn == 1 {
                 rig.world.brokers.iter_mut().for_each(broker::Broker::snapshot_producer_state);
             }
@@ -60,7 +60,7 @@ fn offsets_are_listed_up_to_the_last_stable_one() {
 }
 
 #[test]
-fn a_fetch_that_waits_is_answered_by_the_marker() {
+fn a_marker_completes_a_waiting_fetch() {
     each_rig(|rig| {
         let producer = rig.init();
         let fetch = rig.send(12, &FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..fetch_request(0, 0, true) });
@@ -89,7 +89,7 @@ fn a_transaction_whose_beginning_was_deleted_can_end() {
 }
 
 #[test]
-fn compaction_ends_at_what_is_open_and_readers_hear_of_aborted_records_until_it_has_been_there() {
+fn compaction_stops_at_the_last_stable_offset_and_aborted_transactions_are_listed_until_compacted() {
     each_rig(|rig| {
         let mut producer = rig.init();
         producer = rig.transact(producer, "a", false);

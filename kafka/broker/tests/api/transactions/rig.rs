@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 
 pub(crate) const ID: &str = "id";
 pub(crate) const TIMEOUT_MS: u64 = 60_000;
-/// So long a transaction is open at most.
+/// The longest that a transaction can stay open.
 pub(crate) const OVERDUE_MS: u64 = TIMEOUT_MS + 10_001;
 
-/// So long the record of a complete transaction waits for the next one.
+/// How long the state record of a completed transaction is deferred, waiting for the next one.
 const DEFER_MS: u64 = 20;
 
 /// Producer id and epoch.
@@ -26,7 +26,7 @@ pub(crate) fn result_of(code: i16) -> ApiResult {
     if code == 0 { Ok(()) } else { Err(code.try_into().unwrap()) }
 }
 
-/// Runs a test on brokers of one and of three shards, in several orders of what is not ordered.
+/// Runs a test on brokers of one and of three shards, with several message orderings.
 pub(crate) fn each_rig(test: impl Fn(&mut Rig)) {
     each_rig_with(&[], test);
 }
@@ -51,13 +51,13 @@ pub(crate) struct Rig {
     conn: ConnId,
 }
 
-/// What a fetch has brought.
+/// The result of a fetch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Read {
-    /// As a consumer of its isolation level hands them out.
+    /// The values that a consumer of this isolation level returns.
     pub(crate) values: Vec<String>,
     pub(crate) last_stable_offset: i64,
-    /// First offsets.
+    /// The first offsets of the aborted transactions.
     pub(crate) aborted: Option<Vec<i64>>,
 }
 
@@ -82,7 +82,7 @@ impl Rig {
         assert_eq!(self.ask(7, &requests::create_topic(name, 2, 1, &[])).topics[0].error_code, 0);
     }
 
-    /// Loses the power, and starts with another number of shards.
+    /// Simulates a power cut, and restarts with a different number of shards.
     pub(crate) fn restart(&mut self) {
         self.world.advance(DEFER_MS);
         self.world.flushes = true;
@@ -101,7 +101,7 @@ impl Rig {
         (self.world.brokers[shard].store_mut(), log)
     }
 
-    /// Flushes once, and lets all follow that does without another flush.
+    /// Flushes once, and runs everything that needs no further flush.
     pub(crate) fn flush(&mut self) {
         self.world.run();
         self.world.flush();
@@ -167,7 +167,7 @@ impl Rig {
             .map(|()| if version >= 5 { (answer.producer_id, answer.producer_epoch) } else { producer })
     }
 
-    /// One whole transaction of the second protocol, in partition 0.
+    /// Runs one whole transaction on partition 0, with transaction version 2.
     pub(crate) fn transact(&mut self, producer: Producer, value: &str, committed: bool) -> Producer {
         self.write(12, producer, 0, 0, value).unwrap();
         self.end(5, producer, committed).unwrap()
@@ -201,7 +201,7 @@ impl Rig {
         read_of(&self.ask(12, &fetch_request(index, offset, read_committed)))
     }
 
-    /// What counts in a partition, all of which must be stable.
+    /// The committed values of a partition, which must have no open transaction.
     pub(crate) fn committed(&mut self, index: i32) -> Vec<String> {
         let answer = self.ask(12, &fetch_request(index, 0, true));
         let part = &answer.responses[0].partitions[0];

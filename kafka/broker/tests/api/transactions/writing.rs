@@ -1,4 +1,4 @@
-//! A partition: which batches and markers it takes.
+//! Which transactional batches and markers a partition accepts.
 
 use super::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, result_of};
 use broker::metadata::record;
@@ -26,7 +26,7 @@ fn a_batch_needs_its_partition_in_its_transaction() {
         let plain = rig.send_batch(11, Option::None, 0, &plain.build());
         assert_eq!(rig.produced(11, plain), Some(Err(InvalidTxnState)));
         rig.end(4, producer, true).unwrap();
-        // The first comes again; the second would hang.
+        // The first is a duplicate. The second would start a hanging transaction.
         assert_eq!(
             [0, 1].map(|sequence| rig.write(11, producer, 0, sequence, "a")),
             [Ok(0), Err(TransactionAbortable)]
@@ -36,7 +36,7 @@ fn a_batch_needs_its_partition_in_its_transaction() {
 }
 
 #[test]
-fn batches_keep_their_order_while_the_coordinator_is_asked() {
+fn batches_keep_their_order_during_verification() {
     each_rig(|rig| {
         let producer = rig.init();
         let sent = [0, 1, 2].map(|sequence| rig.send_batch(12, Some(ID), 0, &batch(producer, sequence, "a")));
@@ -45,7 +45,7 @@ fn batches_keep_their_order_while_the_coordinator_is_asked() {
 }
 
 #[test]
-fn a_second_batch_does_not_pass_a_first_that_was_refused() {
+fn a_second_batch_does_not_overtake_a_rejected_first() {
     each_rig(|rig| {
         let producer = rig.init();
         assert!(rig.write(11, producer, 0, 0, "first").is_err());
@@ -83,9 +83,9 @@ fn a_late_marker_does_not_end_the_next_transaction() {
         assert_eq!([rig.mark(second, 2, commit(7)), rig.mark(first, 0, commit(7))], [Err(InvalidProducerEpoch); 2]);
         assert_eq!(rig.mark(second, 0, commit(6)), Err(TransactionCoordinatorFenced));
         rig.restart();
-        let asked = describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0] };
-        let answer = rig.ask(0, &DescribeProducersRequest { topics: vec![asked] });
-        let it = &answer.topics[0].partitions[0].active_producers[0];
+        let requested = describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0] };
+        let reply = rig.ask(0, &DescribeProducersRequest { topics: vec![requested] });
+        let it = &reply.topics[0].partitions[0].active_producers[0];
         assert_eq!(
             (it.producer_epoch, it.last_sequence, it.coordinator_epoch, it.current_txn_start_offset),
             (1, 0, 7, 3)
@@ -96,7 +96,7 @@ fn a_late_marker_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn a_start_aborts_what_no_coordinator_knows_and_nothing_else() {
+fn startup_aborts_only_hanging_transactions() {
     each_rig_with(&[("transaction.partition.verification.enable", "false")], |rig| {
         let producer = rig.init();
         rig.add(3, producer, &[1]);
@@ -111,7 +111,7 @@ fn a_start_aborts_what_no_coordinator_knows_and_nothing_else() {
 }
 
 #[test]
-fn the_level_of_the_protocol_is_in_the_metadata() {
+fn the_transaction_version_is_stored_in_the_metadata() {
     each_rig(|rig| {
         for (feature, level, upgrade_type, outcome) in [
             ("transaction.version", 2, 1, Ok(())),
@@ -135,7 +135,7 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
 }
 
 #[test]
-fn no_transaction_begins_while_a_kafka_may_take_itself_for_its_coordinator() {
+fn no_transaction_begins_while_a_kafka_broker_may_still_act_as_its_coordinator() {
     for (fenced, first) in [(false, Err(NotEnoughReplicas)), (true, Ok(0))] {
         each_rig(|rig| {
             let producer = rig.init();

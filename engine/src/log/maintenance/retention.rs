@@ -43,7 +43,8 @@ pub(crate) fn choose(segments: &[Candidate], wall: Wall, config: &LogConfig) -> 
             && segment.max_timestamp >= 0
             && wall.0.saturating_sub(segment.max_timestamp) > config.retention_ms;
         let too_large = excess > 0 && excess >= segment.bytes;
-        excess -= if too_large { segment.bytes } else { 0 };
+        // A segment that expires by its age reduces the size too.
+        excess = excess.saturating_sub(segment.bytes);
         segment.is_deletable && !is_empty_active && (too_old || too_large)
     });
     let remove = expired.count();
@@ -84,6 +85,13 @@ mod tests {
         check(&[(9, 800), (0, -1)], &config, (1, false));
         check(&[(9, -1), (9, 1)], &config, (0, false));
         check(&[(9, 1)], &LogConfig { delete_policy: false, ..config }, (0, false));
+    }
+
+    #[test]
+    fn size_retention_counts_what_time_retention_deletes() {
+        let config = LogConfig { retention_ms: 100, retention_bytes: 250, ..LogConfig::default() };
+        check(&[(200, 800), (10, 950), (90, 950)], &config, (1, false));
+        check(&[(20, 800), (30, 950), (250, 950)], &config, (2, false));
     }
 
     #[test]

@@ -275,6 +275,11 @@ pub(crate) fn flush_failed(error: io::Error) -> io::Error {
     io::Error::other(FlushFailed(error))
 }
 
+/// Whether `error` is a [`FlushFailed`].
+pub(crate) fn is_flush_failure(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<FlushFailed>())
+}
+
 /// A connected socket in transit between shards: released by one driver, to be adopted by another of the same kind.
 #[derive(Debug)]
 pub struct DetachedConn(pub(in crate::io) DetachedSocket);
@@ -323,6 +328,14 @@ pub trait Driver {
     /// A hint that all further synchronous writes to `file` overwrite blocks that were written before.
     fn expect_overwrites(&mut self, file: FileId) {
         let _ = file;
+    }
+    /// Starts one flush that has the effect of [`Op::SyncData`] on each of `files`, and completes as that op for the first.
+    /// They must stay open until then. Returns false, and starts nothing, if they cannot share a flush.
+    ///
+    /// After [`FlushFailed`], any of them may have lost data. Any other error means that nothing was attempted.
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        let _ = (token, files);
+        false
     }
     /// Monotonic time.
     fn now(&self) -> Mono;

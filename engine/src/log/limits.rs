@@ -37,7 +37,11 @@ pub(crate) const CHUNK_INDEX_INTERVAL_BYTES: usize = 2048;
 /// The smallest step in which a segment preallocates space, in bytes.
 pub(crate) const GROW_MIN: u64 = 16 << 10;
 
-/// The largest such step.
+/// The smallest step of a segment that has outgrown its first one. A write that spans two extents takes two disk
+/// requests, and write-back writes about 20 KB at a time when 10,000 logs are busy.
+pub(crate) const GROW_BUSY_MIN: u64 = 256 << 10;
+
+/// The largest step.
 pub(crate) const GROW_MAX: u64 = 64 << 20;
 
 /// A step covers this many seconds of a log's writes.
@@ -120,8 +124,24 @@ pub(crate) const JOURNAL_IN_FLIGHT: usize = 3;
 /// The most journal blocks of any size in flight to a disk with headroom.
 pub(crate) const JOURNAL_IN_FLIGHT_WITH_HEADROOM: u32 = 4;
 
-/// How long group commits wait for a full journal before they bypass it, in milliseconds.
+/// How long group commits wait for a full journal whose write-back is stuck before they bypass it, in milliseconds.
 pub(crate) const JOURNAL_FULL_MS: u64 = 1000;
+
+/// The default size of a new journal's ring, in bytes.
+pub(crate) const JOURNAL_INITIAL_BYTES: u64 = 8 << 20;
+
+/// A shard shares a flush among the logs that were written back while this fraction of the journal was written. It is a
+/// quarter of the journal's slack.
+pub(crate) const SHARED_FLUSHES_PER_JOURNAL: u64 = 32;
+
+/// A shared flush starts at the latest when this many logs wait for it.
+pub(crate) const SHARED_FLUSH_LOGS_MAX: usize = 512;
+
+/// A shared flush also writes the dirty pages of other files. If it takes this long, logs are flushed separately for
+/// the pause. Both are in milliseconds.
+pub(crate) const SHARED_FLUSH_SLOW_MS: u64 = 700;
+pub(crate) const SHARED_FLUSH_PAUSE_MS: u64 = 10_000;
+const _: () = assert!(SHARED_FLUSH_SLOW_MS < JOURNAL_FULL_MS, "a slow shared flush does not cause a bypass");
 
 /// The range of the limit on write-backs in flight on one device. The minimum applies while write-back keeps up, and
 /// the maximum when it is about to block producers. The maximum leaves some of a log directory's I/O threads to group

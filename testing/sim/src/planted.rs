@@ -40,6 +40,8 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: overwrite live journal blocks", &[]),
         ("engine: treat a journal block as durable before earlier ones", &[]),
         ("engine: ignore journal invalidations", &[]),
+        ("engine: ignore a failed shared flush", &[DiskErrors, PowerCut]),
+        ("engine: reuse a journal without erasing it", &[Restart, PowerCut]),
         ("engine: forget the creations in the journal", &[]),
         ("engine: remove the journal before its segments are flushed", &[]),
         ("engine: retention deletes one segment too many", &[]),

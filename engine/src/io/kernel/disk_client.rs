@@ -10,7 +10,7 @@
 use super::files::Files;
 use super::fs::{self, Outcome};
 use super::pool::{PoolId, Pools, Priority, lock};
-use crate::io::{Op, OpCompletion, OpenMode, Token, Waker};
+use crate::io::{FileId, Op, OpCompletion, OpenMode, Token, Waker};
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -26,8 +26,17 @@ struct Job {
     fd: RawFd,
     /// Keeps `fd` open. For [`Op::Close`], this is the driver's own reference.
     file: Option<Arc<OwnedFd>>,
-    /// It is a synchronous write to a file that [supports RWF_DSYNC](fs::supports_dsync), so it needs no fdatasync.
-    supports_dsync: bool,
+    method: Method,
+}
+
+/// The system calls that perform a job's operation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Plain,
+    /// A synchronous write to a file that [supports RWF_DSYNC](fs::supports_dsync), so it needs no fdatasync.
+    DsyncWrite,
+    /// A flush of the file's whole file system.
+    SharedSync,
 }
 
 /// A disk operation that a thread has performed.
@@ -97,36 +106,53 @@ impl DiskClient {
         let Some(id) = fs::file_of(&op) else { return self.submit_raw(token, op, -1) };
         let (pool_id, fd, is_direct) = (files.pool_id(id), files.fd(id), files.is_direct(id));
         let supports_dsync = matches!(op, Op::WriteSynced { .. }) && files.supports_dsync(id);
+        let (method, is_journal) =
+            (if supports_dsync { Method::DsyncWrite } else { Method::Plain }, files.is_overwritten(id));
         let file = Some(if matches!(op, Op::Close { .. }) { files.take(id) } else { files.share(id) });
-        let job = Job { token, op, pool_id, fd, file, supports_dsync };
+        let job = Job { token, op, pool_id, fd, file, method };
 
         self.pending += 1;
         match job.op {
             Op::WriteV { .. } if !is_direct => self.buffered_writes[pool_id.0].push(job),
+            Op::WriteSynced { .. } if is_journal => self.run(Priority::Shared, job),
             _ => self.schedule(job),
         }
+    }
+
+    /// As [`Driver::submit_shared_sync`](crate::io::Driver::submit_shared_sync).
+    pub(in crate::io) fn submit_shared_sync(&mut self, token: Token, ids: &[FileId], files: &Files) -> bool {
+        let Some((&id, others)) = ids.split_first() else { return false };
+        // A partition directory can be a link to another file system.
+        let domain = files.flush_domain(id);
+        if domain.is_none() || others.iter().any(|other| files.flush_domain(*other) != domain) {
+            return false;
+        }
+
+        let (op, pool_id, fd, file) =
+            (Op::SyncData { file: id }, files.pool_id(id), files.fd(id), Some(files.share(id)));
+        self.pending += 1;
+        self.run(Priority::Shared, Job { token, op, pool_id, fd, file, method: Method::SharedSync });
+        true
     }
 
     /// Queues an operation on a path, or on the descriptor `fd` of a driver that keeps its files itself.
     pub(in crate::io) fn submit_raw(&mut self, token: Token, op: Op, fd: RawFd) {
         let pool_id = self.pools.pool_of(fs::path_of(&op).unwrap_or(Path::new("")));
         self.pending += 1;
-        self.schedule(Job { token, op, pool_id, fd, file: None, supports_dsync: false });
+        self.schedule(Job { token, op, pool_id, fd, file: None, method: Method::Plain });
     }
 
     fn schedule(&self, job: Job) {
-        let (pool_id, completion_sender) = (job.pool_id, Arc::clone(&self.completion_sender));
         match job.op {
-            Op::WriteSynced { .. } => {
-                self.pools.run(pool_id, Priority::Urgent, move || completion_sender.perform([job]))
-            }
+            Op::WriteSynced { .. } => self.run(Priority::Urgent, job),
             Op::Read { .. }
             | Op::WriteV { .. }
             | Op::SyncData { .. }
             | Op::SyncDir { .. }
             | Op::Allocate { .. }
-            | Op::SetLen { .. } => self.pools.run(pool_id, Priority::Other, move || completion_sender.perform([job])),
+            | Op::SetLen { .. } => self.run(Priority::Other, job),
             _ => {
+                let (pool_id, completion_sender) = (job.pool_id, Arc::clone(&self.completion_sender));
                 let serial_queue = Arc::clone(&self.serial_queues[pool_id.0]);
                 let mut jobs = lock(&serial_queue);
                 let is_running = jobs.is_some();
@@ -137,6 +163,11 @@ impl DiskClient {
                 }
             }
         }
+    }
+
+    fn run(&self, priority: Priority, job: Job) {
+        let completion_sender = Arc::clone(&self.completion_sender);
+        self.pools.run(job.pool_id, priority, move || completion_sender.perform([job]));
     }
 
     /// Starts the writes to the page cache that were submitted since the last call.
@@ -186,11 +217,12 @@ impl Drop for DiskClient {
 impl CompletionSender {
     /// Performs the jobs on the calling pool thread, and wakes the driver once.
     fn perform(&self, jobs: impl IntoIterator<Item = Job>) {
-        for Job { token, mut op, pool_id, fd, file, supports_dsync } in jobs {
+        for Job { token, mut op, pool_id, fd, file, method } in jobs {
             debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));
             let outcome = match op {
                 Op::Close { .. } => Outcome { result: Ok(0), opened: None, is_direct_io_rejected: false },
-                _ if supports_dsync => fs::perform_dsync_write(&op, fd),
+                _ if method == Method::DsyncWrite => fs::perform_dsync_write(&op, fd),
+                _ if method == Method::SharedSync => fs::perform_shared_sync(fd),
                 _ => fs::perform(&mut op, fd),
             };
             drop(file);

@@ -90,6 +90,11 @@ pub(in crate::io) trait KernelDriver {
     fn expect_overwrites(&mut self, file: FileId) {
         let _ = file;
     }
+    /// As [`Driver::submit_shared_sync`].
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        let _ = (token, files);
+        false
+    }
 
     /// As [`Driver::adopt_listener`].
     fn adopt_listener(&mut self, listener: TcpListener) -> io::Result<ListenerId>;
@@ -169,6 +174,10 @@ impl<D: KernelDriver> Driver for D {
 
     fn expect_overwrites(&mut self, file: FileId) {
         KernelDriver::expect_overwrites(self, file);
+    }
+
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        KernelDriver::submit_shared_sync(self, token, files)
     }
 
     fn now(&self) -> Mono {

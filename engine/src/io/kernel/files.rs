@@ -14,11 +14,15 @@ struct File {
     pool_id: PoolId,
     /// It was opened for direct I/O.
     is_direct: bool,
+    /// Its synchronous writes overwrite existing blocks, as those of a journal do.
+    is_overwritten: bool,
     /// A synchronous overwrite needs no separate flush: see [`fs::needs_no_flush`].
     is_write_through: bool,
     /// Its file system is known to honour RWF_DSYNC. It is checked on the first write, because most files are only
     /// read.
     supports_dsync: OnceCell<bool>,
+    /// The device number of its file system, once it was needed.
+    device: OnceCell<Option<u64>>,
 }
 
 /// The open files of one driver.
@@ -30,8 +34,15 @@ impl Files {
     }
 
     pub(in crate::io) fn insert(&mut self, descriptor: OwnedFd, pool_id: PoolId, is_direct: bool) -> FileId {
-        let (descriptor, supports_dsync) = (Arc::new(descriptor), OnceCell::new());
-        FileId(self.0.insert(File { descriptor, pool_id, is_direct, is_write_through: false, supports_dsync }))
+        FileId(self.0.insert(File {
+            descriptor: Arc::new(descriptor),
+            pool_id,
+            is_direct,
+            is_overwritten: false,
+            is_write_through: false,
+            supports_dsync: OnceCell::new(),
+            device: OnceCell::new(),
+        }))
     }
 
     pub(in crate::io) fn pool_id(&self, file: FileId) -> PoolId {
@@ -50,7 +61,21 @@ impl Files {
     /// flush.
     pub(in crate::io) fn expect_overwrites(&mut self, file: FileId) {
         let is_write_through = fs::needs_no_flush(self.fd(file));
-        self.0.get_mut(file.0).into_iter().for_each(|file| file.is_write_through = is_write_through);
+        self.0
+            .get_mut(file.0)
+            .into_iter()
+            .for_each(|file| (file.is_overwritten, file.is_write_through) = (true, is_write_through));
+    }
+
+    pub(in crate::io) fn is_overwritten(&self, file: FileId) -> bool {
+        self.file(file).is_overwritten
+    }
+
+    /// The file system whose `syncfs` makes the file's writes durable. `None` unless it is known to, and the writes are
+    /// direct: `syncfs` does not reach a FUSE server, and cannot say whose dirty pages it has failed to write.
+    pub(in crate::io) fn flush_domain(&self, file: FileId) -> Option<u64> {
+        let device = || *self.file(file).device.get_or_init(|| fs::device(self.fd(file)).ok());
+        self.supports_dsync(file).then(device).flatten()
     }
 
     /// The descriptor of an open file. Panics if the id is not open.

@@ -108,6 +108,19 @@ pub(in crate::io) fn perform_dsync_write(op: &Op, fd: RawFd) -> Outcome {
     Outcome { result, opened: None, is_direct_io_rejected }
 }
 
+/// Flushes the whole file system of `fd`.
+pub(super) fn perform_shared_sync(fd: RawFd) -> Outcome {
+    // `syncfs` reports every write-back error since its descriptor was opened. With those of the segments, one error
+    // would fail a flush for each of them.
+    let result = std::fs::File::open(format!("/proc/self/fd/{fd}")).and_then(|file| {
+        // SAFETY: a call without pointers on a descriptor that is open until the end of this closure.
+        check_status(unsafe { libc::syncfs(file.as_raw_fd()) }).map_err(flush_failed)?;
+        // XFS flushes the device's cache only if its log is dirty. Before Linux 5.17, only this reports a failed log write.
+        sync_data(fd)
+    });
+    Outcome { result, opened: None, is_direct_io_rejected: false }
+}
+
 /// File systems that are known to make an RWF_DSYNC write durable before it completes.
 const DSYNC_FILE_SYSTEMS: [libc::c_long; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];

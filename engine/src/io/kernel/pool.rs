@@ -45,9 +45,12 @@ impl DiskThreads {
 }
 
 /// The priority of a task. A quarter of each pool's threads is reserved for urgent tasks, which are the writes that
-/// acknowledgements usually wait for.
+/// acknowledgements usually wait for. Another quarter goes to the other tasks first, so that a flood of urgent writes
+/// cannot starve the preallocation and the journal's growth that would end it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
+    /// A journal block or a shared flush, for which many logs wait. It overtakes the urgent tasks.
+    Shared,
     /// A write with its fsync, or the writes to the page cache of one turn.
     Urgent,
     /// Anything else, including a separate fsync.
@@ -74,8 +77,9 @@ struct Pool {
 
 #[derive(Default)]
 struct State {
-    /// The queued tasks, indexed by [`Priority`].
-    queues: [VecDeque<Task>; 2],
+    /// The queued tasks of [`Priority::Shared`] and [`Priority::Urgent`].
+    urgent: VecDeque<Task>,
+    others: VecDeque<Task>,
     /// The running tasks of [`Priority::Other`].
     others_running: usize,
     threads: Vec<JoinHandle<()>>,
@@ -117,13 +121,17 @@ impl Pools {
     pub(super) fn has_free_thread(&self, pool_id: PoolId) -> bool {
         let pool = &self.pools[pool_id.0];
         let state = lock(&pool.state);
-        !state.idle.is_empty() || (state.threads.len() < pool.threads_max && state.queues[0].is_empty())
+        !state.idle.is_empty() || (state.threads.len() < pool.threads_max && state.urgent.is_empty())
     }
 
     pub(super) fn run(&self, pool_id: PoolId, priority: Priority, task: impl FnOnce() + Send + 'static) {
         let pool = &self.pools[pool_id.0];
         let mut state = lock(&pool.state);
-        state.queues[priority as usize].push_back(Box::new(task));
+        match priority {
+            Priority::Shared => state.urgent.push_front(Box::new(task)),
+            Priority::Urgent => state.urgent.push_back(Box::new(task)),
+            Priority::Other => state.others.push_back(Box::new(task)),
+        }
         if priority == Priority::Other && state.others_running >= pool.others_max() {
             return;
         }
@@ -171,18 +179,19 @@ impl Pool {
         shorten_time_slice();
         let mut state = lock(&self.state);
         loop {
-            let [urgent, others] = &mut state.queues;
-            if let Some(task) = urgent.pop_front() {
+            let others_max = if state.urgent.is_empty() { self.others_max() } else { self.threads_max / 4 };
+            if state.others_running < others_max
+                && let Some(task) = state.others.pop_front()
+            {
+                state.others_running += 1;
                 drop(state);
                 task();
                 state = lock(&self.state);
-            } else if !others.is_empty() && state.others_running < self.others_max() {
-                let task = state.queues[Priority::Other as usize].pop_front();
-                state.others_running += 1;
-                drop(state);
-                task.into_iter().for_each(|task| task());
-                state = lock(&self.state);
                 state.others_running -= 1;
+            } else if let Some(task) = state.urgent.pop_front() {
+                drop(state);
+                task();
+                state = lock(&self.state);
             } else {
                 let Some(woken) = self.wait_for_work(state) else { return };
                 state = woken;
@@ -296,5 +305,27 @@ mod tests {
 
         drop(hang);
         assert_eq!(started.iter().take(47).count(), 47);
+    }
+
+    #[test]
+    fn a_flood_of_urgent_writes_delays_neither_the_journal_nor_other_tasks() {
+        let pools = Pools::start(DiskThreads { per_dir: 4, ..DiskThreads::DEFAULT }).unwrap();
+        let ((sender, started), (finish, finished)) = (channel(), channel::<()>());
+        let finished = Arc::new(Mutex::new(finished));
+        let run = |priority, name: &'static str| {
+            let (sender, finished) = (sender.clone(), Arc::clone(&finished));
+            pools.run(PoolId(0), priority, move || {
+                sender.send(name).unwrap();
+                _ = lock(&finished).recv();
+            });
+        };
+
+        (0..50).for_each(|_| run(Priority::Urgent, "flush"));
+        assert_eq!(Vec::from_iter(started.iter().take(4)), ["flush"; 4]);
+        run(Priority::Other, "allocation");
+        run(Priority::Shared, "journal");
+        let next = [(); 2].map(|()| finish.send(()).ok().and_then(|()| started.recv().ok()));
+        drop(finish);
+        assert_eq!(next, [Some("allocation"), Some("journal")]);
     }
 }

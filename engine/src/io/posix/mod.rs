@@ -12,7 +12,7 @@ use super::kernel::driver::{Common, KernelDriver};
 use super::kernel::files::Files;
 use super::kernel::socket;
 use super::kernel::wake::EventWaker;
-use super::{Caps, ConnId, DetachedConn, DetachedSocket, ListenerId, Op, Token, UdpId};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, FileId, ListenerId, Op, Token, UdpId};
 use crate::mem::BLOCK;
 use datagrams::DatagramSockets;
 use epoll::{Epoll, Source};
@@ -131,6 +131,14 @@ impl KernelDriver for PosixDriver {
     fn wait(&mut self, limit: Option<Duration>) {
         self.disk_client.dispatch();
         self.epoll.wait(limit);
+    }
+
+    fn expect_overwrites(&mut self, file: FileId) {
+        self.files.expect_overwrites(file);
+    }
+
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        self.disk_client.submit_shared_sync(token, files, &self.files)
     }
 
     fn copied_bytes(&self) -> u64 {

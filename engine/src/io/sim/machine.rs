@@ -23,7 +23,8 @@ struct Handle {
 /// What a sync covers, taken when it is submitted.
 pub(super) enum Covered {
     Nothing,
-    Data(SyncSnapshot),
+    /// Of each file that shares the flush.
+    Data(Vec<(FileId, SyncSnapshot)>),
     Names(u64),
 }
 
@@ -108,11 +109,15 @@ impl Machine {
     }
 
     /// What `op` covers if it is a sync.
-    pub(super) fn covers(&mut self, op: &Op) -> Covered {
+    pub(super) fn covers(&mut self, op: &Op, sharing: &[FileId]) -> Covered {
         match op {
             Op::SyncData { file } => {
-                let node = self.handle(*file).node;
-                Covered::Data(self.disk.file(node).sync_snapshot())
+                let mut snapshots = Vec::new();
+                for &file in std::iter::once(file).chain(sharing) {
+                    let node = self.handle(file).node;
+                    snapshots.push((file, self.disk.file(node).sync_snapshot()));
+                }
+                Covered::Data(snapshots)
             }
             Op::SyncDir { .. } => Covered::Names(self.disk.names.last_seq()),
             _ => Covered::Nothing,
@@ -143,12 +148,14 @@ impl Machine {
     /// Fails `op` with errno `code`, and applies its partial effects.
     pub(super) fn fail(&mut self, op: &Op, covered: &Covered, code: i32, rng: &mut Rng) -> io::Result<u32> {
         match (op, covered) {
-            (Op::SyncData { file }, Covered::Data(snapshot)) => {
-                let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
-                let is_direct = matches!(mode, OpenMode::WriteDirect | OpenMode::CreateDirect);
-                self.unflushed.extend(self.disk.paths_of(&BTreeSet::from([node])));
-                let data = self.disk.file(node);
-                if is_direct { data.sync_failed_direct(snapshot, rng) } else { data.sync_failed(snapshot) }
+            (Op::SyncData { .. }, Covered::Data(snapshots)) => {
+                for (file, snapshot) in snapshots {
+                    let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
+                    let is_direct = matches!(mode, OpenMode::WriteDirect | OpenMode::CreateDirect);
+                    self.unflushed.extend(self.disk.paths_of(&BTreeSet::from([node])));
+                    let data = self.disk.file(node);
+                    if is_direct { data.sync_failed_direct(snapshot, rng) } else { data.sync_failed(snapshot) }
+                }
             }
             (Op::WriteV { .. } | Op::WriteSynced { .. }, _) if code == libc::EIO => self.tear(op, rng),
             _ => {}
@@ -218,10 +225,12 @@ impl Machine {
                 self.disk.file(node).sync_range(at, bytes.len() as u64);
                 return Ok(bytes.len() as u32);
             }
-            Op::SyncData { file } => {
-                let node = self.handle(*file).node;
-                let Covered::Data(snapshot) = covered else { unreachable!("taken when it was submitted") };
-                self.disk.file(node).sync(snapshot);
+            Op::SyncData { .. } => {
+                let Covered::Data(snapshots) = covered else { unreachable!("taken when it was submitted") };
+                for (file, snapshot) in snapshots {
+                    let node = self.handle(file).node;
+                    self.disk.file(node).sync(snapshot);
+                }
             }
             Op::Allocate { file, at, len } => {
                 let node = self.handle(*file).node;

@@ -23,7 +23,7 @@ pub use faults::{Chance, OpKind, SimFaults};
 pub use links::SimLink;
 pub use rng::Rng;
 
-use super::{Caps, ConnId, DetachedConn, DetachedSocket, Driver, ListenerId, Op, OpCompletion, Token, Waker};
+use super::{Caps, ConnId, DetachedConn, DetachedSocket, Driver, FileId, ListenerId, Op, OpCompletion, Token, Waker};
 use crate::mem::BLOCK;
 use crate::time::{Mono, Wall};
 use std::cell::{Ref, RefCell, RefMut};
@@ -428,6 +428,12 @@ impl Driver for SimDriver {
 
     fn park(&mut self, until: Option<Mono>) {
         self.world.world.borrow_mut().park(self.index, until);
+    }
+
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        let Some((file, others)) = files.split_first().filter(|_| self.caps.direct) else { return false };
+        self.world.world.borrow_mut().submit_shared_sync(self.index, token, *file, others);
+        true
     }
 
     fn now(&self) -> Mono {

@@ -1,6 +1,6 @@
 //! The state of a simulated world: its clock, machines, network and event queue.
 
-use super::super::{ConnId, Op, OpCompletion, Token, Waker};
+use super::super::{ConnId, FileId, Op, OpCompletion, Token, Waker};
 use super::datagrams::Packet;
 use super::faults::Chance;
 use super::links::Links;
@@ -229,7 +229,16 @@ impl World {
                 self.cancel(driver, other);
                 self.complete(driver, OpCompletion { token, result: Ok(0), op });
             }
-            op => self.submit_disk(driver, token, op, fails),
+            op => self.submit_disk(driver, token, op, &[], fails),
+        }
+    }
+
+    /// A flush of `file` and `others`. It covers no further file, though a real one would.
+    pub(super) fn submit_shared_sync(&mut self, driver: usize, token: Token, file: FileId, others: &[FileId]) {
+        if self.running(driver).alive {
+            let op = Op::SyncData { file };
+            let fails = self.machines[self.drivers[driver].machine].faults.inject(&op, &mut self.rng);
+            self.submit_disk(driver, token, op, others, fails);
         }
     }
 
@@ -411,10 +420,10 @@ impl World {
         }
     }
 
-    fn submit_disk(&mut self, driver: usize, token: Token, op: Op, fails: Option<i32>) {
+    fn submit_disk(&mut self, driver: usize, token: Token, op: Op, sharing: &[FileId], fails: Option<i32>) {
         let machine = self.drivers[driver].machine;
         self.machines[machine].check_alignment(&op);
-        let covered = self.machines[machine].covers(&op);
+        let covered = self.machines[machine].covers(&op, sharing);
         let is_flush = matches!(op, Op::SyncData { .. } | Op::SyncDir { .. } | Op::WriteSynced { .. });
         let delay_ms = if is_flush { self.machines[machine].faults.flush_delay_ms } else { 0 };
         let at = self.disk_done_at(machine).plus_millis(delay_ms);

@@ -357,6 +357,10 @@ impl KernelDriver for UringDriver {
         self.files.expect_overwrites(file);
     }
 
+    fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
+        self.disk_client.submit_shared_sync(token, files, &self.files)
+    }
+
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {
         // A ring outlives a killed process until its last op has ended, and its registered files live as long.
         rings::hold(self.queue.ring().as_raw_fd(), files)

@@ -16,6 +16,7 @@ use crate::log::format::versions::check_version;
 use crate::log::kafka::checksum_files::TopicSeal;
 use crate::log::kafka::{text_files, topic_file};
 use crate::log::limits::{REPLAY_WINDOW_BYTES, STATE_BYTES_MAX};
+use crate::log::write::journal::spare;
 use crate::shard::Io;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -281,7 +282,7 @@ pub async fn scan_data_dir_keeping(
     let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
     found.unclaimed = unclaimed.filter_map(|(_, _, entry)| CheckpointedLog::of(path, entry)).collect();
     remove(io, journals).await?;
-    remove_unfinished_journals(io, path).await.map_err(failed)?;
+    tidy_journal_files(io, path).await.map_err(failed)?;
     Ok(found)
 }
 
@@ -311,11 +312,11 @@ async fn load_journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)
     Ok(journals)
 }
 
-/// Removes journals that were never complete.
-async fn remove_unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
+/// Removes journals that were never complete, and prepares a retired one for its reuse.
+async fn tidy_journal_files(io: &Io, data: &Path) -> io::Result<()> {
     let private = names::private(data);
     for entry in file_ops::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
-        file_ops::unlink(io, &private.join(entry.name)).await?;
+        spare::keep_or_remove(io, &private.join(entry.name)).await?;
     }
     Ok(())
 }

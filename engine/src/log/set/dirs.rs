@@ -6,6 +6,7 @@ use super::eviction::DirEviction;
 use super::journal::ShardJournal;
 use super::markers::Marker;
 use super::preallocate::DirSpace;
+use super::shared_flush::SharedFlush;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::DeviceHandle;
 use crate::log::maintenance::LogDirQueues;
@@ -34,6 +35,7 @@ pub(super) struct DirState {
     pub(super) device: Rc<DeviceHandle>,
     pub(super) journal: ShardJournal,
     pub(super) write_backs: ShardWriteBacks,
+    pub(super) shared_flush: SharedFlush,
     pub(super) space: DirSpace,
     pub(super) eviction: DirEviction,
     /// Running tasks that belong to the directory, not to one of its logs.
@@ -86,6 +88,7 @@ impl DirState {
             device: Rc::new(device),
             journal: ShardJournal::default(),
             write_backs: ShardWriteBacks::default(),
+            shared_flush: SharedFlush::default(),
             space: DirSpace::default(),
             eviction: DirEviction::default(),
             tasks: 0,
@@ -104,7 +107,8 @@ impl DirState {
             || self.journal.needs_poll
             || self.journal.can_admit()
             || self.write_backs.needs_poll;
-        let timers = [self.checkpoint.deadline(), self.journal.retry_at, self.eviction.deadline()];
+        let timers =
+            [self.checkpoint.deadline(), self.journal.retry_at, self.eviction.deadline(), self.shared_flush.deadline()];
         if has_work { Some(now) } else { timers.into_iter().flatten().min() }
     }
 }

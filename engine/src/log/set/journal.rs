@@ -17,7 +17,7 @@ use super::failure::IoFailure;
 use crate::log::config::LogId;
 use crate::log::format::journal::block::{Creation, RecordHeader, RecordKind};
 use crate::log::state::Log;
-use crate::log::write::journal::{Completion, Phase, Pin, PinSummary, Pins, RecordGroup, RecordTag, Status};
+use crate::log::write::journal::{Completion, Phase, Pin, PinSummary, Pins, RecordGroup, RecordTag, Schedule, Status};
 use crate::log::write::writer::{CreationState, SegmentWriter};
 use crate::time::Mono;
 use file::JournalFile;
@@ -128,11 +128,16 @@ impl ShardJournal {
         self.needs_poll = true;
     }
 
+    fn schedule(&self, log: &Log) -> Schedule {
+        let (interval_bytes, blocked_below) = (self.status.flush_interval_bytes(), self.status.blocked_below);
+        Schedule { stagger: log.stagger(), interval_bytes, blocked_below }
+    }
+
     fn release_pins(&mut self, log: &mut Log, is_released: impl Fn(&Pin) -> bool) {
         if log.journal.pins.is_empty() {
             return;
         }
-        let (id, schedule) = (log.id, (log.stagger(), self.status.flush_interval_bytes()));
+        let (id, schedule) = (log.id, self.schedule(log));
         self.needs_poll |= self.pins.release((id, &mut log.journal.pins), is_released, schedule);
         if log.journal.pins.is_empty() {
             self.unwritable.retain(|unwritable| *unwritable != id);
@@ -194,7 +199,9 @@ impl LogSet {
         // Any shard may write the records of all shards. One that is shutting down writes only while it has records in
         // flight, so that the others cannot keep it busy.
         let can_write = journal.file.is_open() && (!self.is_closing.get() || journal.in_flight > 0);
-        let pins = PinSummary { is_stuck: !journal.unwritable.is_empty(), ..journal.pins.summary() };
+        let pins = journal.pins.summary();
+        let next_due = pins.next_due.into_iter().chain(dir.shared_flush.due_position(journal.status.bytes)).min();
+        let pins = PinSummary { next_due, is_stuck: !journal.unwritable.is_empty(), ..pins };
         let mut steps = Vec::new();
         let status = dir.device.with(|state, me| {
             state.journal.update_pins(me, pins);
@@ -216,23 +223,28 @@ impl LogSet {
             std::mem::take(&mut journal.awaiting_removal).into_iter().for_each(|id| self.queue_log(id));
         }
 
-        let journal = &mut self.dirs[index].journal;
-        let flush_below = match status.phase {
-            Phase::Absent => return,
-            Phase::Open if status.blocked_below == before.blocked_below => return,
-            Phase::Open => status.blocked_below,
+        let DirState { journal, write_backs, .. } = &mut self.dirs[index];
+        match status.phase {
+            Phase::Absent => {}
+            Phase::Open if status.blocked_below == before.blocked_below => {}
+            Phase::Open => {
+                for id in Vec::from_iter(journal.pins.older_than(status.blocked_below)) {
+                    let Some(log) = self.logs.get_any_mut(id) else { continue };
+                    journal.pins.make_due((id, &mut log.journal.pins));
+                }
+                write_backs.needs_poll = true;
+            }
             // A failed journal can be removed once no log depends on it.
             Phase::Failing | Phase::Failed | Phase::Off => {
                 journal.file = JournalFile::default();
-                u64::MAX
-            }
-        };
-        for id in Vec::from_iter(journal.pins.older_than(flush_below)) {
-            // A failed journal reaches this loop on every status update. A redundant request would wake the other
-            // shards, and their requests would wake this one again.
-            let needs_request = |log: &Log| log.writers.iter().any(SegmentWriter::needs_flush_request);
-            if status.phase == Phase::Open || self.logs.get_any(id).is_some_and(needs_request) {
-                self.request_flush(id);
+                for id in Vec::from_iter(journal.pins.older_than(u64::MAX)) {
+                    // Every status update reaches this loop. A redundant request would wake the other shards, and
+                    // their requests would wake this one again.
+                    let needs_request = |log: &Log| log.writers.iter().any(SegmentWriter::needs_flush_request);
+                    if self.logs.get_any(id).is_some_and(needs_request) {
+                        self.request_flush(id);
+                    }
+                }
             }
         }
     }
@@ -271,13 +283,13 @@ impl LogSet {
     /// Batches of the log are durable in the journal. They pin it until they are flushed to their segment.
     fn handle_journal_flush(&mut self, id: LogId, pin: Pin) {
         let Some(log) = self.logs.get_any_mut(id) else { return };
-        let (dir, needs_fsync, stagger) = (&mut self.dirs[log.dir.log_dir], log.needs_fsync(), log.stagger());
+        let (dir, needs_fsync) = (&mut self.dirs[log.dir.log_dir], log.needs_fsync());
         // The segment may have been flushed meanwhile, or even sealed.
         let Some(writer) = log.writer_mut(pin.base).filter(|writer| writer.synced() < pin.upto) else { return };
         writer.handle_journal_flush(pin.upto);
         let (journal_only, flushing_upto) = (writer.journal_only_range(), writer.flushing_upto(needs_fsync));
 
-        let schedule = (stagger, dir.journal.status.flush_interval_bytes());
+        let schedule = dir.journal.schedule(log);
         dir.journal.pins.add((id, &mut log.journal.pins), pin, flushing_upto, schedule);
         if log.status.is_unwritable() {
             dir.journal.record_unwritable(log);

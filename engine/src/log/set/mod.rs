@@ -36,6 +36,7 @@ mod remote_state;
 mod repair;
 mod retention;
 mod seal;
+mod shared_flush;
 mod shutdown;
 mod snapshot;
 mod start_offsets;

@@ -1,7 +1,7 @@
 //! The I/O operations of the write path. They are submitted without a task, and complete in [`LogSet::handle`].
 
 use super::LogSet;
-use crate::io::{Op, OpCompletion, Owner, Token};
+use crate::io::{FileId, Op, OpCompletion, Owner, Token};
 use crate::log::config::LogId;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::scheduler::InFlight;
@@ -17,7 +17,7 @@ pub struct DiskWork {
     pub writes: u64,
     /// The bytes of those writes.
     pub written_bytes: u64,
-    /// Flushes of segments that were not part of a write.
+    /// Flushes of segments that were not part of a write. One that many segments share counts once.
     pub flushes: u64,
     /// Blocks written to journals, each with its flush.
     pub journal_blocks: u64,
@@ -43,6 +43,10 @@ pub(super) enum LogOp {
         base: i64,
         upto: u64,
     },
+    /// One flush for many segments in this log directory.
+    SharedFlush {
+        dir: usize,
+    },
     Preallocate {
         id: LogId,
         base: i64,
@@ -67,25 +71,43 @@ pub(super) struct PendingOps {
 impl PendingOps {
     /// `group_commit` is present if an acknowledgement waits for the operation. It times this local write or flush.
     pub(super) fn submit(&mut self, io: &Io, purpose: LogOp, group_commit: Option<InFlight>, op: Op) {
+        io.submit(self.insert(purpose, group_commit), op);
+    }
+
+    /// Returns false if the driver cannot flush `files` together.
+    pub(super) fn submit_shared_flush(&mut self, io: &Io, dir: usize, files: &[FileId]) -> bool {
+        let token = self.insert(LogOp::SharedFlush { dir }, None);
+        let is_submitted = io.with_driver(|driver| driver.submit_shared_sync(token, files));
+        if !is_submitted {
+            self.remove(token);
+        }
+        is_submitted
+    }
+
+    fn insert(&mut self, purpose: LogOp, group_commit: Option<InFlight>) -> Token {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
         self.slots[slot] = Some((purpose, group_commit));
-        io.submit(Token::new(Owner::Log, slot as u64), op);
+        Token::new(Owner::Log, slot as u64)
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.slots.len() == self.free.len()
     }
 
-    fn complete(&mut self, token: Token, result: &io::Result<u32>) -> (LogOp, Option<InFlight>) {
+    fn remove(&mut self, token: Token) -> (LogOp, Option<InFlight>) {
         let slot = token.payload() as usize;
-        let Some((purpose, group_commit)) = self.slots.get_mut(slot).and_then(Option::take) else {
+        let Some(pending) = self.slots.get_mut(slot).and_then(Option::take) else {
             panic!("op {slot} of the log set completed twice")
         };
         self.free.push(slot);
+        pending
+    }
 
+    fn complete(&mut self, token: Token, result: &io::Result<u32>) -> (LogOp, Option<InFlight>) {
+        let (purpose, group_commit) = self.remove(token);
         match (&purpose, result) {
             (LogOp::Preallocate { .. }, _) => {}
             (_, Err(_)) => self.work.failures += 1,
@@ -93,7 +115,7 @@ impl PendingOps {
                 self.work.writes += 1;
                 self.work.written_bytes += range.end - range.start;
             }
-            (LogOp::Flush { .. }, Ok(_)) => self.work.flushes += 1,
+            (LogOp::Flush { .. } | LogOp::SharedFlush { .. }, Ok(_)) => self.work.flushes += 1,
             (LogOp::JournalWrite { .. }, Ok(bytes)) => {
                 self.work.journal_blocks += 1;
                 self.work.journal_bytes += u64::from(*bytes);
@@ -129,6 +151,7 @@ impl LogSet {
                 self.handle_preallocation(id, base, upto, done.result);
                 id
             }
+            LogOp::SharedFlush { dir } => return self.handle_shared_flush(dir, done.result),
             LogOp::JournalWrite { dir, sequence, .. } => {
                 return self.dirs[dir].handle_journal_write(sequence, done.result.map(|_| latency.unwrap_or_default()));
             }

@@ -40,6 +40,7 @@ impl LogSet {
         self.poll_creations();
         for dir in 0..self.dirs.len() {
             self.poll_journal(dir);
+            self.poll_shared_flush(dir);
             self.poll_space_release(dir);
         }
 

@@ -278,10 +278,10 @@ impl ClosingJob {
         for path in self.spares {
             file_ops::unlink(io, &path).await?;
         }
-        // The last shard to leave a journal removes it.
+        // The last shard to leave a journal retires it.
         for device in &self.journal_devices {
-            if let Some(journal) = device.with(|state, me| state.journal.leave(me)) {
-                journal.remove(io).await?;
+            if let Some((journal, size)) = device.with(|state, me| state.journal.leave(me)) {
+                journal.retire(io, size).await?;
             }
         }
         for checkpoint in self.clean_checkpoints {

@@ -4,9 +4,13 @@
 //! | Batches | Action | When |
 //! |---|---|---|
 //! | In the journal | Write | They reach `write_back_bytes` |
-//! | In the journal | Write and flush | Once per flush interval of the journal, or when the log is idle |
-//! | In the journal | Write and flush | They take half of the limit on unwritten bytes; the log due next goes first |
+//! | In the journal | Sweep | Once per flush interval of the journal |
+//! | In the journal | Sweep | They take half of the limit on unwritten bytes; the log due next goes first |
+//! | In the journal | Write and flush | The log is idle |
 //! | In the page cache | Flush | Once per twice `write_back_bytes` |
+//!
+//! A *sweep* writes and flushes whole blocks. The next write would have to rewrite a partial one, and a write that spans
+//! written and unwritten space takes two disk requests. Among many logs, it [shares its flush](super::shared_flush).
 //!
 //! Each log has its own [stagger](crate::log::write::policy::Stagger) within these periods, which spreads the work
 //! evenly. The [device](crate::log::device) bounds the write-backs in flight over all shards.
@@ -16,7 +20,9 @@ use super::dirs::DirState;
 use crate::log::config::LogId;
 use crate::log::limits::{OVERDUE_BYTES_MAX, WRITE_BACKS};
 use crate::log::state::{Log, LogWriteBack};
+use crate::log::write::policy::FlushPolicy;
 use crate::log::write::writer::SegmentWriter;
+use crate::time::Mono;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -66,6 +72,35 @@ impl DirState {
     /// completions wake it.
     pub(super) fn is_page_cache_full(&self) -> bool {
         self.write_backs.overdue_bytes > 0 && self.device.overdue_bytes() > OVERDUE_BYTES_MAX
+    }
+
+    /// Starts the write-back that releases the log's oldest pin.
+    fn sweep(&mut self, log: &mut Log, policy: &FlushPolicy, now: Mono) {
+        // A partial block that has waited long would soon be due itself.
+        let status = self.journal.status;
+        let position_min = status.position.saturating_sub(status.flush_interval_bytes() / 2).max(status.blocked_below);
+        let whole_blocks = log.journal.pins.whole_blocks(position_min);
+        let may_share = self.journal.pins.summary().logs >= policy.shared_flush_logs_min
+            && !self.shared_flush.is_paused(now)
+            && log.status.is_online();
+
+        for writer in &mut log.writers {
+            let end = whole_blocks.filter(|(base, _)| *base == writer.base).map(|(_, end)| end);
+            if end.is_some() {
+                marks::reached!("engine: a sweep left a partial block in the journal");
+            }
+            match end {
+                _ if writer.is_rolled => writer.flush_journaled(),
+                _ if may_share => {
+                    writer.write_back_for_shared_flush(end);
+                    self.shared_flush.add(log.id, writer.base, status.position);
+                }
+                Some(end) => writer.flush_journaled_upto(end),
+                None => writer.flush_journaled(),
+            }
+        }
+        // The journal hears of the progress, so that it is not bypassed, and of when the shared flush is due.
+        self.journal.needs_poll = true;
     }
 
     /// Updates the directory's backlog for a log that was just processed.
@@ -191,16 +226,14 @@ impl LogSet {
     fn start_write_back(&mut self, index: usize, id: LogId, is_due: bool) {
         let Some(log) = self.logs.get_any_mut(id).filter(|log| log.dir.log_dir == index) else { return };
         log.write_back.is_queued &= is_due;
-        let flushes = std::mem::take(&mut log.write_back.wants_flush) || is_due;
-        let uses_page_cache = log.uses_page_cache();
-        for writer in &mut log.writers {
-            match flushes {
-                true => writer.flush_journaled(),
-                false => writer.write_back(),
-            }
-            if flushes && uses_page_cache {
-                writer.request_flush();
-            }
+        let (wants_flush, uses_page_cache) = (std::mem::take(&mut log.write_back.wants_flush), log.uses_page_cache());
+        if wants_flush || (is_due && uses_page_cache) {
+            log.writers.iter_mut().for_each(SegmentWriter::flush_journaled);
+            log.writers.iter_mut().filter(|_| uses_page_cache).for_each(SegmentWriter::request_flush);
+        } else if is_due {
+            self.dirs[index].sweep(log, &self.policy, self.now);
+        } else {
+            log.writers.iter_mut().for_each(SegmentWriter::write_back);
         }
 
         let running = &mut self.dirs[index].write_backs.running;

@@ -14,7 +14,7 @@
 //! every group commit that fits goes to the journal at once, where it waits for a single device write.
 
 use crate::log::config::Durability;
-use crate::log::limits::BLOCK_BYTES;
+use crate::log::limits::{BLOCK_BYTES, JOURNAL_INITIAL_BYTES};
 use crate::time::Mono;
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub struct FlushPolicy {
     pub write_back_bytes: u64,
     /// The size of a new journal, which grows on demand.
     pub journal_initial_bytes: u64,
+    /// From this many logs with journaled batches on one shard, their write-backs share flushes.
+    pub shared_flush_logs_min: usize,
     /// A disk whose writes take this long spends its spare capacity on latency.
     pub slow_write: Duration,
 }
@@ -50,7 +52,8 @@ impl Default for FlushPolicy {
             overlap_bytes: 256 << 10,
             journal_in_flight_bytes_max: (1 << 20) + (256 << 10),
             write_back_bytes: 256 << 10,
-            journal_initial_bytes: 8 << 20,
+            journal_initial_bytes: JOURNAL_INITIAL_BYTES,
+            shared_flush_logs_min: 192,
             slow_write: Duration::from_micros(500),
         }
     }

@@ -3,7 +3,7 @@
 use crate::log::config::LogConfig;
 use crate::log::kafka::index_files::KafkaIndexes;
 use crate::log::limits::{
-    BLOCK_BYTES, GROW_FREE_SHARE, GROW_MAX, GROW_MIN, GROW_SECONDS, GROW_SLOW_MAX, SEGMENT_BYTES_MAX,
+    BLOCK_BYTES, GROW_BUSY_MIN, GROW_FREE_SHARE, GROW_MAX, GROW_MIN, GROW_SECONDS, GROW_SLOW_MAX, SEGMENT_BYTES_MAX,
 };
 
 /// The inputs that decide how much space a segment preallocates.
@@ -29,11 +29,12 @@ impl Growth {
         (is_due && length > reserved).then_some(length)
     }
 
-    /// The bytes to preallocate: a few seconds of appends. One step at most doubles a small segment, because the rate
+    /// The bytes to preallocate: a few seconds of appends. Beyond the smallest steps, one at most doubles a segment, because the rate
     /// may come from a single burst.
     fn step(self, appended: u64) -> u64 {
         let wanted = self.bytes_per_s.saturating_mul(GROW_SECONDS).max(GROW_SLOW_MAX);
-        wanted.min(appended).clamp(GROW_MIN, GROW_MAX).min(self.free_bytes / GROW_FREE_SHARE)
+        let step_min = if appended > GROW_MIN / 4 * 3 { GROW_BUSY_MIN } else { GROW_MIN };
+        wanted.min(appended).clamp(step_min, GROW_MAX).min(self.free_bytes / GROW_FREE_SHARE)
     }
 }
 
@@ -84,6 +85,7 @@ mod tests {
         let config = LogConfig { segment_bytes: 500 * MIB, ..LogConfig::default() };
         for (appended, bytes_per_s, free_bytes, step) in [
             (4 * KIB, 100 * MIB, u64::MAX, 16 * KIB),
+            (16 * KIB, 100, u64::MAX, 256 * KIB),
             (2 * MIB, 100 * MIB, u64::MAX, 2 * MIB),
             (200 * MIB, 100 * MIB, u64::MAX, 64 * MIB),
             (200 * MIB, MIB, u64::MAX, 10 * MIB),

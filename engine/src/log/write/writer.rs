@@ -23,6 +23,7 @@ mod file_state;
 mod journaled;
 
 pub(crate) use file_state::{CreationState, Resizing, WriterFile};
+pub(crate) use journaled::SharedFlushState;
 
 use super::lost_file::ExpectedFile;
 use crate::log::limits::{BLOCK_BYTES, ZERO_TERMINATOR_BYTES};
@@ -95,6 +96,10 @@ pub(crate) struct SegmentWriter {
     segment_routed_upto: u64,
     /// Journaled bytes below this position are being written back to this file, without a flush.
     write_back_upto: u64,
+    /// Journaled bytes below this position are being written back, and then flushed together with other files.
+    shared_flush_upto: u64,
+    /// That shared flush is in flight.
+    is_in_shared_flush: bool,
     /// Bytes below this position must be flushed, whatever the log's durability setting.
     flush_upto: u64,
     /// The end of the last bytes that became durable in the journal. The journal must keep them until this file is
@@ -186,6 +191,8 @@ impl SegmentWriter {
             unsynced_acks_upto: at,
             segment_routed_upto: at,
             write_back_upto: at,
+            shared_flush_upto: at,
+            is_in_shared_flush: false,
             flush_upto: at,
             pinned_upto: at,
             journal: JournalRange { from: at, durable: at, submitted: at },
@@ -243,6 +250,7 @@ impl SegmentWriter {
             !matches!(self.creation, CreationState::Absent | CreationState::Done | CreationState::Abandoned);
         are_writes_finished
             && !self.is_syncing
+            && !self.is_in_shared_flush
             && !is_resizing
             && !is_being_created
             && !matches!(self.file, WriterFile::Opening)
@@ -337,7 +345,7 @@ impl SegmentWriter {
 
     /// The position up to which this file will be written and flushed without a further request.
     pub(crate) fn flushing_upto(&self, needs_fsync: bool) -> u64 {
-        if needs_fsync { self.segment_routed_upto } else { self.flush_upto }
+        self.shared_flush_upto.max(if needs_fsync { self.segment_routed_upto } else { self.flush_upto })
     }
 
     /// Whether the appended bytes exceed the preallocated space.

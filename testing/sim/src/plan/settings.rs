@@ -227,6 +227,7 @@ pub(crate) fn flush_policy(seed: u64) -> FlushPolicy {
     policy.journal_initial_bytes = pick(rng, &[0, policy.journal_initial_bytes]);
     policy.journal_in_flight_bytes_max = pick(rng, &[0, 8 << 10, policy.journal_in_flight_bytes_max]);
     policy.slow_write = pick(rng, &[Duration::ZERO, policy.slow_write, Duration::MAX]);
+    policy.shared_flush_logs_min = pick(rng, &[1, 2, policy.shared_flush_logs_min]);
     policy
 }
 

@@ -17,6 +17,7 @@ use crate::log::limits::ZERO_BYTES;
 use crate::log::recovery::DataDirError;
 use crate::log::recovery::chain::Marked;
 use crate::log::shortage::Shortage;
+use crate::log::write::journal::spare;
 use crate::mem::Slice;
 use crate::shard::Io;
 use std::collections::{BTreeMap, HashMap};
@@ -119,12 +120,14 @@ pub(crate) async fn replay(
 
 /// Durably removes journals whose records are no longer needed.
 pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, BlockIndex)>) -> Result<(), DataDirError> {
-    for (path, _) in journals {
-        let removed = async {
-            file_ops::unlink(io, &path).await?;
-            file_ops::sync_dir(io, names::parent(&path)).await
-        };
-        removed.await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+    // Releases up to 0.3 wrote one journal per shard, and nothing would use their files again.
+    let is_single = journals.len() == 1;
+    for (path, file) in journals {
+        let is_reusable = is_single && file.path == path;
+        let bytes = if is_reusable { file.ring_bytes_min() } else { 0 };
+        spare::retire(io, &path, bytes, file.file_bytes)
+            .await
+            .map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     }
     Ok(())
 }

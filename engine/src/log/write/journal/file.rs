@@ -1,5 +1,6 @@
 //! Creating, growing and removing a journal's file.
 
+use super::spare;
 use crate::io::{Op, OpenMode};
 use crate::log::disk::open_file::{OpenFile, write_mode};
 use crate::log::disk::scheduler::{Background, DiskScheduler};
@@ -15,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A journal takes at most the free space divided by this number, to leave the rest to segments.
-const FREE_SPACE_DIVISOR: u64 = 16;
+pub(super) const FREE_SPACE_DIVISOR: u64 = 16;
 
 /// The paths of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,13 @@ pub(crate) struct Created {
     pub(crate) file_bytes: u64,
     /// The initial size of the ring.
     pub(crate) bytes: u64,
+}
+
+/// How far a ring has grown, and can grow.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RingSize {
+    pub(crate) bytes: u64,
+    pub(crate) file_bytes: u64,
 }
 
 /// The parameters of [`create`].
@@ -61,6 +69,15 @@ impl Location {
     pub(crate) async fn check_free_space(&self, io: &Io, bytes: u64) -> io::Result<()> {
         let free = file_ops::free_bytes(io, names::parent(self.file())).await?;
         if free / FREE_SPACE_DIVISOR >= bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+
+    /// As [`Location::remove`], but may [keep the file](spare). On another device, a journal grows without competing
+    /// with write-back, so there it does not.
+    pub(crate) async fn retire(&self, io: &Io, RingSize { bytes, file_bytes }: RingSize) -> io::Result<()> {
+        match self.external {
+            Some(_) => self.remove(io).await,
+            None => spare::retire(io, &self.entry, bytes, file_bytes).await,
+        }
     }
 
     /// Removes the journal durably. If it has a link, that is removed first, because a link without its journal makes
@@ -104,26 +121,35 @@ pub(crate) async fn create(
 
     let free = file_ops::free_bytes(io, names::parent(location.file())).await?;
     let file_bytes = size_that_fits(options.file_bytes, free).ok_or(io::ErrorKind::StorageFull)?;
-    let bytes = (options.bytes / JOURNAL_UNIT * JOURNAL_UNIT).clamp(JOURNAL_BYTES_MIN, file_bytes);
+    let bytes_min = (options.bytes / JOURNAL_UNIT * JOURNAL_UNIT).clamp(JOURNAL_BYTES_MIN, file_bytes);
 
     let temporary = names::temporary(location.file());
     let prepare = async {
         file_ops::unlink(io, &temporary).await?;
+        // No spare fits a journal on another device.
+        let wanted = if location.external.is_none() { file_bytes } else { 0 };
+        let zeroed = spare::take(io, &location.entry, wanted, &temporary).await?.unwrap_or(0);
         let file = OpenFile::open(io, &temporary, write_mode(io)).await?;
-        file_ops::set_len(
-            io,
-            &file,
-            file_bytes + if options.accepts_creation_records { JOURNAL_TRAILER_BYTES } else { 0 },
-        )
-        .await?;
-        grow(io, scheduler, &file, file_bytes, 0..bytes, closing).await?;
-        file_ops::rename(io, &temporary, location.file()).await
+        let len = file_bytes + if options.accepts_creation_records { JOURNAL_TRAILER_BYTES } else { 0 };
+        let bytes = zeroed.max(bytes_min);
+        if file.len != len {
+            file_ops::set_len(io, &file, len).await?;
+        }
+        if zeroed < bytes {
+            grow(io, scheduler, &file, file_bytes, zeroed..bytes, closing).await?;
+        } else if file.len != len {
+            file_ops::sync_data(io, &file).await?;
+        }
+        file_ops::rename(io, &temporary, location.file()).await.map(|()| bytes)
     };
-    if let Err(error) = prepare.await {
-        // The first error is the one to report. Startup removes any leftover.
-        let _ = file_ops::unlink(io, &temporary).await;
-        return Err(error);
-    }
+    let bytes = match prepare.await {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            // The first error is the one to report. Startup removes any leftover.
+            let _ = file_ops::unlink(io, &temporary).await;
+            return Err(error);
+        }
+    };
 
     // From here on, a failure leaves an empty journal, which startup removes.
     file_ops::sync_dir(io, names::parent(location.file())).await?;

@@ -9,7 +9,7 @@
 //!     ▲──────────┴─────────────────────────▶ Off
 //! ```
 
-use super::file::{Created, Location};
+use super::file::{Created, Location, RingSize};
 use super::queue::{Queue, RecordGroup, RecordTag};
 use super::ring::{BlockSlot, Ring};
 use super::status::{Completion, Phase, PinSummary, Status, Step};
@@ -81,9 +81,11 @@ struct Open {
     last_block_at: Mono,
     /// The shard that has set a timer for the earliest time of the next small block: see [`Spacing`].
     timer_owner: Option<ShardIndex>,
-    /// Since when the ring has had no space for the next block.
+    /// Present while the ring has no space for the next block: since when write-back has not advanced either.
     full_since: Option<Mono>,
-    /// The ring has been full for so long that logs write to their segments instead, until it has space again.
+    /// Write-back has advanced since the ring was last found full.
+    has_progressed: bool,
+    /// Write-back has been stuck for so long that logs write to their segments instead, until it has space again.
     is_bypassed: bool,
     /// Write-back has fallen behind since the journal last grew.
     is_write_back_late: bool,
@@ -201,6 +203,7 @@ impl Journal {
             last_block_at: Mono(0),
             timer_owner: None,
             full_since: None,
+            has_progressed: false,
             is_bypassed: false,
             is_write_back_late: false,
             is_growing: false,
@@ -254,6 +257,9 @@ impl Journal {
     /// Replaces the shard's pins. They must cover all completions that it has collected.
     pub(crate) fn update_pins(&mut self, me: ShardIndex, pins: PinSummary) {
         let before = std::mem::replace(&mut self.shards[me.0].pins, pins);
+        if let State::Open(open) = &mut self.state {
+            open.has_progressed |= before.progress != pins.progress;
+        }
         if before.is_stuck != pins.is_stuck {
             self.reject_queued();
             self.notify_all();
@@ -325,13 +331,16 @@ impl Journal {
     }
 
     /// Records that the shard has closed its logs cleanly. For the last shard, it returns the location of the file,
-    /// which the caller removes.
-    pub(crate) fn leave(&mut self, me: ShardIndex) -> Option<Location> {
+    /// which the caller retires, and the size of the ring unless it has failed.
+    pub(crate) fn leave(&mut self, me: ShardIndex) -> Option<(Location, RingSize)> {
         let shard = &mut self.shards[me.0];
         (shard.has_left, shard.pins) = (true, PinSummary::default());
         let location = self.location().filter(|_| self.shards.iter().all(|shard| shard.has_left))?.clone();
-        self.state = State::Off;
-        Some(location)
+        let size = match std::mem::replace(&mut self.state, State::Off) {
+            State::Open(open) => RingSize { bytes: open.ring.bytes(), file_bytes: open.ring.file_bytes() },
+            _ => RingSize::default(),
+        };
+        Some((location, size))
     }
 
     /// Records that the shard has stopped. Unless it has [left](Journal::leave), its pins are never released,
@@ -419,8 +428,8 @@ impl Journal {
         Some(Step::Write(offset, block, group))
     }
 
-    /// Handles a full ring. Waiting for write-back is cheaper than an fsync per log, but the wait is bounded, because
-    /// one log that cannot be flushed must not stop all others.
+    /// Handles a full ring. Producers wait as long as write-back advances, because an fsync per log would only overload
+    /// the disk further. But one log that cannot be flushed must not stop all others.
     fn wait_for_space(&mut self, now: Mono) -> Option<Step> {
         let is_stuck = self.is_stuck();
         let State::Open(open) = &mut self.state else { return None };
@@ -432,10 +441,13 @@ impl Journal {
             return Some(Step::Fail);
         }
 
-        let before = (open.full_since, open.is_bypassed);
+        let before = (open.full_since.is_some(), open.is_bypassed);
+        if std::mem::take(&mut open.has_progressed) {
+            open.full_since = Some(now);
+        }
         let deadline = open.full_since.get_or_insert(now).plus_millis(JOURNAL_FULL_MS);
         open.is_bypassed |= now >= deadline;
-        let (has_changed, is_bypassed) = (before != (open.full_since, open.is_bypassed), open.is_bypassed);
+        let (has_changed, is_bypassed) = (before != (true, open.is_bypassed), open.is_bypassed);
         if has_changed {
             self.notify_all();
         }

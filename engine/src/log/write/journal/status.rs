@@ -22,6 +22,8 @@ pub(crate) struct PinSummary {
     pub(crate) next_due: Option<u64>,
     /// The number of its logs that have pins.
     pub(crate) logs: usize,
+    /// Changes whenever write-back advances.
+    pub(crate) progress: u64,
     /// One of these logs is unwritable and never releases its pins, so the ring cannot wrap. The remaining space is
     /// kept for invalidations.
     pub(crate) is_stuck: bool,
@@ -51,13 +53,13 @@ impl Status {
     /// Each log is flushed once per this many bytes of journal writes. The rest of the ring is for the region that is
     /// being written, and slack for slow flushes.
     pub(crate) fn flush_interval_bytes(&self) -> u64 {
-        (self.bytes / 8 * 5).max(1)
+        (self.bytes / 4 * 3).max(1)
     }
 
-    /// How much of the slack (a quarter of the ring) a pin at the ring position `oldest` has used up, in thousandths.
+    /// How much of the slack (an eighth of the ring) a pin at the ring position `oldest` has used up, in thousandths.
     /// It is 0 until the pin is one flush interval old.
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
-        self.position.saturating_sub(oldest + self.flush_interval_bytes()) * 1000 / (self.bytes / 4).max(1)
+        self.position.saturating_sub(oldest + self.flush_interval_bytes()) * 1000 / (self.bytes / 8).max(1)
     }
 
     /// Whether the ring is full, or the pin at `oldest` has used up half of its slack.

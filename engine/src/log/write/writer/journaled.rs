@@ -1,6 +1,7 @@
 //! A segment writer's bookkeeping of the bytes that were written to the journal, and of their write-back.
 
-use super::SegmentWriter;
+use super::{Resizing, SegmentWriter, WriterFile};
+use crate::io::FileId;
 use crate::log::limits::BLOCK_BYTES;
 use std::ops::Range;
 
@@ -11,6 +12,18 @@ pub(super) struct JournalRange {
     pub(super) from: u64,
     pub(super) durable: u64,
     pub(super) submitted: u64,
+}
+
+/// Whether a segment can take part in the next shared flush.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SharedFlushState {
+    /// Its write-back has not completed.
+    Writing,
+    Ready(FileId),
+    /// It needs a flush of its own.
+    Unable,
+    /// It has had one.
+    Synced,
 }
 
 impl SegmentWriter {
@@ -49,8 +62,50 @@ impl SegmentWriter {
 
     /// Requests that all journaled bytes are written to this file and flushed, so that the journal can release them.
     pub(crate) fn flush_journaled(&mut self) {
-        let end = self.journaled_end();
+        self.flush_journaled_upto(self.journaled_end());
+    }
+
+    /// As [`Self::flush_journaled`], for the bytes below `end`.
+    pub(crate) fn flush_journaled_upto(&mut self, end: u64) {
+        debug_assert!(end <= self.appended, "only appended bytes are flushed");
         (self.segment_routed_upto, self.flush_upto) = (self.segment_routed_upto.max(end), self.flush_upto.max(end));
+    }
+
+    /// Requests the write-back of the journaled bytes below `end`, or of all, for a shared flush. Once
+    /// [`Self::shared_flush_state`] is ready, the caller calls [`Self::begin_shared_flush`] or [`Self::flush_alone`].
+    pub(crate) fn write_back_for_shared_flush(&mut self, end: Option<u64>) {
+        let end = end.unwrap_or(self.pinned_upto);
+        debug_assert!(end <= self.pinned_upto, "only bytes that are durable in the journal wait for a shared flush");
+        (self.write_back_upto, self.shared_flush_upto) =
+            (self.write_back_upto.max(end), self.shared_flush_upto.max(end));
+    }
+
+    pub(crate) fn shared_flush_state(&self) -> SharedFlushState {
+        match &self.file {
+            _ if self.synced >= self.shared_flush_upto => SharedFlushState::Synced,
+            _ if self.written < self.shared_flush_upto => SharedFlushState::Writing,
+            WriterFile::Open(file) if !self.is_buffered && self.resizing != Resizing::Shrinking => {
+                SharedFlushState::Ready(file.id)
+            }
+            _ => SharedFlushState::Unable,
+        }
+    }
+
+    /// Records the start of a shared flush, and returns the position up to which it covers the file.
+    pub(crate) fn begin_shared_flush(&mut self) -> u64 {
+        assert!(!std::mem::replace(&mut self.is_in_shared_flush, true), "a shard has one shared flush per directory");
+        self.written
+    }
+
+    /// `upto` is the result of [`Self::begin_shared_flush`], or `None` if the flush has failed.
+    pub(crate) fn end_shared_flush(&mut self, upto: Option<u64>) {
+        assert!(std::mem::take(&mut self.is_in_shared_flush), "a writer outlives its shared flush");
+        self.synced = self.synced.max(upto.unwrap_or(0));
+    }
+
+    /// Requests a flush of this file in the place of the shared one.
+    pub(crate) fn flush_alone(&mut self) {
+        self.flush_journaled_upto(self.shared_flush_upto);
     }
 
     /// Whether [`SegmentWriter::flush_journaled`] would request anything that is not requested yet.

@@ -113,7 +113,7 @@ fn every_key_is_read_or_reported() {
             "kafka/broker/src",
             "kafka/balancer/src",
             "node/src",
-            "bucket/src",
+            "kafka/bucket/src",
             "kafka/node-storage/src",
             "kafka/security/src",
             "kafka/protocol/src",

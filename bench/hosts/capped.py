@@ -28,6 +28,14 @@ class Workload:
     share_min: float
     durability: str = "fsync"
     has_journal_device: bool = False
+    # On a new XFS file system, with half of the cap. Two cores cannot drive so many partitions to the whole of it.
+    is_on_small_xfs: bool = False
+    # The broker is killed and restarted under the cap, before the measurement.
+    is_restarted: bool = False
+
+    @property
+    def cap_share(self) -> float:
+        return 0.5 if self.is_on_small_xfs else 1.0
 
     @property
     def label(self) -> str:
@@ -38,6 +46,10 @@ class Workload:
             parts.append(f"`durability={self.durability}`")
         if self.has_journal_device:
             parts.append("journal device")
+        if self.is_on_small_xfs:
+            parts.append("XFS at half the cap")
+        if self.is_restarted:
+            parts.append("restarted")
         return ", ".join(parts)
 
 
@@ -45,6 +57,8 @@ WORKLOADS = {
     "1k-100": Workload(1000, 100, 32, 0.45),
     "1k-1000": Workload(1000, 1000, 32, 0.45),
     "1k-10000": Workload(1000, 10_000, 32, 0),
+    "xfs-10000": Workload(1000, 10_000, 32, 0.33, is_on_small_xfs=True),
+    "xfs-10000-restarted": Workload(1000, 10_000, 32, 0.33, is_on_small_xfs=True, is_restarted=True),
     "16k-100": Workload(16_000, 100, 8, 0.65),
     "16k-100-shallow": Workload(16_000, 100, 1, 0),
     "journal-100": Workload(1000, 100, 32, 0.8, has_journal_device=True),
@@ -66,7 +80,9 @@ def fio_mb_per_s() -> float:
 
 def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str, float]:
     with contextlib.ExitStack() as stack:
-        home, cap = stack.enter_context(rig.directory()), stack.enter_context(rig.DiskCap())
+        # The image is in memory, because its own disk's pauses are no part of the cap.
+        place = rig.file_system("xfs", 8, pathlib.Path("/dev/shm")) if work.is_on_small_xfs else rig.directory()
+        home, cap = stack.enter_context(place), stack.enter_context(rig.DiskCap())
         disks, args = [home], ["--shards", shards, "--io", driver]
         if work.has_journal_device:
             # An image on the first disk would count against that disk's cap too.
@@ -79,10 +95,17 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         # The logs get their files, and the directory its journal, without the cap.
         broker.create_topic(work.partitions, f"durability={work.durability}")
         load = {"partitions": work.partitions, "connections": CONNECTIONS, "batch": work.batch, "depth": work.depth}
-        broker.produce(**{**load, "batch": 1000}, warm_up=0, warm_up_requests=2 * work.partitions, seconds=1)
+        # On XFS, the files also outgrow their first extent.
+        requests = (50 if work.is_on_small_xfs else 2) * work.partitions
+        broker.produce(**{**load, "batch": 1000}, warm_up=0, warm_up_requests=requests, seconds=1)
 
         for disk in disks:
-            cap.limit(disk, BYTES_PER_S, WRITES_PER_S)
+            cap.limit(disk, int(BYTES_PER_S * work.cap_share), int(WRITES_PER_S * work.cap_share))
+        if work.is_restarted:
+            broker.process.kill()
+            broker.process.wait()
+            broker = stack.enter_context(rig.broker(home / "data", *args, prefix=cap.prefix))
+        for disk in disks:
             stack.callback(cap.limit, disk, 0, 0)
         # The journal and the segments' preallocation grow for longer with more partitions.
         with broker.producing(**load, warm_up=2 if work.partitions <= 100 else 14, seconds=seconds) as result:
@@ -125,7 +148,7 @@ def main() -> int:
         for shards in map(int, args.shards.split(",")):
             for driver in args.io.split(","):
                 result = measure(WORKLOADS[name], shards, driver, args.seconds)
-                share = result["mb_per_s"] / fio
+                share = result["mb_per_s"] / (fio * WORKLOADS[name].cap_share)
                 is_missed |= share < WORKLOADS[name].share_min
                 print(f"| {name} | {shards} | {driver} | {share:.2f} | {result['disk_mb_per_s']:.0f} | {result['disk_writes_per_s']:,.0f} "
                       f"| {result['cores']:.2f} |", flush=True)

@@ -330,9 +330,9 @@ pub trait Driver {
         let _ = file;
     }
     /// Starts one flush that has the effect of [`Op::SyncData`] on each of `files`, and completes as that op for the first.
-    /// They must stay open until then. Returns false, and starts nothing, if they cannot share a flush.
+    /// They may be closed meanwhile. Returns false, and starts nothing, if they cannot share a flush.
     ///
-    /// After [`FlushFailed`], any of them may have lost data. Any other error means that nothing was attempted.
+    /// After [`FlushFailed`], any of them may have lost data. After any other error, each needs a flush of its own.
     fn submit_shared_sync(&mut self, token: Token, files: &[FileId]) -> bool {
         let _ = (token, files);
         false

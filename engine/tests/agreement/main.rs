@@ -11,6 +11,7 @@
 
 mod hands;
 mod plan;
+mod shared_flush;
 
 use engine::io::Driver;
 use engine::io::posix::PosixDriver;

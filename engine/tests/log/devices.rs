@@ -19,20 +19,20 @@ fn limits() -> LogLimits {
 }
 
 /// A process whose shards share its disk. Partition `n` is on shard `n % shards`.
-struct Process {
-    world: SimWorld,
-    shards: Vec<Rig>,
+pub(crate) struct Process {
+    pub(crate) world: SimWorld,
+    pub(crate) shards: Vec<Rig>,
     logs: Vec<LogId>,
 }
 
 impl Process {
-    fn new(shards: usize, partitions: usize, config: &LogConfig, limits: &LogLimits) -> Process {
+    pub(crate) fn new(shards: usize, partitions: usize, config: &LogConfig, limits: &LogLimits) -> Process {
         let mut policy = FlushPolicy::default();
         policy.journal_initial_bytes = 1 << 20;
         Process::with_policy(policy, shards, partitions, config, limits)
     }
 
-    fn with_policy(
+    pub(crate) fn with_policy(
         policy: FlushPolicy,
         shards: usize,
         partitions: usize,
@@ -47,7 +47,7 @@ impl Process {
     }
 
     /// With a journal that is in use.
-    fn warmed_up(shards: usize, partitions: usize) -> Process {
+    pub(crate) fn warmed_up(shards: usize, partitions: usize) -> Process {
         let mut process = Process::new(shards, partitions, &config(), &limits());
         while process.sum(|rig| rig.set().flush_stats().journaled) < 2 * partitions as u64 {
             process.write_all(100);
@@ -56,7 +56,7 @@ impl Process {
     }
 
     /// Without this, a turn that leaves nothing to do sleeps for up to a second.
-    fn wake_every(&self, interval: Duration) {
+    pub(crate) fn wake_every(&self, interval: Duration) {
         let io = self.shards[0].io.clone();
         self.shards[0].io.spawn(async move {
             loop {
@@ -65,12 +65,12 @@ impl Process {
         });
     }
 
-    fn shard_of(&mut self, partition: usize) -> &mut Rig {
+    pub(crate) fn shard_of(&mut self, partition: usize) -> &mut Rig {
         let count = self.shards.len();
         &mut self.shards[partition % count]
     }
 
-    fn until(&mut self, what: &str, mut ready: impl FnMut(&mut Process) -> bool) {
+    pub(crate) fn until(&mut self, what: &str, mut ready: impl FnMut(&mut Process) -> bool) {
         for _ in 0..100_000 {
             if ready(self) {
                 return;
@@ -80,34 +80,34 @@ impl Process {
         panic!("timed out waiting for {what}");
     }
 
-    fn is_durable(&mut self, partition: usize) -> bool {
+    pub(crate) fn is_durable(&mut self, partition: usize) -> bool {
         let id = self.logs[partition];
         let offsets = self.shard_of(partition).set().offsets(id);
         offsets.durable == offsets.end
     }
 
-    fn append(&mut self, partition: usize, bytes: usize) {
+    pub(crate) fn append(&mut self, partition: usize, bytes: usize) {
         let id = self.logs[partition];
         self.shard_of(partition).append(id, 1, bytes).unwrap();
     }
 
-    fn write(&mut self, partition: usize, bytes: usize) {
+    pub(crate) fn write(&mut self, partition: usize, bytes: usize) {
         self.append(partition, bytes);
         self.until("durable", |process| process.is_durable(partition));
     }
 
     /// One request with a batch for every partition.
-    fn write_all(&mut self, bytes: usize) {
+    pub(crate) fn write_all(&mut self, bytes: usize) {
         let partitions = 0..self.logs.len();
         partitions.clone().for_each(|partition| self.append(partition, bytes));
         self.until("durable", |process| partitions.clone().all(|partition| process.is_durable(partition)));
     }
 
-    fn sum(&mut self, count: impl FnMut(&mut Rig) -> u64) -> u64 {
+    pub(crate) fn sum(&mut self, count: impl FnMut(&mut Rig) -> u64) -> u64 {
         self.shards.iter_mut().map(count).sum()
     }
 
-    fn disk_operations(&mut self) -> u64 {
+    pub(crate) fn disk_operations(&mut self) -> u64 {
         self.sum(|rig| {
             let work = rig.set().disk_work();
             work.writes + work.flushes + work.journal_blocks
@@ -115,7 +115,7 @@ impl Process {
     }
 
     /// Cuts the power, restarts with one shard, and checks that every log is whole.
-    fn check_after_crash(mut self) {
+    pub(crate) fn check_after_crash(mut self) {
         let end_of = |partition: usize| {
             let id = self.logs[partition];
             let count = self.shards.len();

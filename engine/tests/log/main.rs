@@ -31,4 +31,5 @@ mod strays;
 mod swaps;
 mod tiered;
 mod timestamps;
+mod write_back;
 mod write_path;

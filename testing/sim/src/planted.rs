@@ -40,7 +40,6 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: overwrite live journal blocks", &[]),
         ("engine: treat a journal block as durable before earlier ones", &[]),
         ("engine: ignore journal invalidations", &[]),
-        ("engine: ignore a failed shared flush", &[DiskErrors, PowerCut]),
         ("engine: reuse a journal without erasing it", &[Restart, PowerCut]),
         ("engine: forget the creations in the journal", &[]),
         ("engine: remove the journal before its segments are flushed", &[]),
@@ -218,6 +217,7 @@ type Script = fn() -> Checked;
 const SCRIPTS: &[(Script, &[&str])] = &[
     (scripts::power_cut_after_the_journal_wraps, &["engine: overwrite live journal blocks"]),
     (scripts::power_cut_after_truncating_journaled_batches, &["engine: ignore journal invalidations"]),
+    (scripts::power_cut_in_a_reused_journal, &["engine: reuse a journal without erasing it"]),
     (scripts::power_cuts_before_a_new_segment_has_its_name, &["engine: forget the creations in the journal"]),
     (scripts::kill_when_a_snapshot_is_ahead_of_its_log, &["engine: keep a snapshot above the end"]),
     (

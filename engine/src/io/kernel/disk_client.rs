@@ -11,7 +11,7 @@ use super::files::Files;
 use super::fs::{self, Outcome};
 use super::pool::{PoolId, Pools, Priority, lock};
 use crate::io::{FileId, Op, OpCompletion, OpenMode, Token, Waker};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::path::Path;
@@ -30,13 +30,15 @@ struct Job {
 }
 
 /// The system calls that perform a job's operation.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Method {
     Plain,
     /// A synchronous write to a file that [supports RWF_DSYNC](fs::supports_dsync), so it needs no fdatasync.
     DsyncWrite,
-    /// A flush of the file's whole file system.
-    SharedSync,
+    /// A flush of the file's whole file system, which may be this driver's first there.
+    SharedSync {
+        is_first: bool,
+    },
 }
 
 /// A disk operation that a thread has performed.
@@ -65,6 +67,8 @@ pub(in crate::io) struct DiskClient {
     serial_queues: Vec<Arc<SerialQueue>>,
     /// The writes to the page cache since the last [`DiskClient::dispatch`], indexed by pool.
     buffered_writes: Vec<Vec<Job>>,
+    /// The file systems that have had a shared flush.
+    flush_domains: BTreeSet<u64>,
     /// Jobs whose result has not been taken yet.
     pending: usize,
 }
@@ -78,6 +82,7 @@ impl DiskClient {
             completed,
             serial_queues: (0..pools.pool_count()).map(|_| Arc::default()).collect(),
             buffered_writes: (0..pools.pool_count()).map(|_| Vec::new()).collect(),
+            flush_domains: BTreeSet::new(),
             pending: 0,
             pools,
         })
@@ -123,15 +128,16 @@ impl DiskClient {
     pub(in crate::io) fn submit_shared_sync(&mut self, token: Token, ids: &[FileId], files: &Files) -> bool {
         let Some((&id, others)) = ids.split_first() else { return false };
         // A partition directory can be a link to another file system.
-        let domain = files.flush_domain(id);
-        if domain.is_none() || others.iter().any(|other| files.flush_domain(*other) != domain) {
+        let Some(domain) = files.flush_domain(id) else { return false };
+        if others.iter().any(|other| files.flush_domain(*other) != Some(domain)) {
             return false;
         }
+        let method = Method::SharedSync { is_first: self.flush_domains.insert(domain) };
 
         let (op, pool_id, fd, file) =
             (Op::SyncData { file: id }, files.pool_id(id), files.fd(id), Some(files.share(id)));
         self.pending += 1;
-        self.run(Priority::Shared, Job { token, op, pool_id, fd, file, method: Method::SharedSync });
+        self.run(Priority::Shared, Job { token, op, pool_id, fd, file, method });
         true
     }
 
@@ -219,11 +225,13 @@ impl CompletionSender {
     fn perform(&self, jobs: impl IntoIterator<Item = Job>) {
         for Job { token, mut op, pool_id, fd, file, method } in jobs {
             debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));
-            let outcome = match op {
-                Op::Close { .. } => Outcome { result: Ok(0), opened: None, is_direct_io_rejected: false },
-                _ if method == Method::DsyncWrite => fs::perform_dsync_write(&op, fd),
-                _ if method == Method::SharedSync => fs::perform_shared_sync(fd),
-                _ => fs::perform(&mut op, fd),
+            let outcome = match method {
+                _ if matches!(op, Op::Close { .. }) => {
+                    Outcome { result: Ok(0), opened: None, is_direct_io_rejected: false }
+                }
+                Method::DsyncWrite => fs::perform_dsync_write(&op, fd),
+                Method::SharedSync { is_first } => fs::perform_shared_sync(fd, is_first),
+                Method::Plain => fs::perform(&mut op, fd),
             };
             drop(file);
             // The send cannot fail, because the driver keeps the receiver until its last job has ended.

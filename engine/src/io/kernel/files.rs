@@ -21,8 +21,8 @@ struct File {
     /// Its file system is known to honour RWF_DSYNC. It is checked on the first write, because most files are only
     /// read.
     supports_dsync: OnceCell<bool>,
-    /// The device number of its file system, once it was needed.
-    device: OnceCell<Option<u64>>,
+    /// See [`Files::flush_domain`].
+    flush_domain: OnceCell<Option<u64>>,
 }
 
 /// The open files of one driver.
@@ -41,7 +41,7 @@ impl Files {
             is_overwritten: false,
             is_write_through: false,
             supports_dsync: OnceCell::new(),
-            device: OnceCell::new(),
+            flush_domain: OnceCell::new(),
         }))
     }
 
@@ -71,11 +71,12 @@ impl Files {
         self.file(file).is_overwritten
     }
 
-    /// The file system whose `syncfs` makes the file's writes durable. `None` unless it is known to, and the writes are
-    /// direct: `syncfs` does not reach a FUSE server, and cannot say whose dirty pages it has failed to write.
+    /// The device number of the file system whose `syncfs` makes the file's writes durable. `None` unless it is known
+    /// to, and the writes are direct: `syncfs` cannot say whose dirty pages it has failed to write.
     pub(in crate::io) fn flush_domain(&self, file: FileId) -> Option<u64> {
-        let device = || *self.file(file).device.get_or_init(|| fs::device(self.fd(file)).ok());
-        self.supports_dsync(file).then(device).flatten()
+        let fd = self.fd(file);
+        let find = || fs::device(fd).ok().filter(|_| self.supports_dsync(file) && fs::supports_shared_sync(fd));
+        *self.file(file).flush_domain.get_or_init(find)
     }
 
     /// The descriptor of an open file. Panics if the id is not open.

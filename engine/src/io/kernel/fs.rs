@@ -108,17 +108,28 @@ pub(in crate::io) fn perform_dsync_write(op: &Op, fd: RawFd) -> Outcome {
     Outcome { result, opened: None, is_direct_io_rejected }
 }
 
-/// Flushes the whole file system of `fd`.
-pub(super) fn perform_shared_sync(fd: RawFd) -> Outcome {
-    // `syncfs` reports every write-back error since its descriptor was opened. With those of the segments, one error
-    // would fail a flush for each of them.
+/// Flushes the whole file system of `fd`, which [supports that](supports_shared_sync).
+///
+/// `syncfs` also reports failed write-backs of any file's dirty pages, which are no failure of direct writes. The first
+/// call can get one from as long ago as the mount, so after `is_first`, an error only makes the caller flush each file.
+pub(super) fn perform_shared_sync(fd: RawFd, is_first: bool) -> Outcome {
+    // Each descriptor reports each such error, unless it was opened after another had. So a segment's own would not do.
     let result = std::fs::File::open(format!("/proc/self/fd/{fd}")).and_then(|file| {
         // SAFETY: a call without pointers on a descriptor that is open until the end of this closure.
-        check_status(unsafe { libc::syncfs(file.as_raw_fd()) }).map_err(flush_failed)?;
-        // XFS flushes the device's cache only if its log is dirty. Before Linux 5.17, only this reports a failed log write.
+        check_status(unsafe { libc::syncfs(file.as_raw_fd()) }).map_err(|error| match error.raw_os_error() {
+            Some(libc::EIO | libc::EROFS) if !is_first => flush_failed(error),
+            _ => error,
+        })?;
+        // XFS flushes the device's cache only if its log is dirty, and `syncfs` may not report a file system's shutdown.
         sync_data(fd)
     });
     Outcome { result, opened: None, is_direct_io_rejected: false }
+}
+
+/// Whether `fd` is on ext4 or XFS. On Btrfs and F2FS, `syncfs` can succeed although another file's writes are not
+/// durable, and it does not reach a FUSE server.
+pub(super) fn supports_shared_sync(fd: RawFd) -> bool {
+    file_system(fd).is_some_and(|kind| [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC].contains(&kind))
 }
 
 /// File systems that are known to make an RWF_DSYNC write durable before it completes.
@@ -149,11 +160,17 @@ pub(super) fn needs_no_flush(fd: RawFd) -> bool {
 
 /// Whether `fd` is on ext4, XFS, Btrfs or F2FS.
 pub(super) fn is_on_local_disk(fd: RawFd) -> bool {
+    file_system(fd).is_some_and(|kind| DSYNC_FILE_SYSTEMS.contains(&kind))
+}
+
+fn file_system(fd: RawFd) -> Option<libc::c_long> {
     // SAFETY: all zeros is a valid statfs.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel fills the struct we own.
-    let known = check(unsafe { libc::fstatfs(fd, &raw mut stat) }).is_ok();
-    known && DSYNC_FILE_SYSTEMS.contains(&(stat.f_type as _))
+    check(unsafe { libc::fstatfs(fd, &raw mut stat) }).ok()?;
+    // The field is unsigned in musl.
+    let kind: libc::c_long = stat.f_type as _;
+    Some(kind)
 }
 
 fn check_status(rc: i32) -> io::Result<u32> {

@@ -23,7 +23,7 @@ struct Handle {
 /// What a sync covers, taken when it is submitted.
 pub(super) enum Covered {
     Nothing,
-    /// Of each file that shares the flush.
+    /// Of each file that shares the flush. It has no effect on one that is closed meanwhile.
     Data(Vec<(FileId, SyncSnapshot)>),
     Names(u64),
 }
@@ -150,7 +150,7 @@ impl Machine {
         match (op, covered) {
             (Op::SyncData { .. }, Covered::Data(snapshots)) => {
                 for (file, snapshot) in snapshots {
-                    let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
+                    let Some(&Handle { node, mode, .. }) = self.handles.get(&file.0) else { continue };
                     let is_direct = matches!(mode, OpenMode::WriteDirect | OpenMode::CreateDirect);
                     self.unflushed.extend(self.disk.paths_of(&BTreeSet::from([node])));
                     let data = self.disk.file(node);
@@ -228,7 +228,7 @@ impl Machine {
             Op::SyncData { .. } => {
                 let Covered::Data(snapshots) = covered else { unreachable!("taken when it was submitted") };
                 for (file, snapshot) in snapshots {
-                    let node = self.handle(file).node;
+                    let Some(&Handle { node, .. }) = self.handles.get(&file.0) else { continue };
                     self.disk.file(node).sync(snapshot);
                 }
             }

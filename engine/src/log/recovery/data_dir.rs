@@ -182,7 +182,10 @@ pub async fn scan_data_dir_keeping(
         file_ops::sync_dir(io, path).await.map_err(failed)?;
     }
     for spare in file_ops::list(io, &names::spares(path)).await.map_err(failed)? {
-        file_ops::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
+        // Beside a journal, a kept file is left over from a rename that was not atomic, and may be that same file.
+        if !(spare.name.contains(names::JOURNAL) && journals.is_empty()) {
+            file_ops::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
+        }
     }
 
     // Restore the directories and segments whose creation is only in the journal, so that the listing includes them.
@@ -282,7 +285,8 @@ pub async fn scan_data_dir_keeping(
     let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
     found.unclaimed = unclaimed.filter_map(|(_, _, entry)| CheckpointedLog::of(path, entry)).collect();
     remove(io, journals).await?;
-    tidy_journal_files(io, path).await.map_err(failed)?;
+    remove_unfinished_journals(io, path).await.map_err(failed)?;
+    spare::prepare(io, path).await.map_err(failed)?;
     Ok(found)
 }
 
@@ -312,11 +316,11 @@ async fn load_journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, BlockIndex)
     Ok(journals)
 }
 
-/// Removes journals that were never complete, and prepares a retired one for its reuse.
-async fn tidy_journal_files(io: &Io, data: &Path) -> io::Result<()> {
+/// Removes journals that were never complete.
+async fn remove_unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
     let private = names::private(data);
     for entry in file_ops::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
-        spare::keep_or_remove(io, &private.join(entry.name)).await?;
+        file_ops::unlink(io, &private.join(entry.name)).await?;
     }
     Ok(())
 }

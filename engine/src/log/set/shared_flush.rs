@@ -25,7 +25,7 @@ pub(super) struct SharedFlush {
     waiting: Vec<Waiting>,
     /// The segments that the flush in flight covers.
     covered: Vec<Covered>,
-    /// When that flush counts as slow, unless it does already.
+    /// When that flush counts as slow. After that, its segments no longer wait for it.
     slow_at: Option<Mono>,
     /// Until this time, sweeps flush their own files.
     paused_until: Mono,
@@ -73,7 +73,11 @@ impl LogSet {
         let (dir, now) = (&mut self.dirs[index], self.now);
         let flush = &mut dir.shared_flush;
         if flush.slow_at.take_if(|at| *at <= now).is_some() {
-            marks::reached!("engine: a shared flush was too slow");
+            // A truncation or a deletion waits for a log's I/O, and must not wait for other files' dirty pages.
+            for Covered { id, base, .. } in &flush.covered {
+                let writer = self.logs.get_any_mut(*id).and_then(|log| log.writer_mut(*base));
+                writer.into_iter().for_each(|writer| writer.end_shared_flush(None));
+            }
             return self.pause_shared_flushes(index);
         }
         let status = dir.journal.status;
@@ -94,7 +98,11 @@ impl LogSet {
     fn start_shared_flush(&mut self, index: usize) {
         let (mut ready, mut files): (Vec<Waiting>, Vec<FileId>) = Default::default();
         let position = self.dirs[index].journal.status.position;
-        for waiting in std::mem::take(&mut self.dirs[index].shared_flush.waiting) {
+        let mut all = std::mem::take(&mut self.dirs[index].shared_flush.waiting);
+        // A log that has had a flush of its own meanwhile may have been swept again.
+        all.sort_unstable_by_key(|waiting| (waiting.id, waiting.base));
+        all.dedup_by_key(|waiting| (waiting.id, waiting.base));
+        for waiting in all {
             let Some(log) = self.logs.get_any(waiting.id).filter(|log| log.dir.log_dir == index) else { continue };
             let Some(writer) = log.writer(waiting.base) else { continue };
             match writer.shared_flush_state() {
@@ -105,8 +113,6 @@ impl LogSet {
                 SharedFlushState::Writing => {
                     self.dirs[index].shared_flush.waiting.push(Waiting { position, ..waiting })
                 }
-                // A log that had a flush of its own meanwhile may have been swept again.
-                SharedFlushState::Ready(file) if files.contains(&file) => {}
                 SharedFlushState::Ready(file) => {
                     ready.push(waiting);
                     files.push(file);
@@ -133,27 +139,30 @@ impl LogSet {
     /// The shared flush of the log directory `index` has completed.
     pub(super) fn handle_shared_flush(&mut self, index: usize, result: io::Result<u32>) {
         let failure = result.as_ref().err().filter(|error| is_flush_failure(error));
-        let failure = failure.filter(|_| !marks::planted!("engine: ignore a failed shared flush"));
-        // The driver could not attempt it, as for lack of a descriptor.
-        let is_declined = result.as_ref().is_err_and(|error| !is_flush_failure(error));
-        if is_declined {
+        if result.is_err() && failure.is_none() {
+            // The driver could not flush, as for lack of a descriptor.
             self.pause_shared_flushes(index);
         }
 
-        let DirState { shared_flush: flush, journal, .. } = &mut self.dirs[index];
-        (flush.slow_at, journal.needs_poll) = (None, true);
+        // A released pin can leave one that is due already.
+        let DirState { shared_flush: flush, journal, write_backs, .. } = &mut self.dirs[index];
+        (journal.needs_poll, write_backs.needs_poll) = (true, true);
+        let is_awaited = flush.slow_at.take().is_some();
         for Covered { id, base, upto } in std::mem::take(&mut flush.covered) {
-            let Some(log) = self.logs.get_any_mut(id) else { unreachable!("a log outlives its I/O") };
+            let Some(log) = self.logs.get_any_mut(id).filter(|log| log.dir.log_dir == index) else { continue };
             // If the log's own flush has failed meanwhile, the success of this one proves nothing.
-            let is_synced = failure.is_none() && !is_declined && !log.status.is_unwritable();
-            let Some(writer) = log.writer_mut(base) else { unreachable!("a writer outlives its I/O") };
-            writer.end_shared_flush(is_synced.then_some(upto));
+            let is_synced = is_awaited && result.is_ok() && !log.status.is_unwritable();
+            let Some(writer) = log.writer_mut(base) else { continue };
+            if is_awaited {
+                writer.end_shared_flush(is_synced.then_some(upto));
+            }
 
             if is_synced {
                 marks::reached!("engine: logs shared a flush");
                 self.release_journal_pins(id, base);
             } else if let Some(error) = failure {
                 // The error names no file, so any of them may have lost data. The journal keeps it for the restart.
+                writer.record_shared_flush_failure();
                 let error = io::Error::other(format!("{error}, for this file and others of its file system"));
                 self.mark_unwritable(id, &IoFailure::new("write", base, error));
             }

@@ -99,8 +99,6 @@ impl DirState {
                 None => writer.flush_journaled(),
             }
         }
-        // The journal hears of the progress, so that it is not bypassed, and of when the shared flush is due.
-        self.journal.needs_poll = true;
     }
 
     /// Updates the directory's backlog for a log that was just processed.
@@ -200,6 +198,7 @@ impl LogSet {
         // The closer any resource is to running out, the more write-backs may compete with group commits.
         let urgencies = [
             journal.pins.summary().oldest.map(|oldest| journal.status.urgency(oldest)),
+            journal.pins.summary().sweep_due.map(|due| journal.status.lead(due)),
             memory_urgency,
             Some(device.overdue_bytes() * 1000 / OVERDUE_BYTES_MAX),
             Some((waiting.saturating_sub(QUEUE_URGENT.start) * 1000 / QUEUE_URGENT.len()) as u64),
@@ -217,6 +216,8 @@ impl LogSet {
             };
             let Some(id) = id else { unreachable!("the device grants no more slots than there are waiting logs") };
             due -= usize::from(is_due);
+            // The journal may wait for this sweep, and wakes the shard when its shared flush is due.
+            dir.journal.needs_poll |= is_due;
             self.start_write_back(index, id, is_due);
         }
         self.dirs[index].write_backs.running.len() < running + granted

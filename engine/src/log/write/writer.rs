@@ -100,6 +100,8 @@ pub(crate) struct SegmentWriter {
     shared_flush_upto: u64,
     /// That shared flush is in flight.
     is_in_shared_flush: bool,
+    /// A shared flush has failed, so the success of a concurrent one proves nothing.
+    has_failed_flush: bool,
     /// Bytes below this position must be flushed, whatever the log's durability setting.
     flush_upto: u64,
     /// The end of the last bytes that became durable in the journal. The journal must keep them until this file is
@@ -193,6 +195,7 @@ impl SegmentWriter {
             write_back_upto: at,
             shared_flush_upto: at,
             is_in_shared_flush: false,
+            has_failed_flush: false,
             flush_upto: at,
             pinned_upto: at,
             journal: JournalRange { from: at, durable: at, submitted: at },
@@ -486,7 +489,7 @@ impl SegmentWriter {
     /// Records the end of an fsync. `upto` is the result of [`Self::begin_sync`], or `None` if the fsync failed.
     pub(crate) fn end_sync(&mut self, upto: Option<u64>) {
         self.is_syncing = false;
-        self.synced = self.synced.max(upto.unwrap_or(0));
+        self.synced = self.synced.max(upto.filter(|_| !self.has_failed_flush).unwrap_or(0));
     }
 
     /// Advances the durable position past the completed writes and flushes, and returns the durable offset.

@@ -115,8 +115,7 @@ impl BlockIndex {
     /// The size that the ring had at least. All regions grow together, so the longest run shows it.
     pub(crate) fn ring_bytes_min(&self) -> u64 {
         let runs = self.regions.iter().filter_map(|region| Some(region.run.last()?.range.end - region.range.start));
-        // Each region keeps one block free.
-        runs.max().map_or(0, |bytes| (bytes + BLOCK_BYTES) * JOURNAL_REGIONS as u64).min(self.file_bytes)
+        (runs.max().unwrap_or(0) * JOURNAL_REGIONS as u64).min(self.file_bytes)
     }
 
     pub(crate) fn has_journal_length(&self) -> bool {

@@ -120,11 +120,9 @@ pub(crate) async fn replay(
 
 /// Durably removes journals whose records are no longer needed.
 pub(crate) async fn remove(io: &Io, journals: Vec<(PathBuf, BlockIndex)>) -> Result<(), DataDirError> {
-    // Releases up to 0.3 wrote one journal per shard, and nothing would use their files again.
-    let is_single = journals.len() == 1;
     for (path, file) in journals {
-        let is_reusable = is_single && file.path == path;
-        let bytes = if is_reusable { file.ring_bytes_min() } else { 0 };
+        // Of a journal on another device, only the link is here.
+        let bytes = if file.path == path { file.ring_bytes_min() } else { 0 };
         spare::retire(io, &path, bytes, file.file_bytes)
             .await
             .map_err(|error| DataDirError::Io { path: path.clone(), error })?;

@@ -160,7 +160,14 @@ impl Pins {
 
     pub(crate) fn summary(&self) -> PinSummary {
         let [oldest, next_due] = [&self.by_age, &self.by_due].map(|set| set.first().map(|(position, _)| *position));
-        PinSummary { oldest, next_due, logs: self.by_age.len(), progress: self.progress, is_stuck: false }
+        PinSummary {
+            oldest,
+            next_due,
+            sweep_due: next_due,
+            logs: self.by_age.len(),
+            progress: self.progress,
+            is_stuck: false,
+        }
     }
 }
 

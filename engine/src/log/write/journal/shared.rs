@@ -371,6 +371,9 @@ impl Journal {
 
     /// Builds the next block from the queue, if one is due and the ring has space for it.
     fn next_block(&mut self, me: ShardIndex, headroom: Option<Duration>, now: Mono) -> Option<Step> {
+        // A shard that is stuck may never sweep again, and invalidations must still be written.
+        let sweep_due = self.shards.iter().filter_map(|shard| shard.pins.sweep_due).min().filter(|_| !self.is_stuck());
+        let is_ahead = sweep_due.is_some_and(|due| self.status().lead(due) > 1000);
         let State::Open(open) = &mut self.state else { return None };
 
         // Small blocks are written one at a time and spaced out, so that more records share a flush. Large blocks are
@@ -400,6 +403,7 @@ impl Journal {
         };
 
         let (offset, len_max) = match open.ring.next_slot(first_len) {
+            _ if is_ahead => return self.wait_for_space(now),
             BlockSlot::At(offset, len_max) => (offset, len_max.min(JOURNAL_BLOCK_MAX)),
             // An empty block must first record that the next region is no longer needed.
             BlockSlot::EmptyBlockFirst(offset) => (offset, 0),
@@ -428,7 +432,7 @@ impl Journal {
         Some(Step::Write(offset, block, group))
     }
 
-    /// Handles a full ring. Producers wait as long as write-back advances, because an fsync per log would only overload
+    /// Handles a ring that is full, or too far [ahead](Status::lead). Producers wait as long as write-back advances, because an fsync per log would only overload
     /// the disk further. But one log that cannot be flushed must not stop all others.
     fn wait_for_space(&mut self, now: Mono) -> Option<Step> {
         let is_stuck = self.is_stuck();

@@ -1,14 +1,14 @@
-//! Keeps a journal's file across a restart, under names that no release replays.
+//! Keeps a journal's file across a restart, among the log directory's spare files. Earlier releases delete those.
 //!
-//! A journal grows by zeroing its space. A broker that restarts under load has no bandwidth left for that, because with a
-//! small journal it flushes thousands of logs for a few bytes each.
+//! A journal grows by zeroing its space. A broker that restarts under load has no bandwidth left for that, because with
+//! a small journal it flushes thousands of logs for a few bytes each.
 //!
 //! ```text
-//!   journal ── shutdown or replay ──▶ retired ── startup erases it ──▶ spare ── on demand ──▶ journal
+//!   journal ── shutdown or replay ──▶ retired ── startup ──▶ erased ── on demand ──▶ journal
 //! ```
 //!
-//! Erasing zeroes only the first block of each region. Replay takes the nonce from those, and so ignores the stale blocks
-//! that follow. Both names have the bytes of the ring that are written, which need no zeroing again.
+//! Erasing zeroes only the first block of each region. Replay takes the nonce from those, and so ignores the stale
+//! blocks that follow. The file's name has the bytes of the ring that are written, which need no zeroing again.
 
 use super::file::FREE_SPACE_DIVISOR;
 use crate::io::Op;
@@ -21,51 +21,61 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const RETIRED: &str = "retired";
-const SPARE: &str = "spare";
+const ERASED: &str = "erased";
 
 /// Durably removes `journal`, whose records are no longer needed. `bytes` of its ring are written, which can grow to
-/// `file_bytes`. The file is kept if that is more than a new journal would start with, or half of a small one.
+/// `file_bytes`. The file is kept if that is more than a new journal starts with, or than half of a small one.
 pub(crate) async fn retire(io: &Io, journal: &Path, bytes: u64, file_bytes: u64) -> io::Result<()> {
     let is_worth_keeping = bytes >= JOURNAL_BYTES_MIN && bytes > JOURNAL_INITIAL_BYTES.min(file_bytes / 2);
-    // A rename can need space, which a removal does not.
-    if !is_worth_keeping || file_ops::rename(io, journal, &name(journal, bytes, RETIRED)).await.is_err() {
+    let is_kept = match log_dir_of(journal).filter(|_| is_worth_keeping) {
+        // A rename can need space, which a removal does not.
+        Some(log_dir) => file_ops::rename(io, journal, &path(log_dir, bytes, RETIRED)).await.is_ok(),
+        None => false,
+    };
+    if !is_kept {
         file_ops::unlink(io, journal).await?;
     }
     file_ops::sync_dir(io, names::parent(journal)).await
 }
 
-/// At startup: makes the file at `path` a spare if it is a retired journal. It is removed if it is no spare then, or if the
-/// disk has no room for one.
-pub(crate) async fn keep_or_remove(io: &Io, path: &Path) -> io::Result<()> {
+/// At startup: erases a retired journal. Any kept file is removed instead if the disk has no room for it.
+pub(crate) async fn prepare(io: &Io, log_dir: &Path) -> io::Result<()> {
+    let spares = names::spares(log_dir);
     let has_room = async |bytes: u64| {
-        let free = file_ops::free_bytes(io, names::parent(path)).await;
+        let free = file_ops::free_bytes(io, &spares).await;
         free.is_ok_and(|free| free / FREE_SPACE_DIVISOR >= bytes)
     };
-    match parse(path) {
-        Some((_, bytes, SPARE)) if has_room(bytes).await => return Ok(()),
-        Some((journal, bytes, RETIRED)) if has_room(bytes).await => {
-            let temporary = names::temporary(path);
-            if let Err(error) = erase(io, path, &temporary, &name(&journal, bytes, SPARE)).await {
-                tracing::debug!(path = %path.display(), %error, "the last journal's file is not reused");
-                file_ops::unlink(io, &temporary).await?;
+    for entry in file_ops::list(io, &spares).await? {
+        let found = spares.join(&entry.name);
+        match parse(&entry.name) {
+            Some((bytes, ERASED)) if has_room(bytes).await => continue,
+            Some((bytes, RETIRED)) if has_room(bytes).await => {
+                let temporary = names::temporary(&found);
+                if let Err(error) = erase(io, log_dir, &found, &temporary, bytes).await {
+                    tracing::debug!(path = %found.display(), %error, "the last journal's file is not reused");
+                    file_ops::unlink(io, &temporary).await?;
+                }
             }
+            _ => {}
         }
-        _ => {}
+        file_ops::unlink(io, &found).await?;
     }
-    file_ops::unlink(io, path).await
+    Ok(())
 }
 
-/// Moves the spare of `journal` to `to`, if it has one whose ring can grow to `file_bytes`. Returns the bytes of the ring that
-/// are written. Any other spare of that journal is removed.
+/// Moves the erased file for `journal` to `to`, if there is one whose ring can grow to `file_bytes`. Returns the bytes
+/// of the ring that are written. Any other such file is removed.
 pub(super) async fn take(io: &Io, journal: &Path, file_bytes: u64, to: &Path) -> io::Result<Option<u64>> {
-    let (dir, mut taken) = (names::parent(journal), None);
-    for entry in file_ops::list(io, dir).await? {
-        let path = dir.join(&entry.name);
-        let Some((_, bytes, SPARE)) = parse(&path).filter(|(of, ..)| of == journal) else { continue };
+    let Some(log_dir) = log_dir_of(journal) else { return Ok(None) };
+    let mut taken = None;
+    for entry in file_ops::if_exists(file_ops::list(io, &names::spares(log_dir)).await)?.unwrap_or_default() {
+        let Some((bytes, ERASED)) = parse(&entry.name) else { continue };
+        let found = path(log_dir, bytes, ERASED);
         let fits = entry.len - entry.len % JOURNAL_UNIT == file_bytes && bytes <= file_bytes;
         if taken.is_some() || !fits {
-            file_ops::unlink(io, &path).await?;
-        } else if file_ops::rename_new(io, &path, to).await? {
+            file_ops::unlink(io, &found).await?;
+        } else if file_ops::rename_new(io, &found, to).await? {
+            // It has another hard link.
             file_ops::unlink(io, to).await?;
         } else {
             marks::reached!("engine: a journal was kept across a restart");
@@ -75,37 +85,38 @@ pub(super) async fn take(io: &Io, journal: &Path, file_bytes: u64, to: &Path) ->
     Ok(taken)
 }
 
-async fn erase(io: &Io, retired: &Path, temporary: &Path, spare: &Path) -> io::Result<()> {
+async fn erase(io: &Io, log_dir: &Path, retired: &Path, temporary: &Path, bytes: u64) -> io::Result<()> {
     // Through another hard link, as in a copy of the directory, the file can still be a journal.
     if file_ops::rename_new(io, retired, temporary).await? {
         return Err(io::Error::other("it has another link, or is open"));
     }
     // A power failure must not bring back the journal's name for a file that is partly erased.
-    file_ops::sync_dir(io, names::parent(retired)).await?;
+    file_ops::sync_dir(io, &names::private(log_dir)).await?;
 
     let mut zeros = Buf::with_capacity(BLOCK_BYTES as usize);
     zeros.fill_zero(BLOCK_BYTES as usize);
     let (zeros, file) = (zeros.freeze(), OpenFile::open(io, temporary, write_mode(io)).await?);
     let stride = file.len / JOURNAL_UNIT * BLOCK_BYTES;
-    for region in (0..JOURNAL_REGIONS as u64).filter(|_| !marks::planted!("engine: reuse a journal without erasing it"))
-    {
+    let count = if marks::planted!("engine: reuse a journal without erasing it") { 0 } else { JOURNAL_REGIONS as u64 };
+    for region in 0..count {
         io.call(Op::WriteV { file: file.id, at: region * stride, bufs: vec![zeros.clone()] }).await.result?;
     }
     file_ops::sync_data(io, &file).await?;
-    file_ops::rename(io, temporary, spare).await
+    file_ops::rename(io, temporary, &path(log_dir, bytes, ERASED)).await
 }
 
-fn name(journal: &Path, bytes: u64, state: &str) -> PathBuf {
-    let mut name = journal.as_os_str().to_owned();
-    name.push(format!(".{bytes}.{state}"));
-    name.into()
+/// `None` unless it is the first journal. Shards that share none number theirs, and a restart may have fewer.
+fn log_dir_of(journal: &Path) -> Option<&Path> {
+    journal.parent()?.parent().filter(|log_dir| names::journal(log_dir, 0) == journal)
 }
 
-/// The inverse of [`name`].
-fn parse(path: &Path) -> Option<(PathBuf, u64, &str)> {
-    let (rest, state) = path.file_name()?.to_str()?.rsplit_once('.')?;
-    let (journal, bytes) = rest.rsplit_once('.')?;
-    let bytes =
-        bytes.parse().ok().filter(|bytes: &u64| *bytes >= JOURNAL_BYTES_MIN && bytes.is_multiple_of(JOURNAL_UNIT))?;
-    journal.ends_with(names::JOURNAL).then(|| (path.with_file_name(journal), bytes, state))
+fn path(log_dir: &Path, bytes: u64, state: &str) -> PathBuf {
+    names::spares(log_dir).join(format!("{bytes}{}.{state}", names::JOURNAL))
+}
+
+/// The inverse of [`path`].
+fn parse(name: &str) -> Option<(u64, &str)> {
+    let (rest, state) = name.rsplit_once('.')?;
+    let bytes: u64 = rest.strip_suffix(names::JOURNAL)?.parse().ok()?;
+    (bytes >= JOURNAL_BYTES_MIN && bytes.is_multiple_of(JOURNAL_UNIT)).then_some((bytes, state))
 }

@@ -20,6 +20,8 @@ pub(crate) struct PinSummary {
     pub(crate) oldest: Option<u64>,
     /// The ring position at which its next flush is due. It is notified then.
     pub(crate) next_due: Option<u64>,
+    /// The ring position at which its next sweep is due, or was if that has not begun yet.
+    pub(crate) sweep_due: Option<u64>,
     /// The number of its logs that have pins.
     pub(crate) logs: usize,
     /// Changes whenever write-back advances.
@@ -45,7 +47,7 @@ pub(crate) struct Status {
     pub(crate) position: u64,
     /// The size of the ring.
     pub(crate) bytes: u64,
-    /// If the ring is full, the position below which pins must be released. Otherwise 0.
+    /// If the ring is full or waits for sweeps, the position below which pins must be released. Otherwise 0.
     pub(crate) blocked_below: u64,
 }
 
@@ -60,6 +62,13 @@ impl Status {
     /// It is 0 until the pin is one flush interval old.
     pub(crate) fn urgency(&self, oldest: u64) -> u64 {
         self.position.saturating_sub(oldest + self.flush_interval_bytes()) * 1000 / (self.bytes / 8).max(1)
+    }
+
+    /// How far the ring has run ahead of a sweep that was due at `sweep_due`, in thousandths of the limit, which is half
+    /// of the slack. Producers wait at that limit, for a few sweeps at a time. At a full ring they would wait for those
+    /// of a whole region, or of all logs if they began together.
+    pub(crate) fn lead(&self, sweep_due: u64) -> u64 {
+        self.position.saturating_sub(sweep_due) * 1000 / (self.bytes / 16).max(1)
     }
 
     /// Whether the ring is full, or the pin at `oldest` has used up half of its slack.

@@ -97,10 +97,14 @@ impl SegmentWriter {
         self.written
     }
 
-    /// `upto` is the result of [`Self::begin_shared_flush`], or `None` if the flush has failed.
+    /// `upto` is the result of [`Self::begin_shared_flush`], or `None` if the flush does not count.
     pub(crate) fn end_shared_flush(&mut self, upto: Option<u64>) {
         assert!(std::mem::take(&mut self.is_in_shared_flush), "a writer outlives its shared flush");
         self.synced = self.synced.max(upto.unwrap_or(0));
+    }
+
+    pub(crate) fn record_shared_flush_failure(&mut self) {
+        self.has_failed_flush = true;
     }
 
     /// Requests a flush of this file in the place of the shared one.

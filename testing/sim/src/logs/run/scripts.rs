@@ -14,6 +14,14 @@ pub(crate) fn power_cut_after_the_journal_wraps() -> Checked {
     Ok(run.crash(true)?)
 }
 
+pub(crate) fn power_cut_in_a_reused_journal() -> Checked {
+    let mut run = with_journal()?;
+    append_slowly(&mut run, 60)?;
+    run.stop(false)?;
+    append_slowly(&mut run, 5)?;
+    Ok(run.crash(true)?)
+}
+
 pub(crate) fn power_cut_after_truncating_journaled_batches() -> Checked {
     let mut run = with_journal()?;
     // A replay skips earlier regions of the journal, so the position of the truncation varies.

@@ -5,7 +5,7 @@ use super::commit;
 use super::effects::{Continuation, Effects, GroupOutput, Pending, Reply};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
-use super::modern::Refused;
+use super::modern::GroupError;
 use super::offsets::{Offsets, TopicPartition};
 use super::settings::GroupSettings;
 use super::share::change::Changes;
@@ -259,13 +259,13 @@ impl Coordinator {
 
     /// Checks that there is memory for a member to create the group. The group outlives its members until the next
     /// check for expired offsets, so it counts against the limit for offsets.
-    pub(super) fn check_room_for_group(&mut self, id: &GroupId) -> Result<(), Refused> {
+    pub(super) fn check_room_for_group(&mut self, id: &GroupId) -> Result<(), GroupError> {
         if self.groups.contains_key(id) || self.fx.offset_memory.has_room(Offsets::new(id).bytes()) {
             return Ok(());
         }
         self.fx.offset_memory.warn(self.fx.now.mono_ms, MemoryLimit::Offsets, "a new group was refused");
         let message = "groups and their offsets exceed group.offsets.bytes.max; delete unused groups, or raise it";
-        Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
+        Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     /// Removes a group from the map, or creates it. The caller must insert it again.

@@ -56,7 +56,7 @@ pub(crate) struct DescribedMember {
 
 /// Why a group is not described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Undescribed {
+pub(crate) enum DescribeError {
     /// No group has that id.
     NotFound,
     /// The group is of the type that the other describe API serves.
@@ -65,7 +65,7 @@ pub(crate) enum Undescribed {
     Failed(ErrorCode),
 }
 
-impl Undescribed {
+impl DescribeError {
     /// Kafka's error message in the API for groups of `group_type`.
     pub(crate) fn message(self, group: &GroupId, group_type: &str) -> Option<String> {
         match self {
@@ -82,9 +82,9 @@ impl Coordinator {
         &self,
         group: &GroupId,
         described: Result<Option<T>, ErrorCode>,
-    ) -> Result<T, Undescribed> {
-        let absent = if self.groups.contains_key(group) { Undescribed::OtherType } else { Undescribed::NotFound };
-        described.map_err(Undescribed::Failed)?.ok_or(absent)
+    ) -> Result<T, DescribeError> {
+        let absent = if self.groups.contains_key(group) { DescribeError::OtherType } else { DescribeError::NotFound };
+        described.map_err(DescribeError::Failed)?.ok_or(absent)
     }
 
     /// Lists the groups on this shard that match both filters, ignoring case. An empty filter matches all.

@@ -8,7 +8,7 @@ use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
 use super::memory::{Charge, LongIds, MemberMemory};
-use super::modern::{DeferredReply, Refused};
+use super::modern::{DeferredReply, GroupError};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
@@ -66,16 +66,16 @@ pub(crate) enum Reply {
     /// To OffsetDelete.
     OffsetsDeleted(OffsetDeleteReply),
     /// To ShareGroupHeartbeat.
-    ShareHeartbeat(Result<HeartbeatReply, Refused>),
+    ShareHeartbeat(Result<HeartbeatReply, GroupError>),
     /// To AlterShareGroupOffsets or DeleteShareGroupOffsets.
-    ShareOffsets(Result<Vec<TopicResult>, Refused>),
+    ShareOffsets(Result<Vec<TopicResult>, GroupError>),
     /// To the coordinator itself: the result of the first commit of a [change](super::share::change). The ticket is the
     /// change's token.
     ShareIntent(Result<(), ErrorCode>),
     /// To ConsumerGroupHeartbeat.
-    ConsumerHeartbeat(Result<HeartbeatReply, Refused>),
+    ConsumerHeartbeat(Result<HeartbeatReply, GroupError>),
     /// To StreamsGroupHeartbeat.
-    StreamsHeartbeat(Result<StreamsReply, Refused>),
+    StreamsHeartbeat(Result<StreamsReply, GroupError>),
 }
 
 /// What the coordinator does once an append is durable or has failed.
@@ -222,15 +222,15 @@ impl Effects {
         group: &GroupId,
         bytes: usize,
         instead: Option<&Charge>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), GroupError> {
         if self.memory.has_room_for(bytes, instead) { Ok(()) } else { Err(self.out_of_member_memory(group)) }
     }
 
     /// The error for a member of a modern group that does not fit in memory.
-    pub(crate) fn out_of_member_memory(&mut self, group: &GroupId) -> Refused {
+    pub(crate) fn out_of_member_memory(&mut self, group: &GroupId) -> GroupError {
         let message =
             "members and assignments exceed group.members.bytes.max, the memory limit for all groups together";
-        Refused::new(self.refuse_for_memory(group), message)
+        GroupError::new(self.refuse_for_memory(group), message)
     }
 
     /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size

@@ -125,9 +125,9 @@ impl Group {
                 (&member.instance, classic.protocol().cloned(), member.session_timeout_ms)
             }
             GroupKind::Modern(_) => {
-                let facts = &self.consumer()?.members.get(id)?.facts;
-                let classic = facts.classic.as_ref()?;
-                (&facts.instance, classic.protocols.first().map(|p| p.name.clone()), classic.session_timeout_ms)
+                let metadata = &self.consumer()?.members.get(id)?.metadata;
+                let classic = metadata.classic.as_ref()?;
+                (&metadata.instance, classic.protocols.first().map(|p| p.name.clone()), classic.session_timeout_ms)
             }
         };
         (instance.is_none() && protocol.as_deref() != Some(STREAMS)).then_some(session_ms)

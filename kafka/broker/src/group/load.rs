@@ -5,7 +5,7 @@ use super::consumer::state::ConsumerGroup;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
 use super::modern::{Journal, cancel_timers};
-use super::records::{self, Fact};
+use super::records::{self, DecodedRecord};
 use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
 use super::streams::state::StreamsGroup;
@@ -32,24 +32,24 @@ impl Coordinator {
     /// Fails without changing anything if the record cannot be decoded.
     pub(crate) fn replay(&mut self, partition: i32, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         match records::decode(key, value)? {
-            Fact::Offset { .. } if marks::planted!("broker: forget committed offsets at startup") => {}
-            Fact::Offset { group, at, committed: Some(committed) } => {
+            DecodedRecord::Offset { .. } if marks::planted!("broker: forget committed offsets at startup") => {}
+            DecodedRecord::Offset { group, at, committed: Some(committed) } => {
                 self.replayed_group(&group, partition).offsets.restore(at, committed);
             }
-            Fact::Offset { group, at, committed: None } => {
+            DecodedRecord::Offset { group, at, committed: None } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.offsets.delete(&at);
                 }
             }
-            Fact::Group { group, value: Some(value) } => {
+            DecodedRecord::Group { group, value: Some(value) } => {
                 let group = self.replayed_group(&group, partition);
                 group.kind = GroupKind::Classic(Box::new(ClassicGroup::restored(group, &value)));
             }
-            Fact::Group { group, value: None } => self.replay_tombstone(&group, partition),
-            Fact::Share(record) => self.replay_modern(partition, record, ShareGroup::initial)?,
-            Fact::Consumer(record) => self.replay_modern(partition, record, ConsumerGroup::initial)?,
-            Fact::Streams(record) => self.replay_modern(partition, record, StreamsGroup::initial)?,
-            Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
+            DecodedRecord::Group { group, value: None } => self.replay_tombstone(&group, partition),
+            DecodedRecord::Share(record) => self.replay_modern(partition, record, ShareGroup::initial)?,
+            DecodedRecord::Consumer(record) => self.replay_modern(partition, record, ConsumerGroup::initial)?,
+            DecodedRecord::Streams(record) => self.replay_modern(partition, record, StreamsGroup::initial)?,
+            DecodedRecord::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
         }
         Ok(())
     }

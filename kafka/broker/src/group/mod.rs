@@ -33,7 +33,7 @@ mod timers;
 pub(crate) mod transactional;
 
 #[cfg(feature = "testing")]
-pub(crate) use {coordinator::Coordinator, records::Fact, settings::GroupSettings, subscription::topics_of};
+pub(crate) use {coordinator::Coordinator, records::DecodedRecord, settings::GroupSettings, subscription::topics_of};
 
 #[doc(hidden)]
 pub use crate::compat::in_group::*;

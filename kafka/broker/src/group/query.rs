@@ -1,7 +1,7 @@
 //! The queries that any shard can send to a group coordinator, and their results.
 
 use super::consumer::describe::DescribedConsumerGroup;
-use super::describe::{DescribedGroup, ListedGroup, Undescribed};
+use super::describe::{DescribeError, DescribedGroup, ListedGroup};
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
 use super::share::admin::DescribedShareGroup;
@@ -59,12 +59,12 @@ pub(crate) enum GroupResult {
         /// Copied from the query.
         operations: i32,
         /// The group, or why it is not described.
-        described: Result<DescribedGroup, Undescribed>,
+        described: Result<DescribedGroup, DescribeError>,
     },
     /// To [`GroupQuery::DescribeShare`].
-    DescribedShare { group: GroupId, operations: i32, described: Result<DescribedShareGroup, Undescribed> },
+    DescribedShare { group: GroupId, operations: i32, described: Result<DescribedShareGroup, DescribeError> },
     /// To [`GroupQuery::SharePartitions`].
-    SharePartitions { group: GroupId, is_of_all: bool, topics: Result<Vec<OffsetsTopic>, ErrorCode> },
+    SharePartitions { group: GroupId, is_for_all_topics: bool, topics: Result<Vec<OffsetsTopic>, ErrorCode> },
     /// To [`GroupQuery::DescribeConsumer`].
     DescribedConsumer {
         /// The group id.
@@ -72,14 +72,14 @@ pub(crate) enum GroupResult {
         /// Copied from the query.
         operations: i32,
         /// The group, or why it is not described.
-        described: Result<DescribedConsumerGroup, Undescribed>,
+        described: Result<DescribedConsumerGroup, DescribeError>,
     },
     /// To [`GroupQuery::DescribeStreams`].
     DescribedStreams {
         group: GroupId,
         operations: i32,
         wants_description: bool,
-        described: Result<DescribedStreamsGroup, Undescribed>,
+        described: Result<DescribedStreamsGroup, DescribeError>,
     },
     /// To [`GroupQuery::Delete`].
     Deleted(GroupId, ErrorCode),
@@ -123,7 +123,7 @@ pub(crate) struct OffsetsResult {
     /// The partitions with a pending transactional offset, which the client must fetch again.
     pub(crate) unstable: BTreeSet<TopicPartition>,
     /// The query was for all topics.
-    pub(crate) is_of_all: bool,
+    pub(crate) is_for_all_topics: bool,
     /// In the order of the query, each with the query's partitions.
     pub(crate) topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)>,
 }
@@ -148,19 +148,19 @@ impl GroupQuery {
         match self {
             GroupQuery::Fetch(query) => GroupResult::Fetched(query.refused(code)),
             GroupQuery::Describe { group, operations } => {
-                GroupResult::Described { group, operations, described: Err(Undescribed::Failed(code)) }
+                GroupResult::Described { group, operations, described: Err(DescribeError::Failed(code)) }
             }
             GroupQuery::DescribeShare { group, operations } => {
-                GroupResult::DescribedShare { group, operations, described: Err(Undescribed::Failed(code)) }
+                GroupResult::DescribedShare { group, operations, described: Err(DescribeError::Failed(code)) }
             }
             GroupQuery::SharePartitions { group, topics } => {
-                GroupResult::SharePartitions { group, is_of_all: topics.is_none(), topics: Err(code) }
+                GroupResult::SharePartitions { group, is_for_all_topics: topics.is_none(), topics: Err(code) }
             }
             GroupQuery::DescribeConsumer { group, operations } => {
-                GroupResult::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }
+                GroupResult::DescribedConsumer { group, operations, described: Err(DescribeError::Failed(code)) }
             }
             GroupQuery::DescribeStreams { group, operations, wants_description } => {
-                let described = Err(Undescribed::Failed(code));
+                let described = Err(DescribeError::Failed(code));
                 GroupResult::DescribedStreams { group, operations, wants_description, described }
             }
             GroupQuery::Delete(group) => GroupResult::Deleted(group, code),
@@ -176,8 +176,8 @@ impl OffsetsQuery {
             let none = vec![None; topic.partitions.len()];
             (topic, none)
         };
-        let (is_of_all, topics) =
+        let (is_for_all_topics, topics) =
             (self.topics.is_none(), self.topics.unwrap_or_default().into_iter().map(nothing).collect());
-        OffsetsResult { group: self.group, error, unstable: BTreeSet::new(), is_of_all, topics }
+        OffsetsResult { group: self.group, error, unstable: BTreeSet::new(), is_for_all_topics, topics }
     }
 }

@@ -53,7 +53,7 @@ impl GroupRecord {
 
 /// A decoded record. A value of `None` is a tombstone.
 #[derive(Debug)]
-pub(crate) enum Fact<'a> {
+pub(crate) enum DecodedRecord<'a> {
     /// An offset was committed or deleted.
     Offset {
         /// The group id.
@@ -95,7 +95,7 @@ pub(crate) fn batch(
         .map_or_else(BatchBuilder::new, |it| BatchBuilder::new().producer(it.producer_id, it.epoch, 0).transactional());
     for record in records {
         let topic = match record.value.is_some().then(|| decode(&record.key, None)) {
-            Some(Ok(Fact::Offset { at, .. })) => image.topic(&at.topic),
+            Some(Ok(DecodedRecord::Offset { at, .. })) => image.topic(&at.topic),
             _ => None,
         };
         let header = topic.map(|topic| Header { key: TOPIC_ID_HEADER, value: Some(&topic.id.0) });
@@ -105,7 +105,7 @@ pub(crate) fn batch(
 }
 
 /// Whether a record with this header is an offset in a topic that has been deleted.
-pub(crate) fn is_of_deleted_topic(header: Header<'_>, image: &MetadataImage) -> bool {
+pub(crate) fn belongs_to_deleted_topic(header: Header<'_>, image: &MetadataImage) -> bool {
     let id = header.value.filter(|_| header.key == TOPIC_ID_HEADER).and_then(|id| id.try_into().ok());
     id.is_some_and(|id| image.topic_by_id(Uuid(id)).is_none())
 }
@@ -181,7 +181,7 @@ pub(crate) fn group_tombstone(group: &GroupId) -> GroupRecord {
 }
 
 /// Decodes one record.
-pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<'a>, DecodeError> {
+pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<DecodedRecord<'a>, DecodeError> {
     let mut r = Reader::new(key);
     match r.i16()? {
         LegacyOffsetCommitKey::RECORD_TYPE => {
@@ -196,12 +196,12 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
             let group = GroupId::from(&*GroupMetadataKey::decode(&mut r, KEY_VERSION)?.group);
             let value = versioned(value, GroupMetadataValue::decode)?;
             value.iter().flat_map(texts).try_for_each(check_text)?;
-            Ok(Fact::Group { group, value })
+            Ok(DecodedRecord::Group { group, value })
         }
-        kind if consumer::TYPES.contains(kind) => consumer::TYPES.decode(kind, r, value).map(Fact::Consumer),
-        kind if share::TYPES.contains(kind) => share::TYPES.decode(kind, r, value).map(Fact::Share),
-        kind if streams::TYPES.contains(kind) => streams::TYPES.decode(kind, r, value).map(Fact::Streams),
-        kind => Ok(Fact::Foreign { kind }),
+        kind if consumer::TYPES.contains(kind) => consumer::TYPES.decode(kind, r, value).map(DecodedRecord::Consumer),
+        kind if share::TYPES.contains(kind) => share::TYPES.decode(kind, r, value).map(DecodedRecord::Share),
+        kind if streams::TYPES.contains(kind) => streams::TYPES.decode(kind, r, value).map(DecodedRecord::Streams),
+        kind => Ok(DecodedRecord::Foreign { kind }),
     }
 }
 
@@ -216,10 +216,15 @@ pub(crate) fn versioned<'a, T>(
     decode(&mut r, version).map(Some)
 }
 
-fn decode_offset(group: &str, topic: &str, partition: i32, value: Option<&[u8]>) -> Result<Fact<'static>, DecodeError> {
+fn decode_offset(
+    group: &str,
+    topic: &str,
+    partition: i32,
+    value: Option<&[u8]>,
+) -> Result<DecodedRecord<'static>, DecodeError> {
     let at = TopicPartition { topic: topic.into(), partition };
     let committed = versioned(value, decode_offset_value)?;
-    Ok(Fact::Offset { group: group.into(), at, committed })
+    Ok(DecodedRecord::Offset { group: group.into(), at, committed })
 }
 
 fn decode_offset_value(reader: &mut Reader<'_>, version: i16) -> Result<Committed, DecodeError> {
@@ -304,7 +309,9 @@ mod tests {
     #[track_caller]
     fn decoded(value: &[u8]) -> Committed {
         match decode(OFFSET_KEY, Some(value)) {
-            Ok(Fact::Offset { group, at, committed: Some(committed) }) if group.as_str() == "g" && at == place() => {
+            Ok(DecodedRecord::Offset { group, at, committed: Some(committed) })
+                if group.as_str() == "g" && at == place() =>
+            {
                 committed
             }
             other => panic!("{other:?}"),
@@ -337,7 +344,10 @@ mod tests {
         let mut version_4 = b"\0\x04\0\0\0\0\0\0\x01\x02\0\0\0\x05\x02m\0\0\0\0\0\0\0\x01\x01\0\x10".to_vec();
         version_4.extend([8; 16]);
         assert_eq!(decoded(&version_4), committed(None));
-        assert!(matches!(decode(b"\0\0\0\x01g\0\x01t\0\0\0\x07", None), Ok(Fact::Offset { committed: None, .. })));
+        assert!(matches!(
+            decode(b"\0\0\0\x01g\0\x01t\0\0\0\x07", None),
+            Ok(DecodedRecord::Offset { committed: None, .. })
+        ));
     }
 
     #[test]
@@ -392,7 +402,9 @@ mod tests {
     #[test]
     fn groups_of_version_0_are_read() {
         let value = b"\0\0\0\x01x\0\0\0\x02\0\x01p\0\x01m\0\0\0\x01\0\x01m\0\x01c\0\x02/h\0\0\0\x06\0\0\0\0\0\0\0\0";
-        let Ok(Fact::Group { value: Some(value), .. }) = decode(GROUP_KEY, Some(value)) else { panic!("not read") };
+        let Ok(DecodedRecord::Group { value: Some(value), .. }) = decode(GROUP_KEY, Some(value)) else {
+            panic!("not read")
+        };
         assert_eq!((value.generation, value.members.len(), value.members[0].rebalance_timeout), (2, 1, -1));
     }
 

@@ -1,7 +1,7 @@
 //! Replays the batches of `__consumer_offsets` into the coordinator.
 
 use super::coordinator::Coordinator;
-use super::records::{self, Fact};
+use super::records::{self, DecodedRecord};
 use protocol::batch::{BatchView, Limits, Marker};
 
 /// The limit on the decompressed size of a batch, which this broker or Kafka may have written.
@@ -22,10 +22,10 @@ impl Coordinator {
             let record = record.map_err(|error| error.to_string())?;
 
             // An offset of a topic that has since been deleted is replayed as a tombstone.
-            let is_gone = record.headers().any(|header| records::is_of_deleted_topic(header, &self.fx.image));
+            let is_gone = record.headers().any(|header| records::belongs_to_deleted_topic(header, &self.fx.image));
             let (key, value) = (record.key.unwrap_or_default(), record.value.filter(|_| !is_gone));
             let taken = match batch.is_transactional().then(|| records::decode(key, value)) {
-                Some(Ok(Fact::Offset { group, at, committed: Some(committed) })) => {
+                Some(Ok(DecodedRecord::Offset { group, at, committed: Some(committed) })) => {
                     self.note_staged(partition, batch.producer_id(), &group, &at);
                     self.replayed_group(&group, partition).offsets.stage(at, batch.producer_id(), committed);
                     Ok(())

@@ -124,9 +124,9 @@ impl Groups {
                 GroupResult::DescribedShare { group, operations, described }
             }
             GroupQuery::SharePartitions { group, topics } => {
-                let is_of_all = topics.is_none();
+                let is_for_all_topics = topics.is_none();
                 let topics = topics.map_or_else(|| self.coordinator.initialized_share_partitions(&group), Ok);
-                GroupResult::SharePartitions { group, is_of_all, topics }
+                GroupResult::SharePartitions { group, is_for_all_topics, topics }
             }
             GroupQuery::DescribeConsumer { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
@@ -211,7 +211,7 @@ impl Groups {
             return query.refused(error);
         }
         let OffsetsQuery { group, topics, require_stable, .. } = query;
-        let is_of_all = topics.is_none();
+        let is_for_all_topics = topics.is_none();
         let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
 
         // A fetch of all offsets lists only the partitions that have a committed one.
@@ -228,7 +228,7 @@ impl Groups {
                 .collect(),
             None => by_topic(coordinator.committed_offsets(&group)),
         };
-        OffsetsResult { group, error: ErrorCode::None, unstable, is_of_all, topics: found }
+        OffsetsResult { group, error: ErrorCode::None, unstable, is_for_all_topics, topics: found }
     }
 }
 

@@ -7,7 +7,7 @@ use crate::group::classic::member::Protocol;
 use crate::group::describe::DescribedGroup;
 use crate::group::effects::{GroupOutput, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
-use crate::group::{Coordinator, Fact, GroupSettings, records};
+use crate::group::{Coordinator, DecodedRecord, GroupSettings, records};
 use protocol::messages::group_metadata_record::GroupMetadataValue;
 use protocol::{DecodeError, Reader, Writer};
 
@@ -27,7 +27,7 @@ pub fn subscription(metadata: &[u8]) -> Option<Vec<String>> {
 /// What the coordinator understands of a record of `__consumer_offsets`, written again; `None` where it is another's, or
 /// a group, which is written from a coordinator's state only.
 pub fn offset_record(key: &[u8], value: Option<&[u8]>) -> Result<Option<KeyValue>, DecodeError> {
-    let Fact::Offset { group, at, committed } = records::decode(key, value)? else { return Ok(None) };
+    let DecodedRecord::Offset { group, at, committed } = records::decode(key, value)? else { return Ok(None) };
     let record = match committed {
         Some(committed) => records::offset(&group, &at, &committed),
         None => records::offset_tombstone(&group, &at),

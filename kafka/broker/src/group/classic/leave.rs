@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 
 /// One member to be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leaving {
+pub(crate) struct MemberIdentity {
     /// Empty if the request names only the instance id.
     pub(crate) member: MemberId,
     /// The `group.instance.id` of a static member.
@@ -26,7 +26,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         group: &GroupId,
-        leaving: &[Leaving],
+        leaving: &[MemberIdentity],
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
         self.fx.now = now;
         self.check_named_and_active(group)?;
@@ -42,7 +42,7 @@ impl Coordinator {
 }
 
 impl ClassicGroup {
-    fn leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
+    fn leave(&mut self, fx: &mut Effects, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
         let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(fx, leaving)).collect();
 
         // One rebalance covers all of them. An Empty group can only have lost pending members, and stays Empty.
@@ -53,7 +53,7 @@ impl ClassicGroup {
     }
 
     /// Removes a static member by its instance id alone, a pending member, or a current member.
-    fn leave_member(&mut self, fx: &mut Effects, leaving: &Leaving) -> Result<(), ErrorCode> {
+    fn leave_member(&mut self, fx: &mut Effects, leaving: &MemberIdentity) -> Result<(), ErrorCode> {
         if leaving.member.as_str().is_empty() {
             let known = leaving.instance.as_ref().and_then(|i| self.static_members.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;

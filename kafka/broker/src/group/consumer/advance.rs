@@ -86,7 +86,7 @@ impl ConsumerGroup {
     /// The assignor with the most votes, or the default if there are none. The first by name wins a tie.
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
-        for name in self.members.values().filter_map(|member| member.facts.assignor.clone()) {
+        for name in self.members.values().filter_map(|member| member.metadata.assignor.clone()) {
             *votes.entry(name).or_default() += 1;
         }
         let most = votes.values().max().copied();
@@ -99,8 +99,8 @@ impl ConsumerGroup {
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
-            name: member.facts.instance.as_ref().map_or(id.as_str(), InstanceId::as_str).into(),
-            is_static: member.facts.instance.is_some(),
+            name: member.metadata.instance.as_ref().map_or(id.as_str(), InstanceId::as_str).into(),
+            is_static: member.metadata.instance.is_some(),
             topics,
             before: self.targets.get(id).unwrap_or(&nothing).clone(),
         };
@@ -115,7 +115,7 @@ impl ConsumerGroup {
 
         // While the next assignment is deferred, the target may be older than the subscription.
         let is_unsubscribed = |topic: &Uuid| {
-            step.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
+            step.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
         };
         let is_stale = self.epoch > self.assignment_epoch;
         if is_stale && target.keys().any(is_unsubscribed) {
@@ -139,7 +139,7 @@ impl ConsumerGroup {
         }
         let is_classic = member.is_classic();
         let assignment_changed = next.assigned != member.assigned;
-        let rebalance_ms = timeout_ms(member.facts.rebalance_timeout_ms);
+        let rebalance_ms = timeout_ms(member.metadata.rebalance_timeout_ms);
         if let Some(member) = self.members.get_mut(id) {
             // The previous epoch stays valid in case this response is lost.
             if member.epoch != next.epoch {

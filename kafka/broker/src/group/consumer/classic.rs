@@ -2,7 +2,7 @@
 //! full heartbeat, and its response carries the member epoch as the generation. SyncGroup fetches what the coordinator
 //! has assigned. Heartbeat makes the member rejoin whenever it can advance. There is no leader.
 
-use super::member::{Classic, ConsumerMember, Facts, sorted_names};
+use super::member::{Classic, ConsumerMember, MemberMetadata, sorted_names};
 use super::membership::JoinKind;
 use super::memory;
 use super::migrate;
@@ -11,7 +11,7 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
-use crate::group::classic::leave::Leaving;
+use crate::group::classic::leave::MemberIdentity;
 use crate::group::classic::member::{Protocol, bytes_of};
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::group::coordinator::Coordinator;
@@ -98,12 +98,12 @@ impl ConsumerGroup {
         }
 
         let before = self.member_for(&id, request.instance.as_ref());
-        let (facts, _) = classic_facts(fx, before.map(|member| &member.facts), request);
+        let (metadata, _) = metadata_of_join(fx, before.map(|member| &member.metadata), request);
         let charge = before.map(|member| &member.charge);
-        check_id_lengths(facts.names.iter().map(|name| &**name))
-            .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &facts)))
-            .and_then(|()| fx.check_memory(&request.group, facts.bytes(&id), charge))
-            .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &facts, None))
+        check_id_lengths(metadata.names.iter().map(|name| &**name))
+            .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &metadata)))
+            .and_then(|()| fx.check_memory(&request.group, metadata.bytes(&id), charge))
+            .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &metadata, None))
             .map_err(|refused| refused.error)?;
         Ok((id, joining))
     }
@@ -111,16 +111,16 @@ impl ConsumerGroup {
     /// Whether one of these protocols is supported by all other classic members. A downgrade needs such a protocol.
     fn supports(&self, id: &MemberId, protocols: &[Protocol]) -> bool {
         let others =
-            || self.members.iter().filter(|(other, _)| *other != id).filter_map(|(_, m)| m.facts.classic.as_ref());
+            || self.members.iter().filter(|(other, _)| *other != id).filter_map(|(_, m)| m.metadata.classic.as_ref());
         let has = |classic: &Classic, name: &str| classic.protocols.iter().any(|p| &*p.name == name);
         protocols.iter().any(|p| others().all(|classic| has(classic, &p.name)))
     }
 
     /// Runs a validated JoinGroup as a heartbeat. Unlike in a classic group, it does not wait for the other members.
     fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
-        let before = self.members.get(id).map(|member| &member.facts);
-        let (facts, owned) = classic_facts(step.fx, before, request);
-        let subscription_changed = self.update(step, id, facts);
+        let before = self.members.get(id).map(|member| &member.metadata);
+        let (metadata, owned) = metadata_of_join(step.fx, before, request);
+        let subscription_changed = self.update(step, id, metadata);
         self.advance(step, id, subscription_changed, Some(&owned));
 
         // The member has rejoined in time, and must now fetch its assignment in time.
@@ -149,7 +149,7 @@ impl ConsumerGroup {
         instance: Option<&InstanceId>,
     ) -> Result<(&ConsumerMember, &Classic), ErrorCode> {
         let member = self.find(group, id, instance).map_err(|refused| refused.error)?;
-        let classic = member.facts.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
+        let classic = member.metadata.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
         Ok((member, classic))
     }
 
@@ -157,18 +157,22 @@ impl ConsumerGroup {
     fn await_join(&self, fx: &mut Effects, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         let timer = Timer::Rebalance(group.clone(), id.clone());
         if !fx.timers.is_set(&timer) {
-            fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
+            fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
         }
     }
 }
 
 /// The member's metadata and its owned partitions, according to a JoinGroup.
-fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) -> (Facts, PartitionSet) {
-    let metadata = request.protocols.first().map_or(&[][..], |p| &p.metadata);
-    let subscription = migrate::subscription(metadata).unwrap_or_default();
-    let unknown = Facts::default();
+fn metadata_of_join(
+    fx: &Effects,
+    before: Option<&MemberMetadata>,
+    request: &JoinRequest,
+) -> (MemberMetadata, PartitionSet) {
+    let bytes = request.protocols.first().map_or(&[][..], |p| &p.metadata);
+    let subscription = migrate::subscription(bytes).unwrap_or_default();
+    let unknown = MemberMetadata::default();
     let before = before.unwrap_or(&unknown);
-    let facts = Facts {
+    let metadata = MemberMetadata {
         instance: request.instance.clone().or_else(|| before.instance.clone()),
         rack: reported_or_previous(subscription.rack_id.as_deref(), &before.rack),
         client_id: request.client_id.clone(),
@@ -182,7 +186,7 @@ fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) ->
             protocols: request.protocols.clone().into(),
         }),
     };
-    (facts, migrate::ids_of(&subscription.owned_partitions, &fx.image))
+    (metadata, migrate::ids_of(&subscription.owned_partitions, &fx.image))
 }
 
 impl Group {
@@ -248,7 +252,7 @@ impl Group {
 
     /// Handles LeaveGroup for a consumer group. It removes members of both protocols, because it is also the request
     /// behind `removeMembersFromConsumerGroup`.
-    pub(crate) fn classic_leave(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
+    pub(crate) fn classic_leave(&mut self, fx: &mut Effects, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
         let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
         };

@@ -3,7 +3,7 @@
 //! `advance`.
 
 use super::describe::TYPE;
-use super::member::{Facts, sorted_names};
+use super::member::{MemberMetadata, sorted_names};
 use super::membership::JoinKind;
 use super::memory;
 use super::partitions::PartitionSet;
@@ -18,7 +18,7 @@ use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
 use crate::group::modern::{
-    self, DeferredReply, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, Refused, STATIC_LEAVE_EPOCH, Step,
+    self, DeferredReply, GroupError, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, Step,
     reported_or_previous,
 };
 use crate::group::records::GroupRecord;
@@ -39,7 +39,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// The client's address, formatted as Java prints it.
     pub(crate) client_host: Arc<str>,
     /// The client whose ACLs limit the topics that a regular expression matches, if there is an authorizer.
-    pub(crate) viewer: Option<Box<crate::Client>>,
+    pub(crate) principal: Option<Box<crate::Client>>,
     /// The group id.
     pub(crate) group: GroupId,
     /// Chosen by the member. In version 0 it may be empty, and the coordinator then generates one.
@@ -76,13 +76,15 @@ pub(crate) struct HeartbeatReply {
 }
 
 impl ConsumerHeartbeat {
-    fn check(&self, effects: &Effects) -> Result<(), Refused> {
+    fn check(&self, effects: &Effects) -> Result<(), GroupError> {
         self.check_texts()?;
         match self.epoch {
             JOIN_EPOCH => self.check_join()?,
-            STATIC_LEAVE_EPOCH if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
+            STATIC_LEAVE_EPOCH if self.instance.is_none() => {
+                return Err(GroupError::invalid("InstanceId can't be null."));
+            }
             STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
-            _ => return Err(Refused::invalid("MemberEpoch is invalid.")),
+            _ => return Err(GroupError::invalid("MemberEpoch is invalid.")),
         }
         let settings = &effects.settings.consumer;
         if let Some(name) = &self.assignor
@@ -90,28 +92,28 @@ impl ConsumerHeartbeat {
         {
             let message =
                 format!("ServerAssignor {name} is not supported. Supported assignors: {}.", settings.assignor_names());
-            return Err(Refused::new(ErrorCode::UnsupportedAssignor, message));
+            return Err(GroupError::new(ErrorCode::UnsupportedAssignor, message));
         }
         match self.regex.as_deref().filter(|regex| !regex.is_empty()).map(Pattern::new) {
-            Some(Err(bad)) => Err(Refused::new(ErrorCode::InvalidRegularExpression, bad.to_string())),
+            Some(Err(bad)) => Err(GroupError::new(ErrorCode::InvalidRegularExpression, bad.to_string())),
             Some(Ok(_)) | None => Ok(()),
         }
     }
 
-    fn check_texts(&self) -> Result<(), Refused> {
+    fn check_texts(&self) -> Result<(), GroupError> {
         let (group, member) = (self.group.as_str(), self.member.as_str());
         let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
         modern::check_not_blank(&[("GroupId", Some(group))])?;
         if member.is_empty() && (self.version > 0 || self.epoch != JOIN_EPOCH) {
-            return Err(Refused::invalid("MemberId can't be empty."));
+            return Err(GroupError::invalid("MemberId can't be empty."));
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
         modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
         modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
     }
 
-    fn check_join(&self) -> Result<(), Refused> {
-        let invalid = |message: &str| Err(Refused::invalid(message));
+    fn check_join(&self) -> Result<(), GroupError> {
+        let invalid = |message: &str| Err(GroupError::invalid(message));
         if self.rebalance_timeout_ms == -1 {
             invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
@@ -124,12 +126,12 @@ impl ConsumerHeartbeat {
     }
 
     /// The member's metadata after this heartbeat. Unchanged fields come from `before`.
-    fn facts(&self, before: Option<&Facts>) -> Facts {
-        let unknown = Facts::default();
+    fn metadata(&self, before: Option<&MemberMetadata>) -> MemberMetadata {
+        let unknown = MemberMetadata::default();
         let before = before.unwrap_or(&unknown);
         let keep =
             |reported: &Arc<str>, before: &Arc<str>| if reported == before { before.clone() } else { reported.clone() };
-        Facts {
+        MemberMetadata {
             instance: self.instance.clone().or_else(|| before.instance.clone()),
             rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: keep(&self.client_id, &before.client_id),
@@ -148,8 +150,8 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// Whether it may add to the [`Facts::bytes`] of a member. Only a join can bring a new instance id.
-    fn may_grow(&self, before: &Facts) -> bool {
+    /// Whether it may add to the [`MemberMetadata::bytes`] of a member. Only a join can bring a new instance id.
+    fn may_grow(&self, before: &MemberMetadata) -> bool {
         self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
     }
 
@@ -161,7 +163,7 @@ impl ConsumerHeartbeat {
             instance: self.instance.clone(),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
-            viewer: None,
+            principal: None,
             names: None,
             regex: None,
             owned: None,
@@ -199,25 +201,29 @@ impl Coordinator {
     }
 
     /// Whether there is memory for the member's metadata and partitions after this heartbeat.
-    fn check_member_memory(&mut self, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn check_member_memory(&mut self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let (id, instance) = (&request.member, request.instance.as_ref());
         let group = self.groups.get(&request.group);
         let state = group.and_then(Group::consumer);
         let before = state.and_then(|state| state.member_for(id, instance));
 
         // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
-        let may_grow = || before.is_some_and(|member| request.may_grow(&member.facts));
+        let may_grow = || before.is_some_and(|member| request.may_grow(&member.metadata));
         if request.epoch < JOIN_EPOCH || (request.epoch > JOIN_EPOCH && !may_grow()) {
             return Ok(());
         }
-        let facts = request.facts(before.map(|member| &member.facts));
-        modern::check_member_record(&self.fx, &records::member(&request.group, id, &facts))?;
-        self.fx.check_memory(&request.group, facts.bytes(id), group.and_then(|group| group.charge_of(id, instance)))?;
-        memory::check_subscription(&mut self.fx, &request.group, state, &facts, request.viewer.as_deref())
+        let metadata = request.metadata(before.map(|member| &member.metadata));
+        modern::check_member_record(&self.fx, &records::member(&request.group, id, &metadata))?;
+        self.fx.check_memory(
+            &request.group,
+            metadata.bytes(id),
+            group.and_then(|group| group.charge_of(id, instance)),
+        )?;
+        memory::check_subscription(&mut self.fx, &request.group, state, &metadata, request.principal.as_deref())
     }
 
     /// Handles a heartbeat of a current member.
-    fn consumer_regular_heartbeat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn consumer_regular_heartbeat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
 
@@ -246,7 +252,7 @@ impl Coordinator {
     }
 
     /// Handles a join. It creates the group if necessary, or converts a classic one.
-    fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         self.check_room_for_group(&request.group)?;
         let members_max = self.fx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
@@ -263,7 +269,7 @@ impl Coordinator {
             let state = classic.upgraded(&mut self.fx)?;
             (check(&state)?, self.upgrade(&request.group, state))
         } else {
-            return Err(Refused::other_type(&request.group, TYPE));
+            return Err(GroupError::other_type(&request.group, TYPE));
         };
 
         // The members' timers share the group's own copy of its id.
@@ -289,7 +295,7 @@ impl Coordinator {
     }
 
     /// Handles a member that leaves, permanently or temporarily.
-    fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         self.holds.mark_changed(&request.group);
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
@@ -318,7 +324,7 @@ impl Coordinator {
         &mut self,
         waiting: &ConsumerHeartbeat,
         records: &mut Vec<GroupRecord>,
-    ) -> Result<Option<HeartbeatReply>, Refused> {
+    ) -> Result<Option<HeartbeatReply>, GroupError> {
         self.check_active(&waiting.group)?;
         let group = find_group(&mut self.groups, &waiting.group)?;
         let (id, state) = group.as_consumer_mut()?;
@@ -347,7 +353,7 @@ impl Coordinator {
 }
 
 impl ConsumerGroup {
-    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<JoinKind, Refused> {
+    fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<JoinKind, GroupError> {
         let joining = self.check_instance(&request.member, request.instance.as_ref(), false)?;
         let is_new_member = joining == JoinKind::Direct && !self.members.contains_key(&request.member);
         if is_new_member {
@@ -357,11 +363,11 @@ impl ConsumerGroup {
         Ok(joining)
     }
 
-    fn check_pattern(&self, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+    fn check_pattern(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let is_new = request.regex.as_ref().is_some_and(|text| !text.is_empty() && !self.patterns.contains_key(text));
         if is_new && self.patterns.len() >= PATTERNS_MAX {
             let message = format!("the group has {PATTERNS_MAX} different regular expressions, which is the maximum");
-            return Err(Refused::new(ErrorCode::InvalidRegularExpression, message));
+            return Err(GroupError::new(ErrorCode::InvalidRegularExpression, message));
         }
         Ok(())
     }
@@ -372,13 +378,13 @@ impl ConsumerGroup {
     /// that rejoins, may predate partitions that were assigned since. The response carries the current epoch, with
     /// which the member then reports again.
     fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
-        self.viewer.clone_from(&request.viewer);
+        self.principal.clone_from(&request.principal);
         let id = &request.member;
         let before = self.members.get(id);
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
         let owned = request.owned.as_ref().filter(|_| is_current);
-        let facts = request.facts(before.map(|member| &member.facts));
-        let subscription_changed = self.update(step, id, facts);
+        let metadata = request.metadata(before.map(|member| &member.metadata));
+        let subscription_changed = self.update(step, id, metadata);
         let assignment_changed = self.advance(step, id, subscription_changed, owned);
         self.restart_session(step.fx, step.group, id);
         self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
@@ -406,14 +412,14 @@ impl ConsumerGroup {
 
 impl Group {
     /// The group's id and state, if it is a consumer group.
-    fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
+    fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), GroupError> {
         let id = &self.id;
-        Ok((id, self.kind.of_mut().ok_or_else(|| Refused::other_type(id, TYPE))?))
+        Ok((id, self.kind.of_mut().ok_or_else(|| GroupError::other_type(id, TYPE))?))
     }
 }
 
-fn find_group<'a>(groups: &'a mut HashMap<GroupId, Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
+fn find_group<'a>(groups: &'a mut HashMap<GroupId, Group>, id: &GroupId) -> Result<&'a mut Group, GroupError> {
     groups
         .get_mut(id)
-        .ok_or_else(|| Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found.")))
+        .ok_or_else(|| GroupError::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found.")))
 }

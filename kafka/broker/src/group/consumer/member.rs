@@ -14,7 +14,7 @@ const NAME_OVERHEAD_BYTES: usize = 32;
 
 /// A member's metadata and subscription, which are stored as one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub(crate) struct MemberMetadata {
     /// The `group.instance.id` of a static member.
     pub(crate) instance: Option<InstanceId>,
     /// The member's rack id.
@@ -44,10 +44,10 @@ pub(crate) struct Classic {
     pub(crate) protocols: Arc<[Protocol]>,
 }
 
-impl Default for Facts {
+impl Default for MemberMetadata {
     /// The metadata of a member before its first heartbeat.
     fn default() -> Self {
-        Facts {
+        MemberMetadata {
             instance: None,
             rack: None,
             client_id: "".into(),
@@ -61,7 +61,7 @@ impl Default for Facts {
     }
 }
 
-impl Facts {
+impl MemberMetadata {
     /// Estimated bytes in memory of the member `id` with this metadata.
     pub(crate) fn bytes(&self, id: &MemberId) -> usize {
         let instance = self.instance.as_ref().map(InstanceId::as_str);
@@ -73,7 +73,7 @@ impl Facts {
     }
 
     /// Whether `other` has a different subscription.
-    pub(crate) fn subscription_differs(&self, other: &Facts) -> bool {
+    pub(crate) fn subscription_differs(&self, other: &MemberMetadata) -> bool {
         self.names != other.names || self.pattern() != other.pattern()
     }
 
@@ -83,7 +83,7 @@ impl Facts {
     }
 }
 
-/// Sorts and deduplicates topic names, as [`Facts`] stores them.
+/// Sorts and deduplicates topic names, as [`MemberMetadata`] stores them.
 pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc<str>]> {
     let mut sorted: Vec<Arc<str>> = names.map(Arc::from).collect();
     sorted.sort_unstable();
@@ -95,7 +95,7 @@ pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerMember {
     /// Its metadata and subscription.
-    pub(crate) facts: Facts,
+    pub(crate) metadata: MemberMetadata,
     /// The member epoch: the assignment epoch that it has reached. It is 0 before the first assignment, and
     /// `STATIC_LEAVE_EPOCH` while a static member is away.
     pub(crate) epoch: i32,
@@ -114,7 +114,7 @@ pub(crate) struct ConsumerMember {
 impl ConsumerMember {
     /// Charges the member for its current metadata, in place of its previous charge.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
-        self.charge = memory.charge(self.facts.bytes(id));
+        self.charge = memory.charge(self.metadata.bytes(id));
     }
 
     /// Whether it has its whole target assignment of that epoch.
@@ -124,7 +124,7 @@ impl ConsumerMember {
 
     /// Whether it uses the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
-        self.facts.classic.is_some()
+        self.metadata.classic.is_some()
     }
 
     /// All partitions that it may be consuming, whether assigned or pending revocation.

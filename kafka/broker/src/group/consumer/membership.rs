@@ -1,13 +1,13 @@
 //! Changes of membership: new members, static members that return, and members that leave or are fenced.
 
 use super::describe::TYPE;
-use super::member::{ConsumerMember, Facts};
+use super::member::{ConsumerMember, MemberMetadata};
 use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::{ConsumerGroup, Owner};
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::modern::{self, MemberState, Refused, STATIC_LEAVE_EPOCH, Step, cancel_timers};
+use crate::group::modern::{self, GroupError, MemberState, STATIC_LEAVE_EPOCH, Step, cancel_timers};
 use crate::group::timers::Timer;
 
 /// How a member joins the group.
@@ -26,7 +26,7 @@ impl ConsumerGroup {
         id: &MemberId,
         instance: Option<&InstanceId>,
         is_classic: bool,
-    ) -> Result<JoinKind, Refused> {
+    ) -> Result<JoinKind, GroupError> {
         let Some(instance) = instance else { return Ok(JoinKind::Direct) };
         let Some(current) = self.static_members.get(instance).filter(|current| *current != id) else {
             return Ok(JoinKind::Direct);
@@ -47,7 +47,7 @@ impl ConsumerGroup {
         member: &ConsumerMember,
         epoch: i32,
         owned: Option<&PartitionSet>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), GroupError> {
         let owns_only_assigned = || owned.is_some_and(|owned| partitions::is_subset(owned, &member.assigned));
         modern::check_epoch(TYPE, epoch, member.epoch, member.previous_epoch, owns_only_assigned)
     }
@@ -67,13 +67,13 @@ impl ConsumerGroup {
         member.epoch = 0;
         member.previous_epoch = 0;
         member.charge_to(new, &step.fx.memory);
-        let facts = member.facts.clone();
+        let metadata = member.metadata.clone();
 
-        // Insert it without metadata first, so that `put_facts` adds the subscription to the indexes exactly once.
-        self.members.insert(new.clone(), ConsumerMember { facts: Facts::default(), ..member });
-        self.put_facts(new, facts.clone());
+        // Insert it without metadata first, so that `put_metadata` adds the subscription to the indexes exactly once.
+        self.members.insert(new.clone(), ConsumerMember { metadata: MemberMetadata::default(), ..member });
+        self.put_metadata(new, metadata.clone());
         self.owners.extend(since.into_iter().map(|(at, since)| (at, Owner { member: new.clone(), since })));
-        step.records.push(records::member(step.group, new, &facts));
+        step.records.push(records::member(step.group, new, &metadata));
         if let Some(target) = target {
             step.records.push(records::target(step.group, new, &target));
             self.targets.insert(new.clone(), target);
@@ -90,17 +90,17 @@ impl ConsumerGroup {
     }
 
     /// Adds the member or updates its metadata. Returns whether the group needs a new target assignment.
-    pub(super) fn update(&mut self, step: &mut Step<'_>, id: &MemberId, facts: Facts) -> bool {
-        let before = self.members.get(id).map(|member| &member.facts);
-        if before == Some(&facts) {
+    pub(super) fn update(&mut self, step: &mut Step<'_>, id: &MemberId, metadata: MemberMetadata) -> bool {
+        let before = self.members.get(id).map(|member| &member.metadata);
+        if before == Some(&metadata) {
             return false;
         }
-        let subscription_differs = before.map(|before| before.subscription_differs(&facts));
-        let has_names = !facts.names.is_empty();
+        let subscription_differs = before.map(|before| before.subscription_differs(&metadata));
+        let has_names = !metadata.names.is_empty();
         let old_pattern = before.and_then(|before| before.pattern().cloned());
-        let new_pattern = facts.pattern().cloned();
-        step.records.push(records::member(step.group, id, &facts));
-        self.put_facts(id, facts);
+        let new_pattern = metadata.pattern().cloned();
+        step.records.push(records::member(step.group, id, &metadata));
+        self.put_metadata(id, metadata);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.fx.memory));
         self.update_patterns(step, old_pattern, new_pattern.clone());
         self.recharge(&step.fx.memory);
@@ -115,7 +115,7 @@ impl ConsumerGroup {
         cancel_timers(step.fx, step.group, id);
         let Some(member) = self.take(id) else { return };
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
-        self.update_patterns(step, member.facts.pattern().cloned(), None);
+        self.update_patterns(step, member.metadata.pattern().cloned(), None);
 
         // The new epoch's record must have the hash of the topics that are still subscribed.
         self.refresh_topics(step, true);
@@ -143,7 +143,7 @@ impl ConsumerGroup {
     /// Restarts a member's session timeout.
     pub(crate) fn restart_session(&self, fx: &mut Effects, group: &GroupId, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
-        let session_ms = match &member.facts.classic {
+        let session_ms = match &member.metadata.classic {
             Some(classic) => timeout_ms(classic.session_timeout_ms),
             None => fx.group_number(group, "consumer.session.timeout.ms"),
         };

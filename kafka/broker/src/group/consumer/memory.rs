@@ -4,7 +4,7 @@
 //! request, so each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it
 //! has, and the new ones wait for room.
 
-use super::member::Facts;
+use super::member::MemberMetadata;
 use super::partitions;
 use super::pattern::Pattern;
 use super::state::ConsumerGroup;
@@ -14,7 +14,7 @@ use crate::group::effects::Effects;
 use crate::group::ids::GroupId;
 use crate::group::limits::{ASSIGNED_PARTITION_BYTES, ASSIGNED_TOPIC_BYTES, CONSUMER_GROUP_BYTES, MATCHED_TOPIC_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{ModernGroup, Refused, partition_count};
+use crate::group::modern::{GroupError, ModernGroup, partition_count};
 use crate::memory::MemoryLimit;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
@@ -37,14 +37,14 @@ pub(super) fn check_subscription(
     fx: &mut Effects,
     group: &GroupId,
     state: Option<&ConsumerGroup>,
-    facts: &Facts,
-    viewer: Option<&Client>,
-) -> Result<(), Refused> {
-    let new_pattern = facts.pattern().filter(|text| state.is_none_or(|state| !state.patterns.contains_key(*text)));
-    let matched = new_pattern.and_then(|text| matching_topics(&fx.image, &Pattern::new(text).ok()?, viewer));
+    metadata: &MemberMetadata,
+    principal: Option<&Client>,
+) -> Result<(), GroupError> {
+    let new_pattern = metadata.pattern().filter(|text| state.is_none_or(|state| !state.patterns.contains_key(*text)));
+    let matched = new_pattern.and_then(|text| matching_topics(&fx.image, &Pattern::new(text).ok()?, principal));
     let matched = matched.unwrap_or_default();
 
-    let names = facts.names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
+    let names = metadata.names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
     let added = names.filter(|name| state.is_none_or(|state| !state.reads(name)));
     let counts = added.filter_map(|name| fx.image.topic(name)).map(|topic| partition_count(topic));
     let members = state.map_or(0, |state| state.members.len()) + 1;
@@ -123,7 +123,7 @@ impl ConsumerGroup {
 
     /// The last member has left. Its offsets may keep the group for days, so its tables must not keep their capacity.
     pub(super) fn shrink(&mut self) {
-        (self.members, self.viewer) = (BTreeMap::new(), None);
+        (self.members, self.principal) = (BTreeMap::new(), None);
         self.static_members.shrink_to_fit();
         self.targets.shrink_to_fit();
         self.owners.shrink_to_fit();

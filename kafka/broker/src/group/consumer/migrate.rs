@@ -7,7 +7,7 @@
 //! rebalance, which Kafka skips. Only the leader of a classic group watches for new partitions, and without a rebalance
 //! no member knows that it is the leader.
 
-use super::member::{Classic, ConsumerMember, Facts, sorted_names};
+use super::member::{Classic, ConsumerMember, MemberMetadata, sorted_names};
 use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::ConsumerGroup;
@@ -17,7 +17,7 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
 use crate::group::limits::ASSIGNED_PARTITION_BYTES;
-use crate::group::modern::{DeferredReply, ModernGroup, Refused, cancel_timers};
+use crate::group::modern::{DeferredReply, GroupError, ModernGroup, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
@@ -55,7 +55,7 @@ impl Coordinator {
 
 impl ClassicGroup {
     /// Builds the equivalent consumer group, without changing this one.
-    pub(super) fn upgraded(&self, fx: &mut Effects) -> Result<ConsumerGroup, Refused> {
+    pub(super) fn upgraded(&self, fx: &mut Effects) -> Result<ConsumerGroup, GroupError> {
         let settings = &fx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));
@@ -69,7 +69,7 @@ impl ClassicGroup {
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {
-            let (facts, assigned) = self.upgraded_member(member, &fx.image)?;
+            let (metadata, assigned) = self.upgraded_member(member, &fx.image)?;
 
             // The assignments come from clients and may overlap. The first member keeps a partition, so that it has one
             // owner.
@@ -78,7 +78,7 @@ impl ClassicGroup {
             if !fx.memory.pool.has_reserve(count * ASSIGNED_PARTITION_BYTES) {
                 return Err(fx.out_of_member_memory(&self.id));
             }
-            state.put_facts(id, facts);
+            state.put_metadata(id, metadata);
             if let Some(member) = state.members.get_mut(id) {
                 member.epoch = epoch;
                 member.previous_epoch = epoch;
@@ -89,14 +89,18 @@ impl ClassicGroup {
         Ok(state)
     }
 
-    fn cannot_upgrade(&self, reason: &str) -> Refused {
+    fn cannot_upgrade(&self, reason: &str) -> GroupError {
         let message = format!("Cannot upgrade classic group {} to consumer group because {reason}.", self.id);
-        Refused::new(ErrorCode::GroupIdNotFound, message)
+        GroupError::new(ErrorCode::GroupIdNotFound, message)
     }
 
     /// A member's metadata and partitions: its last assignment or, if it has none, the partitions that it reported as
     /// owned.
-    fn upgraded_member(&self, member: &Member, image: &MetadataImage) -> Result<(Facts, PartitionSet), Refused> {
+    fn upgraded_member(
+        &self,
+        member: &Member,
+        image: &MetadataImage,
+    ) -> Result<(MemberMetadata, PartitionSet), GroupError> {
         let malformed = |_| self.cannot_upgrade("the embedded consumer protocol is malformed");
         let protocol = member.protocols.iter().find(|p| Some(&p.name) == self.protocol()).or(member.protocols.first());
         let subscription = subscription(protocol.map_or(&[][..], |p| &p.metadata)).map_err(malformed)?;
@@ -111,7 +115,7 @@ impl ClassicGroup {
             }
             owned = ids_of(&assignment.assigned_partitions, image);
         }
-        let facts = Facts {
+        let metadata = MemberMetadata {
             instance: member.instance.clone(),
             rack: subscription.rack_id.as_deref().map(Arc::from),
             client_id: member.client_id.clone(),
@@ -125,7 +129,7 @@ impl ClassicGroup {
                 protocols: member.protocols.clone().into(),
             }),
         };
-        Ok((facts, owned))
+        Ok((metadata, owned))
     }
 }
 
@@ -172,7 +176,7 @@ impl Group {
         classic.generation = state.epoch;
         for (id, member) in &state.members {
             cancel_timers(fx, &self.id, id);
-            if let Some(classic_metadata) = &member.facts.classic {
+            if let Some(classic_metadata) = &member.metadata.classic {
                 let mut member = classic_member(member, classic_metadata, &fx.image);
                 member.charge_to(id, &fx.memory);
                 classic.add(id.clone(), member, &CONSUMER.into());
@@ -207,10 +211,10 @@ impl Group {
 
 fn classic_member(member: &ConsumerMember, classic: &Classic, image: &MetadataImage) -> Member {
     Member {
-        instance: member.facts.instance.clone(),
-        client_id: member.facts.client_id.clone(),
-        client_host: member.facts.client_host.clone(),
-        rebalance_timeout_ms: member.facts.rebalance_timeout_ms,
+        instance: member.metadata.instance.clone(),
+        client_id: member.metadata.client_id.clone(),
+        client_host: member.metadata.client_host.clone(),
+        rebalance_timeout_ms: member.metadata.rebalance_timeout_ms,
         session_timeout_ms: classic.session_timeout_ms,
         protocols: classic.protocols.to_vec(),
         assignment: assignment_bytes(member, classic, image),

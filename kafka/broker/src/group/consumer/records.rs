@@ -7,7 +7,7 @@
 //! ```
 //! Key type 4, which Kafka wrote before 4.1, is skipped. Values have only version 0.
 
-use super::member::{Classic, Facts, sorted_names};
+use super::member::{Classic, MemberMetadata, sorted_names};
 use super::partitions::{self, PartitionSet};
 use super::state::{ConsumerGroup, Owner};
 use super::subscriptions::Resolved;
@@ -42,20 +42,20 @@ pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord
 }
 
 /// The record of a member's metadata.
-pub(super) fn member(group: &GroupId, id: &MemberId, facts: &Facts) -> GroupRecord {
-    let classic = facts.classic.as_ref().map(|classic| ClassicMemberMetadata {
+pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
+    let classic = metadata.classic.as_ref().map(|classic| ClassicMemberMetadata {
         session_timeout_ms: classic.session_timeout_ms,
         supported_protocols: classic.protocols.iter().map(encode_protocol).collect(),
     });
     let value = ConsumerGroupMemberMetadataValue {
-        instance_id: facts.instance.as_ref().map(|instance| instance.as_str().into()),
-        rack_id: facts.rack.as_deref().map(Cow::Borrowed),
-        client_id: Cow::Borrowed(&facts.client_id),
-        client_host: Cow::Borrowed(&facts.client_host),
-        subscribed_topic_names: facts.names.iter().map(|name| Cow::Borrowed(&**name)).collect(),
-        subscribed_topic_regex: facts.regex.as_deref().map(Cow::Borrowed),
-        rebalance_timeout_ms: facts.rebalance_timeout_ms,
-        server_assignor: facts.assignor.as_deref().map(Cow::Borrowed),
+        instance_id: metadata.instance.as_ref().map(|instance| instance.as_str().into()),
+        rack_id: metadata.rack.as_deref().map(Cow::Borrowed),
+        client_id: Cow::Borrowed(&metadata.client_id),
+        client_host: Cow::Borrowed(&metadata.client_host),
+        subscribed_topic_names: metadata.names.iter().map(|name| Cow::Borrowed(&**name)).collect(),
+        subscribed_topic_regex: metadata.regex.as_deref().map(Cow::Borrowed),
+        rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+        server_assignor: metadata.assignor.as_deref().map(Cow::Borrowed),
         classic_member_metadata: classic,
     };
     record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
@@ -133,7 +133,7 @@ pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<Gr
 
 /// Records that recreate the whole group.
 pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
-    let mut records: Vec<GroupRecord> = state.members.iter().map(|(id, m)| member(group, id, &m.facts)).collect();
+    let mut records: Vec<GroupRecord> = state.members.iter().map(|(id, m)| member(group, id, &m.metadata)).collect();
     records.push(group_epoch(group, state));
     records.extend(state.patterns.iter().map(|(text, resolved)| pattern(group, text, resolved)));
     records.extend(state.targets.iter().map(|(id, partitions)| target(group, id, partitions)));
@@ -154,7 +154,7 @@ pub(super) fn decode_pattern(value: &ConsumerGroupRegularExpressionValue<'_>) ->
 
 /// Refuses strings that only a flexible record can hold, because a downgrade may have to write them to a classic
 /// record.
-pub(super) fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, DecodeError> {
+pub(super) fn decode_metadata(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<MemberMetadata, DecodeError> {
     let ids = [value.instance_id.as_deref(), Some(&*value.client_id), Some(&*value.client_host)];
     ids.into_iter().flatten().try_for_each(check_text)?;
     let mut supported = value.classic_member_metadata.iter().flat_map(|classic| &classic.supported_protocols);
@@ -168,7 +168,7 @@ pub(super) fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Resu
             .map(|p| Protocol { name: (&*p.name).into(), metadata: (&*p.metadata).into() })
             .collect(),
     };
-    Ok(Facts {
+    Ok(MemberMetadata {
         instance: value.instance_id.as_deref().map(InstanceId::from),
         rack: value.rack_id.as_deref().map(Arc::from),
         client_id: value.client_id.as_ref().into(),
@@ -204,26 +204,32 @@ fn pattern_key(group: &GroupId, text: &str) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::records::{Fact, decode, versioned};
+    use crate::group::records::{DecodedRecord, decode, versioned};
 
     /// The bytes are those that Kafka 4.3.1's own class writes, with and without classic metadata.
     #[test]
     fn a_member_byte_for_byte() {
-        let facts =
-            Facts { client_id: "c".into(), client_host: "h".into(), rebalance_timeout_ms: 1, ..Facts::default() };
+        let metadata = MemberMetadata {
+            client_id: "c".into(),
+            client_host: "h".into(),
+            rebalance_timeout_ms: 1,
+            ..MemberMetadata::default()
+        };
         let classic = Some(Classic { session_timeout_ms: 7, protocols: Arc::from([]) });
         let head = b"\0\0\0\0\x02c\x02h\x01\0\0\0\0\x01\0\x01\0".to_vec();
-        for (facts, tail) in
-            [(facts.clone(), &b"\x01\0"[..]), (Facts { classic, ..facts }, b"\x07\x01\0\0\0\x07\x01\0")]
+        for (metadata, tail) in
+            [(metadata.clone(), &b"\x01\0"[..]), (MemberMetadata { classic, ..metadata }, b"\x07\x01\0\0\0\x07\x01\0")]
         {
-            let record = member(&"g".into(), &"m".into(), &facts);
+            let record = member(&"g".into(), &"m".into(), &metadata);
             assert_eq!(record.key, b"\0\x05\0\x01g\0\x01m");
             assert_eq!(record.value, Some([&head, tail].concat()));
 
-            let Ok(Fact::Consumer(read)) = decode(&record.key, record.value.as_deref()) else { panic!("not read") };
+            let Ok(DecodedRecord::Consumer(read)) = decode(&record.key, record.value.as_deref()) else {
+                panic!("not read")
+            };
             assert_eq!((read.kind, read.group.as_str(), read.member.as_str()), (MEMBER, "g", "m"));
             let value = versioned(read.value, ConsumerGroupMemberMetadataValue::decode).unwrap().unwrap();
-            assert_eq!(decode_facts(&value), Ok(facts));
+            assert_eq!(decode_metadata(&value), Ok(metadata));
         }
     }
 }

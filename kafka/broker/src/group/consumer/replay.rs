@@ -22,7 +22,7 @@ impl Replay for ConsumerGroup {
                 (self.epoch, self.topics_hash) = (value.epoch, value.metadata_hash);
             }
             MEMBER => match versioned(value, ConsumerGroupMemberMetadataValue::decode)? {
-                Some(value) => self.put_facts(&id, records::decode_facts(&value)?),
+                Some(value) => self.put_metadata(&id, records::decode_metadata(&value)?),
                 None => _ = self.take(&id),
             },
             ASSIGNMENT_EPOCH => {
@@ -54,9 +54,9 @@ impl Replay for ConsumerGroup {
     fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
         // The log may have only part of a change, so drop whatever refers to no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
-        let has = |text: &Arc<str>| self.members.values().any(|member| member.facts.pattern() == Some(text));
+        let has = |text: &Arc<str>| self.members.values().any(|member| member.metadata.pattern() == Some(text));
         self.patterns.retain(|text, _| has(text));
-        for text in self.members.values().filter_map(|member| member.facts.pattern()) {
+        for text in self.members.values().filter_map(|member| member.metadata.pattern()) {
             self.patterns.entry(text.clone()).or_default();
         }
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
@@ -67,7 +67,7 @@ impl Replay for ConsumerGroup {
             self.restart_session(fx, group, id);
             if member.state == MemberState::Unrevoked && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
-                fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
+                fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
             }
         }
     }

@@ -2,14 +2,14 @@
 //! `membership`, `advance` and `subscriptions`, and the stored form is in `records`.
 
 use super::describe::TYPE;
-use super::member::{ConsumerMember, Facts};
+use super::member::{ConsumerMember, MemberMetadata};
 use super::memory::Reservation;
 use super::partitions::PartitionSet;
 use super::records;
 use super::subscriptions::Resolved;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{self, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Refused, Step};
+use crate::group::modern::{self, GroupError, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Step};
 use crate::group::records::GroupRecord;
 use protocol::Uuid;
 use std::collections::{BTreeMap, HashMap};
@@ -49,7 +49,7 @@ pub(crate) struct ConsumerGroup {
     /// The topics that each regular expression matches. Invariant: exactly the expressions that members use.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
     /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that it may describe.
-    pub(crate) viewer: Option<Box<crate::Client>>,
+    pub(crate) principal: Option<Box<crate::Client>>,
     /// The value of `Effects::topics_changes` when the subscriptions were last checked.
     pub(crate) topics_seen: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
@@ -70,25 +70,25 @@ impl ConsumerGroup {
     }
 
     /// Adds a member or replaces its metadata, and updates the indexes of instance ids and topic names.
-    pub(crate) fn put_facts(&mut self, id: &MemberId, facts: Facts) {
-        self.forget_facts(id);
-        if let Some(instance) = &facts.instance {
+    pub(crate) fn put_metadata(&mut self, id: &MemberId, metadata: MemberMetadata) {
+        self.forget_metadata(id);
+        if let Some(instance) = &metadata.instance {
             self.static_members.insert(instance.clone(), id.clone());
         }
-        for name in facts.names.iter() {
+        for name in metadata.names.iter() {
             *self.names.entry(name.clone()).or_default() += 1;
         }
-        self.members.entry(id.clone()).or_default().facts = facts;
+        self.members.entry(id.clone()).or_default().metadata = metadata;
     }
 
-    fn forget_facts(&mut self, id: &MemberId) {
+    fn forget_metadata(&mut self, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
-        if let Some(instance) = &member.facts.instance
+        if let Some(instance) = &member.metadata.instance
             && self.static_members.get(instance) == Some(id)
         {
             self.static_members.remove(instance);
         }
-        for name in member.facts.names.iter() {
+        for name in member.metadata.names.iter() {
             if let Some(count) = self.names.get_mut(name) {
                 *count -= 1;
                 if *count == 0 {
@@ -100,7 +100,7 @@ impl ConsumerGroup {
 
     /// Removes a member and everything that refers to it, except its regular expression.
     pub(crate) fn take(&mut self, id: &MemberId) -> Option<ConsumerMember> {
-        self.forget_facts(id);
+        self.forget_metadata(id);
         let member = self.members.remove(id)?;
         self.journal.note_removed(id);
         self.targets.remove(id);
@@ -147,7 +147,7 @@ impl ConsumerGroup {
         group: &GroupId,
         id: &MemberId,
         instance: Option<&InstanceId>,
-    ) -> Result<&ConsumerMember, Refused> {
+    ) -> Result<&ConsumerMember, GroupError> {
         modern::find_member(group, &self.members, &self.static_members, id, instance)
     }
 }

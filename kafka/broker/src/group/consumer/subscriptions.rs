@@ -1,7 +1,7 @@
 //! Resolves subscriptions to existing topics. Regular expressions are matched again periodically, and when topics
 //! change. A hash shows whether a subscribed topic was created, deleted or expanded.
 
-use super::member::{ConsumerMember, Facts};
+use super::member::{ConsumerMember, MemberMetadata};
 use super::pattern::Pattern;
 use super::records;
 use super::state::ConsumerGroup;
@@ -28,13 +28,13 @@ pub(crate) struct Resolved {
     pub(crate) matched_wall_ms: i64,
 }
 
-/// The topics that match and that `viewer` may describe. `None` while an authorizer needs a viewer and there is none.
+/// The topics that match and that `principal` may describe. `None` while an authorizer needs a principal and there is none.
 pub(super) fn matching_topics(
     image: &MetadataImage,
     pattern: &Pattern,
-    viewer: Option<&Client>,
+    principal: Option<&Client>,
 ) -> Option<BTreeSet<Arc<str>>> {
-    let access = viewer.map(|client| Access::new(image, client, ApiKey::ConsumerGroupHeartbeat));
+    let access = principal.map(|client| Access::new(image, client, ApiKey::ConsumerGroupHeartbeat));
     if access.is_none() && image.settings().security.authorizer.is_some() {
         return None;
     }
@@ -85,7 +85,7 @@ impl ConsumerGroup {
             tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.viewer.as_deref()) else { return };
+        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
         if !step.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
@@ -114,7 +114,7 @@ impl ConsumerGroup {
             return;
         }
         if let Some(text) = old_pattern {
-            let has = |member: &ConsumerMember| member.facts.pattern() == Some(&text);
+            let has = |member: &ConsumerMember| member.metadata.pattern() == Some(&text);
             if !self.members.values().any(has) && self.patterns.remove(&text).is_some() {
                 step.records.push(records::pattern_tombstone(step.group, &text));
             }
@@ -126,9 +126,9 @@ impl ConsumerGroup {
     }
 
     /// Whether a member subscribes to the topic, by name or by pattern.
-    pub(super) fn subscribes(&self, facts: &Facts, topic: &str) -> bool {
-        let matched = facts.pattern().and_then(|text| self.patterns.get(text));
-        facts.names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
+    pub(super) fn subscribes(&self, metadata: &MemberMetadata, topic: &str) -> bool {
+        let matched = metadata.pattern().and_then(|text| self.patterns.get(text));
+        metadata.names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
             || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
@@ -149,8 +149,8 @@ impl ConsumerGroup {
             all.into_iter().filter(|id| self.reservation.topics.contains_key(id)).collect()
         };
         let mut topics = Vec::with_capacity(self.members.len());
-        for facts in self.members.values().map(|member| &member.facts) {
-            let key: Key<'_> = (&facts.names, facts.pattern());
+        for metadata in self.members.values().map(|member| &member.metadata) {
+            let key: Key<'_> = (&metadata.names, metadata.pattern());
             topics.push(known.entry(key).or_insert_with(|| ids(&key)).clone());
         }
         topics

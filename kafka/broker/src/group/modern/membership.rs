@@ -52,43 +52,43 @@ impl From<i8> for MemberState {
 
 /// The error of a refused request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct GroupError {
     /// The error code.
     pub(crate) error: ErrorCode,
     /// The error message: what was received, what was expected, and what to do.
     pub(crate) message: Option<String>,
 }
 
-impl Refused {
+impl GroupError {
     /// An error with a message.
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
-        Refused { error, message: Some(message.into()) }
+        GroupError { error, message: Some(message.into()) }
     }
 
     /// INVALID_REQUEST.
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Refused::new(ErrorCode::InvalidRequest, message)
+        GroupError::new(ErrorCode::InvalidRequest, message)
     }
 
     /// The group exists, but is not of `group_type`.
     pub(crate) fn other_type(group: &GroupId, group_type: &str) -> Self {
-        Refused::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
+        GroupError::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
     }
 
     pub(crate) fn unknown_member(group: &GroupId, id: &MemberId) -> Self {
-        Refused::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of group {group}."))
+        GroupError::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of group {group}."))
     }
 
     /// The error code and message of a response. The message defaults to that of the code.
-    pub(crate) fn fields(refused: Option<&Refused>) -> (i16, Option<Str<'_>>) {
+    pub(crate) fn fields(refused: Option<&GroupError>) -> (i16, Option<Str<'_>>) {
         refused
             .map_or((0, None), |it| (it.error.code(), Some(it.message.as_deref().unwrap_or(it.error.message()).into())))
     }
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for GroupError {
     fn from(error: ErrorCode) -> Self {
-        Refused { error, message: None }
+        GroupError { error, message: None }
     }
 }
 
@@ -99,20 +99,20 @@ pub(crate) fn find_member<'a, M>(
     static_members: &HashMap<InstanceId, MemberId>,
     id: &MemberId,
     instance: Option<&InstanceId>,
-) -> Result<&'a M, Refused> {
+) -> Result<&'a M, GroupError> {
     if let Some(instance) = instance {
         match static_members.get(instance) {
             None => {
-                return Err(Refused::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")));
+                return Err(GroupError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")));
             }
             Some(current) if current != id => {
                 let message = format!("Static member {id} with instance id {instance} was fenced by member {current}.");
-                return Err(Refused::new(ErrorCode::FencedInstanceId, message));
+                return Err(GroupError::new(ErrorCode::FencedInstanceId, message));
             }
             Some(_) => {}
         }
     }
-    members.get(id).ok_or_else(|| Refused::unknown_member(group, id))
+    members.get(id).ok_or_else(|| GroupError::unknown_member(group, id))
 }
 
 /// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as long
@@ -123,7 +123,7 @@ pub(crate) fn check_epoch(
     current: i32,
     previous: i32,
     owns_only_assigned: impl FnOnce() -> bool,
-) -> Result<(), Refused> {
+) -> Result<(), GroupError> {
     let missed_response = received == previous && received < current && owns_only_assigned();
     if received == current || missed_response || marks::planted!("broker: accept a stale member epoch") {
         return Ok(());
@@ -135,7 +135,7 @@ pub(crate) fn check_epoch(
          ({current}). The member must abandon all its partitions and rejoin.",
         if received > current { "greater" } else { "smaller" },
     );
-    Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
+    Err(GroupError::new(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// Validates the member epoch of a commit. The epoch may have risen while the commit was in flight, so an older one is
@@ -165,43 +165,43 @@ pub(crate) fn check_commit_epoch(
 }
 
 /// Refuses a static member whose predecessor has not left.
-pub(crate) fn unreleased_instance(id: &MemberId, instance: &InstanceId, holder: &MemberId) -> Refused {
+pub(crate) fn unreleased_instance(id: &MemberId, instance: &InstanceId, holder: &MemberId) -> GroupError {
     let message = format!(
         "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."
     );
-    Refused::new(ErrorCode::UnreleasedInstanceId, message)
+    GroupError::new(ErrorCode::UnreleasedInstanceId, message)
 }
 
 /// Checks that a group with this many members has room for one more.
-pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -> Result<(), Refused> {
+pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -> Result<(), GroupError> {
     if members < members_max {
         return Ok(());
     }
     let message = format!("The {group_type} group has reached its maximum capacity of {members_max} members.");
-    Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
+    Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
 }
 
 /// Refuses ids and topic names that Kafka could not load from a record.
-pub(crate) fn check_id_lengths<'a>(ids: impl IntoIterator<Item = &'a str>) -> Result<(), Refused> {
+pub(crate) fn check_id_lengths<'a>(ids: impl IntoIterator<Item = &'a str>) -> Result<(), GroupError> {
     let Some(long) = ids.into_iter().map(str::len).find(|len| *len > RECORD_TEXT_BYTES_MAX) else { return Ok(()) };
-    Err(Refused::invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed")))
+    Err(GroupError::invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed")))
 }
 
 /// Refuses the first of the named fields that is present but blank.
-pub(crate) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Refused> {
+pub(crate) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), GroupError> {
     match fields.iter().find(|(_, text)| text.is_some_and(|text| text.trim().is_empty())) {
-        Some((name, _)) => Err(Refused::invalid(format!("{name} can't be empty."))),
+        Some((name, _)) => Err(GroupError::invalid(format!("{name} can't be empty."))),
         None => Ok(()),
     }
 }
 
 /// Refuses a member whose metadata record, which holds its subscription, would not fit a batch.
-pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<(), Refused> {
+pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<(), GroupError> {
     let (bytes, bytes_max) = (HEADER_LEN + record.size_bytes_max(), fx.settings.batch_bytes_max);
     if bytes <= bytes_max {
         return Ok(());
     }
-    Err(Refused::invalid(format!(
+    Err(GroupError::invalid(format!(
         "the subscription takes {bytes} bytes; max.message.bytes of __consumer_offsets allows {bytes_max}"
     )))
 }

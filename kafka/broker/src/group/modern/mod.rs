@@ -11,7 +11,7 @@ mod step;
 mod store;
 
 pub(crate) use membership::{
-    INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, Refused, STATIC_LEAVE_EPOCH, cancel_timers,
+    GroupError, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, cancel_timers,
     check_commit_epoch, check_epoch, check_id_lengths, check_member_record, check_not_blank, check_size, find_member,
     reported_or_previous, unreleased_instance,
 };

@@ -6,7 +6,7 @@ use super::state::{Assignment, MemberMetadata, ShareGroup, StateTopic};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
-use crate::group::modern::{ModernGroup, Refused, check_id_lengths};
+use crate::group::modern::{GroupError, ModernGroup, check_id_lengths};
 use crate::group::query::OffsetsTopic;
 use crate::io::{Now, PartitionKey};
 use protocol::btree::CollectBTree;
@@ -28,7 +28,7 @@ pub(crate) struct TopicResult {
     pub(crate) name: Arc<str>,
     /// Zero if the topic is unknown or the client is not authorized.
     pub(crate) id: Uuid,
-    pub(crate) error: Option<Refused>,
+    pub(crate) error: Option<GroupError>,
     pub(crate) partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
@@ -91,7 +91,7 @@ impl Coordinator {
         mut topics: Vec<TopicResult>,
     ) {
         self.fx.now = now;
-        let not_found = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."));
+        let not_found = || GroupError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."));
         let state = match self.find_idle_share_group(id).and_then(|state| state.ok_or_else(not_found)) {
             Ok(state) => state,
             Err(refused) => return self.fx.reply(to, Reply::ShareOffsets(Err(refused))),
@@ -99,7 +99,7 @@ impl Coordinator {
 
         for topic in topics.iter_mut().filter(|it| it.error.is_none() && !state.topics.contains_key(&it.id)) {
             topic.error =
-                Some(Refused::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."));
+                Some(GroupError::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."));
         }
         let wanted = topics.iter().filter(|it| it.error.is_none()).map(|it| it.id).collect_set();
         self.begin_change(id, Cause::Offsets(to, topics), None, |state, step| {
@@ -118,7 +118,7 @@ impl Coordinator {
     }
 
     /// Refuses a group that has members or a change in progress. Clients retry the latter.
-    fn find_idle_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, Refused> {
+    fn find_idle_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, GroupError> {
         check_id_lengths([id.as_str()])?;
         match self.find_share_group(id)? {
             Some(state) if !state.members.is_empty() => Err(ErrorCode::NonEmptyGroup.into()),

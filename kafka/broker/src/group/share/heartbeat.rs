@@ -11,7 +11,7 @@ use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
 use crate::group::modern::{
-    DeferredReply, JOIN_EPOCH, LEAVE_EPOCH, ModernGroup, Refused, Step, check_epoch, check_id_lengths,
+    DeferredReply, GroupError, JOIN_EPOCH, LEAVE_EPOCH, ModernGroup, Step, check_epoch, check_id_lengths,
     check_member_record, check_not_blank, check_size, reported_or_previous,
 };
 use crate::group::state::GroupKind;
@@ -33,18 +33,18 @@ pub(crate) struct ShareHeartbeat {
 }
 
 impl ShareHeartbeat {
-    fn validate(&self) -> Result<(), Refused> {
+    fn validate(&self) -> Result<(), GroupError> {
         let (group, member, rack) = (self.group.as_str(), self.member.as_str(), self.rack.as_deref());
         if !(1..=SHARE_MEMBER_ID_CHARS_MAX).contains(&member.chars().count()) {
-            return Err(Refused::invalid("Invalid member id in the request."));
+            return Err(GroupError::invalid("Invalid member id in the request."));
         }
         check_not_blank(&[("MemberId", Some(member)), ("GroupId", Some(group)), ("RackId", rack)])?;
 
         let topics = self.topics.as_deref().unwrap_or_default();
         if self.epoch < LEAVE_EPOCH {
-            return Err(Refused::invalid("MemberEpoch is invalid."));
+            return Err(GroupError::invalid("MemberEpoch is invalid."));
         } else if self.epoch == JOIN_EPOCH && topics.is_empty() {
-            return Err(Refused::invalid("SubscribedTopicNames must be set in first request."));
+            return Err(GroupError::invalid("SubscribedTopicNames must be set in first request."));
         }
         check_id_lengths(topics.iter().map(|name| &**name))?;
         check_id_lengths([group, &*self.client_id].into_iter().chain(rack))
@@ -82,11 +82,11 @@ impl Coordinator {
     }
 
     /// Returns the member's new metadata.
-    fn check_share_heartbeat(&mut self, request: &ShareHeartbeat) -> Result<MemberMetadata, Refused> {
+    fn check_share_heartbeat(&mut self, request: &ShareHeartbeat) -> Result<MemberMetadata, GroupError> {
         let ShareHeartbeat { group, member: id, epoch, .. } = request;
         request.validate()?;
         if self.find_share_group(group)?.is_none() && *epoch != JOIN_EPOCH {
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Share group {group} not found.")));
+            return Err(GroupError::new(ErrorCode::GroupIdNotFound, format!("Share group {group} not found.")));
         }
 
         let state = self.groups.get(group).and_then(|it| it.kind.of::<ShareGroup>());
@@ -99,7 +99,7 @@ impl Coordinator {
             }
             (None, JOIN_EPOCH) => {
                 if state.is_some_and(|state| self.share_changes.needs_empty(state)) {
-                    return Err(Refused::new(
+                    return Err(GroupError::new(
                         ErrorCode::CoordinatorLoadInProgress,
                         "The group's offsets are being changed.",
                     ));
@@ -107,7 +107,7 @@ impl Coordinator {
                 let members_max = self.fx.image.layers().broker_parsed("group.share.max.size").unwrap_or(usize::MAX);
                 check_size(TYPE, state.map_or(0, |state| state.members.len()), members_max)?;
             }
-            (None, _) => return Err(Refused::unknown_member(group, id)),
+            (None, _) => return Err(GroupError::unknown_member(group, id)),
         }
 
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
@@ -127,9 +127,9 @@ impl Coordinator {
     }
 
     /// `None` if the id is free. A group of another type is never converted.
-    pub(super) fn find_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, Refused> {
+    pub(super) fn find_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, GroupError> {
         self.check_named_and_active(id)?;
-        self.groups.get(id).map(|group| group.kind.of().ok_or_else(|| Refused::other_type(id, TYPE))).transpose()
+        self.groups.get(id).map(|group| group.kind.of().ok_or_else(|| GroupError::other_type(id, TYPE))).transpose()
     }
 
     /// Runs one step of a share group, which is created if necessary, and appends its records.

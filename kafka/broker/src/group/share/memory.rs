@@ -5,7 +5,7 @@ use super::state::{ShareGroup, StateTopic};
 use crate::group::effects::Effects;
 use crate::group::ids::GroupId;
 use crate::group::limits::{SHARE_PARTITION_BYTES, SHARE_TOPIC_BYTES};
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::io::PartitionKey;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
@@ -29,7 +29,7 @@ pub(super) fn check_room(
     id: &GroupId,
     state: Option<&ShareGroup>,
     partitions: impl Iterator<Item = PartitionKey>,
-) -> Result<(), Refused> {
+) -> Result<(), GroupError> {
     let topic = |key: &PartitionKey| state.and_then(|state| state.topics.get(&key.topic));
     let is_new = |key: &PartitionKey| {
         topic(key).is_none_or(|it| !it.initialized.contains(&key.index) && !it.initializing.contains(&key.index))
@@ -44,5 +44,5 @@ pub(super) fn check_room(
     }
     let message =
         "Share groups have reached their memory limit. Delete unused share groups, or raise group.members.bytes.max.";
-    Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
+    Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
 }

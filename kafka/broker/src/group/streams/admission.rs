@@ -10,7 +10,7 @@ use super::{TYPE, records};
 use crate::config::value::words_of;
 use crate::group::effects::Effects;
 use crate::group::ids::MemberId;
-use crate::group::modern::{self, JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, hash_topics};
+use crate::group::modern::{self, GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, hash_topics};
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) struct Admitted {
 
 impl StreamsGroup {
     /// Validates a heartbeat that does not leave.
-    pub(super) fn admit(&self, fx: &mut Effects, request: &StreamsHeartbeat<'_>) -> Result<Admitted, Refused> {
+    pub(super) fn admit(&self, fx: &mut Effects, request: &StreamsHeartbeat<'_>) -> Result<Admitted, GroupError> {
         let group = &request.group;
         let replaces = match request.body.member_epoch {
             JOIN_EPOCH => self.check_join(fx, request)?,
@@ -73,7 +73,7 @@ impl StreamsGroup {
         Ok(Admitted { replaces, member, topology, layout, config })
     }
 
-    pub(super) fn find(&self, request: &StreamsHeartbeat<'_>) -> Result<&StreamsMember, Refused> {
+    pub(super) fn find(&self, request: &StreamsHeartbeat<'_>) -> Result<&StreamsMember, GroupError> {
         modern::find_member(
             &request.group,
             &self.members,
@@ -84,7 +84,7 @@ impl StreamsGroup {
     }
 
     /// Returns the static member that is replaced, if any.
-    fn check_join(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, Refused> {
+    fn check_join(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, GroupError> {
         let id = &request.member;
         let is_member = self.members.contains_key(id);
         let Some((instance, holder)) = request.instance.as_ref().and_then(|it| self.static_members.get_key_value(it))
@@ -101,7 +101,7 @@ impl StreamsGroup {
         } else if self.members[holder].current.epoch != STATIC_LEAVE_EPOCH {
             Err(modern::unreleased_instance(id, instance, holder))
         } else if is_member {
-            Err(Refused::invalid(format!(
+            Err(GroupError::invalid(format!(
                 "Member {id} is already in the group and cannot take over instance id {instance}."
             )))
         } else {
@@ -110,9 +110,9 @@ impl StreamsGroup {
     }
 
     /// The group's topology after this heartbeat.
-    fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, Refused> {
+    fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, GroupError> {
         match (&self.topology, &request.topology) {
-            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(Refused::invalid(
+            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(GroupError::invalid(
                 "Topology updates are not supported yet. Use a new application.id, or stop the application and delete its \
                  group, which also deletes its committed offsets.",
             )),
@@ -124,7 +124,7 @@ impl StreamsGroup {
                 Ok(sent.clone())
             }
             (None, None) => {
-                Err(Refused::new(ErrorCode::FencedMemberEpoch, "The group has no topology. The member must rejoin."))
+                Err(GroupError::new(ErrorCode::FencedMemberEpoch, "The group has no topology. The member must rejoin."))
             }
         }
     }
@@ -132,16 +132,16 @@ impl StreamsGroup {
 
 /// Refuses tasks that the topology does not have. Unlike Kafka it accepts those that the member was given before a
 /// topic was recreated with fewer partitions.
-fn check_owned(owned: &Tasks, member: &StreamsMember, topology: &Topology, layout: &Layout) -> Result<(), Refused> {
+fn check_owned(owned: &Tasks, member: &StreamsMember, topology: &Topology, layout: &Layout) -> Result<(), GroupError> {
     let is_held =
         |task: &Task| member.current.assigned.contains_key(task) || member.current.revoking.contains_key(task);
     for Task { subtopology, partition } in owned.keys().filter(|task| !is_held(task)) {
         let Some(&index) = topology.by_id.get(subtopology) else {
-            return Err(Refused::invalid(format!("Subtopology {subtopology} does not exist in the topology.")));
+            return Err(GroupError::invalid(format!("Subtopology {subtopology} does not exist in the topology.")));
         };
         let count = layout.task_counts[index];
         if !(0..count).contains(partition) {
-            return Err(Refused::invalid(format!(
+            return Err(GroupError::invalid(format!(
                 "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this subtopology: {count}"
             )));
         }

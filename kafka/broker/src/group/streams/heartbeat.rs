@@ -16,7 +16,7 @@ use crate::config::value::words_of;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{MemberId, RequestTicket};
-use crate::group::modern::{DeferredReply, JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, Step};
+use crate::group::modern::{DeferredReply, GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, Step};
 use crate::group::state::Group;
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
@@ -74,14 +74,14 @@ impl Coordinator {
         to: RequestTicket,
         request: &StreamsHeartbeat<'_>,
         may_create: &dyn Fn(&str) -> bool,
-    ) -> Result<Creatable, Refused> {
+    ) -> Result<Creatable, GroupError> {
         let (id, epoch) = (&request.group, request.body.member_epoch);
         self.check_active(id)?;
         if epoch == JOIN_EPOCH {
             self.check_room_for_group(id)?;
         }
 
-        let not_found = |message| Err(Refused::new(ErrorCode::GroupIdNotFound, message));
+        let not_found = |message| Err(GroupError::new(ErrorCode::GroupIdNotFound, message));
         let group = self.groups.get(id);
         let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
             Some(state) if epoch < JOIN_EPOCH => (state.find(request).map(|_| None)?, Vec::new()),
@@ -90,7 +90,7 @@ impl Coordinator {
                 let state = StreamsGroup::initial();
                 (Some(state.admit(&mut self.fx, request)?), self.convert(id, Box::new(state)))
             }
-            None if group.is_some() => return Err(Refused::other_type(id, TYPE)),
+            None if group.is_some() => return Err(GroupError::other_type(id, TYPE)),
             None if epoch < JOIN_EPOCH => return not_found(format!("Group {id} not found.")),
             None => return not_found(format!("Streams group {id} not found.")),
         };

@@ -4,7 +4,7 @@
 use super::status::{Status, StatusCode, summarize};
 use super::topology::{Subtopology, Topology};
 use crate::group::limits::{STREAMS_TASKS_MAX, TASK_PARTITIONS_MAX};
-use crate::group::modern::{Refused, hash_topics, partition_count};
+use crate::group::modern::{GroupError, hash_topics, partition_count};
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
@@ -36,12 +36,12 @@ enum Failure {
 
 impl Layout {
     /// Fails with STREAMS_INVALID_TOPOLOGY if partition counts cannot be derived or exceed the limits.
-    pub(super) fn derive(topology: &Topology, image: &MetadataImage) -> Result<Layout, Refused> {
+    pub(super) fn derive(topology: &Topology, image: &MetadataImage) -> Result<Layout, GroupError> {
         let topics_hash = hash_topics(image, &topology.topics);
         match (Counts { topology, image, decided: HashMap::new() }).into_layout() {
             Ok(layout) => Ok(Layout { topics_hash, ..layout }),
             Err(Failure::Topics(status)) => Ok(Layout { topics_hash, obstacle: Some(status), ..Layout::default() }),
-            Err(Failure::Topology(message)) => Err(Refused::new(ErrorCode::StreamsInvalidTopology, message)),
+            Err(Failure::Topology(message)) => Err(GroupError::new(ErrorCode::StreamsInvalidTopology, message)),
         }
     }
 

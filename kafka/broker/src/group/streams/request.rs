@@ -11,7 +11,7 @@ use crate::group::limits::{
     TOPOLOGY_ENTRIES_MAX,
 };
 use crate::group::modern::{
-    JOIN_EPOCH, Refused, STATIC_LEAVE_EPOCH, check_id_lengths, check_not_blank, reported_or_previous,
+    GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, check_id_lengths, check_not_blank, reported_or_previous,
 };
 use crate::metadata::INTERNAL_TOPICS;
 use protocol::ErrorCode;
@@ -44,7 +44,7 @@ pub(crate) struct StreamsHeartbeat<'a> {
 }
 
 impl<'a> StreamsHeartbeat<'a> {
-    pub(crate) fn parse(sender: Sender, mut body: StreamsGroupHeartbeatRequest<'a>) -> Result<Self, Refused> {
+    pub(crate) fn parse(sender: Sender, mut body: StreamsGroupHeartbeatRequest<'a>) -> Result<Self, GroupError> {
         check_texts(&sender, &body)?;
         check_fields(&body)?;
         check_task_counts(&body)?;
@@ -54,7 +54,7 @@ impl<'a> StreamsHeartbeat<'a> {
                 Some(tasks::from_lists([&active[..], standby, warmup], |it| (&it.subtopology_id, &it.partitions)))
             }
             (None, None, None) => None,
-            _ => return Err(Refused::invalid("If one task-type is non-null, all must be non-null.")),
+            _ => return Err(GroupError::invalid("If one task-type is non-null, all must be non-null.")),
         };
         Ok(StreamsHeartbeat {
             group: GroupId::from(&*body.group_id),
@@ -106,19 +106,19 @@ fn task_offsets(list: &[wire::TaskOffset<'_>]) -> TaskOffsets {
     list.iter().map(|it| (task(it), it.offset)).collect_map().into_iter().collect()
 }
 
-fn invalid_topology(message: String) -> Refused {
-    Refused::new(ErrorCode::StreamsInvalidTopology, message)
+fn invalid_topology(message: String) -> GroupError {
+    GroupError::new(ErrorCode::StreamsInvalidTopology, message)
 }
 
 /// Refuses `count` of `what` above `max`.
-pub(crate) fn check_limit(error: ErrorCode, what: &str, count: usize, max: usize) -> Result<(), Refused> {
+pub(crate) fn check_limit(error: ErrorCode, what: &str, count: usize, max: usize) -> Result<(), GroupError> {
     if count <= max {
         return Ok(());
     }
-    Err(Refused::new(error, format!("The request has {count} {what}; at most {max} are allowed.")))
+    Err(GroupError::new(error, format!("The request has {count} {what}; at most {max} are allowed.")))
 }
 
-fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> {
+fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), GroupError> {
     let ids = [
         ("MemberId", Some(&*body.member_id)),
         ("GroupId", Some(&*body.group_id)),
@@ -136,10 +136,10 @@ fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Resu
 }
 
 /// Which fields each member epoch requires and forbids.
-fn check_fields(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> {
+fn check_fields(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), GroupError> {
     let is_empty = |list: &Option<Vec<wire::TaskIds<'_>>>| list.as_ref().is_some_and(Vec::is_empty);
     let has_regex = body.topology.iter().flat_map(|it| &it.subtopologies).any(|it| !it.source_topic_regex.is_empty());
-    Err(Refused::invalid(match body.member_epoch {
+    Err(GroupError::invalid(match body.member_epoch {
         _ if has_regex => "Regular expressions for source topics are not supported yet.",
         JOIN_EPOCH if body.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
         JOIN_EPOCH if !is_empty(&body.active_tasks) => "ActiveTasks must be empty when (re-)joining.",
@@ -149,14 +149,16 @@ fn check_fields(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> 
         JOIN_EPOCH => return Ok(()),
         STATIC_LEAVE_EPOCH if body.instance_id.is_none() => "InstanceId can't be null.",
         epoch @ ..STATIC_LEAVE_EPOCH => {
-            return Err(Refused::invalid(format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.")));
+            return Err(GroupError::invalid(format!(
+                "MemberEpoch is {epoch}, but must be greater than or equal to -2."
+            )));
         }
         _ if body.topology.is_some() => "Topology can only be provided when (re-)joining.",
         _ => return Ok(()),
     }))
 }
 
-fn check_task_counts(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> {
+fn check_task_counts(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), GroupError> {
     let check = |what, count, max| check_limit(ErrorCode::InvalidRequest, what, count, max);
     let owned = || [&body.active_tasks, &body.standby_tasks, &body.warmup_tasks].into_iter().flatten().flatten();
     let offsets = || [&body.task_offsets, &body.task_end_offsets].into_iter().flatten();
@@ -167,7 +169,7 @@ fn check_task_counts(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refu
     ids.try_for_each(|id| check("bytes in a subtopology id", id.len(), SUBTOPOLOGY_ID_BYTES_MAX))
 }
 
-fn parse_topology(topology: wire::Topology<'_>) -> Result<Topology, Refused> {
+fn parse_topology(topology: wire::Topology<'_>) -> Result<Topology, GroupError> {
     let error = ErrorCode::StreamsInvalidTopology;
     check_limit(error, "subtopologies", topology.subtopologies.len(), SUBTOPOLOGIES_MAX)?;
     let subtopologies = topology.subtopologies.into_iter().map(to_record).collect();
@@ -197,7 +199,7 @@ fn parse_topology(topology: wire::Topology<'_>) -> Result<Topology, Refused> {
     Ok(topology)
 }
 
-fn check_subtopology(subtopology: &record::Subtopology<'_>) -> Result<(), Refused> {
+fn check_subtopology(subtopology: &record::Subtopology<'_>) -> Result<(), GroupError> {
     let record::Subtopology {
         subtopology_id: id,
         source_topics: sources,

@@ -20,7 +20,7 @@ pub(super) struct Beat(pub(super) ConsumerHeartbeat);
 impl Beat {
     pub(super) fn at(member: &str, epoch: i32) -> Self {
         Beat(ConsumerHeartbeat {
-            viewer: None,
+            principal: None,
             version: 1,
             heartbeat_wait: HeartbeatWait::None,
             client_id: "client".into(),

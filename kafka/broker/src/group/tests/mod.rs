@@ -20,7 +20,7 @@ mod syncing;
 
 use super::classic::heartbeat::HeartbeatRequest;
 use super::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
-use super::classic::leave::Leaving;
+use super::classic::leave::MemberIdentity;
 use super::classic::member::Protocol;
 use super::classic::sync::{SyncReply, SyncRequest};
 use super::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
@@ -293,11 +293,11 @@ impl Scene {
     }
 
     fn leave(&mut self, leaving: &[(&str, Option<&str>)]) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
-        let named = |(member, instance): &(&str, Option<&str>)| Leaving {
+        let named = |(member, instance): &(&str, Option<&str>)| MemberIdentity {
             member: (*member).into(),
             instance: instance.map(InstanceId::from),
         };
-        let leaving: Vec<Leaving> = leaving.iter().map(named).collect();
+        let leaving: Vec<MemberIdentity> = leaving.iter().map(named).collect();
         let outcome = self.coordinator.leave(self.now, &"g".into(), &leaving);
         self.pump();
         outcome

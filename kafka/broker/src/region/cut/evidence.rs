@@ -3,7 +3,7 @@
 use super::super::baseline::Bounds;
 use super::super::checkpoint::Committed;
 use crate::PartitionKey;
-use crate::group::records::{self, Fact};
+use crate::group::records::{self, DecodedRecord};
 use crate::metadata::region::generation_of;
 use crate::metadata::shadow::SHADOW_OFFSETS;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
@@ -246,12 +246,13 @@ impl Evidence {
         for found in batch.records(&Limits::default())?.iter() {
             let found = found?;
             // The group coordinator also skips a record that it cannot decode.
-            let Ok(Fact::Offset { group, at, committed }) = records::decode(found.key.unwrap_or_default(), found.value)
+            let Ok(DecodedRecord::Offset { group, at, committed }) =
+                records::decode(found.key.unwrap_or_default(), found.value)
             else {
                 continue;
             };
             // A local topic of the same name may be a different one.
-            let is_other = found.headers().any(|header| records::is_of_deleted_topic(header, image));
+            let is_other = found.headers().any(|header| records::belongs_to_deleted_topic(header, image));
             let key = key_of(image, &at.topic, at.partition).filter(|_| !is_other).unwrap_or(ABSENT);
             let committed = committed.map(|it| Committed {
                 offset: it.offset,

@@ -214,11 +214,11 @@ fn visible<'a>(
     access: Access<'_>,
     result: &'a OffsetsResult,
 ) -> impl Iterator<Item = (&'a OffsetsTopic, &'a [Option<Committed>], bool)> {
-    let access = if result.is_of_all { access.unaudited() } else { access };
+    let access = if result.is_for_all_topics { access.unaudited() } else { access };
     let is_denied =
         move |name: &str| result.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
     let all = result.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));
-    let mut topics: Vec<_> = all.filter(|(.., is_denied)| !(*is_denied && result.is_of_all)).collect();
+    let mut topics: Vec<_> = all.filter(|(.., is_denied)| !(*is_denied && result.is_for_all_topics)).collect();
 
     // As in Kafka, unauthorized topics and unknown topic ids follow the others.
     topics.sort_by_key(|(topic, _, is_denied)| *is_denied || topic.name.is_empty());

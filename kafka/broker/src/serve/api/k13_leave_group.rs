@@ -4,9 +4,9 @@
 //! each with its own error. One without a member id is identified by its instance id, which is how administrators
 //! remove static members. Earlier versions report the single member's error at the top level.
 //!
-//! KIPs: 345 (batches, static members), 800 (reason, version 5). Deviations: see `group::leave`.
+//! KIPs: 345 (batches, static members), 800 (reason, version 5). Deviations: see `group::classic::leave`.
 
-use crate::group::classic::leave::Leaving;
+use crate::group::classic::leave::MemberIdentity;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
 use crate::{Broker, Storage};
@@ -21,14 +21,14 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let body = request.body(LeaveGroupRequest::decode)?;
     broker.route_group(request, &body.group_id)?;
     let is_batch = request.header.version >= BATCH_SINCE;
-    let leaving: Vec<Leaving> = if is_batch {
-        let named = body.members.iter().map(|member| Leaving {
+    let leaving: Vec<MemberIdentity> = if is_batch {
+        let named = body.members.iter().map(|member| MemberIdentity {
             member: (&*member.member_id).into(),
             instance: member.group_instance_id.as_deref().map(Into::into),
         });
         named.collect()
     } else {
-        vec![Leaving { member: (&*body.member_id).into(), instance: None }]
+        vec![MemberIdentity { member: (&*body.member_id).into(), instance: None }]
     };
 
     let outcome = broker.coordinators.groups.coordinator.leave(broker.now, &(&*body.group_id).into(), &leaving);
@@ -48,7 +48,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-fn encode_member(leaving: &Leaving, outcome: Result<(), ErrorCode>) -> MemberResponse<'_> {
+fn encode_member(leaving: &MemberIdentity, outcome: Result<(), ErrorCode>) -> MemberResponse<'_> {
     MemberResponse {
         member_id: leaving.member.as_str().into(),
         group_instance_id: leaving.instance.as_ref().map(|i| i.as_str().into()),

@@ -8,7 +8,7 @@
 //! that is named twice is described once.
 
 use super::dedup::distinct;
-use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, Undescribed};
+use crate::group::describe::{CLASSIC, DescribeError, DescribedGroup as Group, DescribedMember};
 use crate::group::ids::GroupId;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::request::{Disconnect, Request};
@@ -50,12 +50,12 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroup
 fn encode<'a>(
     id: &'a GroupId,
     operations: i32,
-    described: &'a Result<Group, Undescribed>,
+    described: &'a Result<Group, DescribeError>,
     version: i16,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
     match described {
-        Err(Undescribed::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
+        Err(DescribeError::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
         Err(absent) if version >= NOT_FOUND_SINCE => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
             error_message: absent.message(id, CLASSIC).map(Into::into),

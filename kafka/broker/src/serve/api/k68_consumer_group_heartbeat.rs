@@ -12,7 +12,7 @@
 
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::request::Request;
 use crate::serve::groups::{Unserved, java_host};
 use crate::{Broker, Storage};
@@ -38,7 +38,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     }
 
     let heartbeat = ConsumerHeartbeat {
-        viewer: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
+        principal: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
         version: request.header.version,
         heartbeat_wait: request.client.heartbeat_wait,
         client_id: request.header.client_id.clone().unwrap_or_else(|| Arc::from("")),
@@ -66,7 +66,7 @@ fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
 }
 
 /// Builds the response, once any change to the group is durable.
-pub(crate) fn response(reply: &Result<HeartbeatReply, Refused>) -> ConsumerGroupHeartbeatResponse<'_> {
+pub(crate) fn response(reply: &Result<HeartbeatReply, GroupError>) -> ConsumerGroupHeartbeatResponse<'_> {
     match reply {
         Ok(reply) => ConsumerGroupHeartbeatResponse {
             member_id: Some(reply.member.as_str().into()),

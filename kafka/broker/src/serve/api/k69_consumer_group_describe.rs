@@ -12,7 +12,7 @@ use crate::access::Access;
 use crate::group::consumer::describe::{DescribedConsumerGroup, TYPE};
 use crate::group::consumer::member::ConsumerMember;
 use crate::group::consumer::partitions::{self, PartitionSet};
-use crate::group::describe::Undescribed;
+use crate::group::describe::DescribeError;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::metadata::MetadataImage;
@@ -67,7 +67,7 @@ fn encode<'a>(
     access: Access<'_>,
     id: &'a GroupId,
     operations: i32,
-    described: &'a Result<DescribedConsumerGroup, Undescribed>,
+    described: &'a Result<DescribedConsumerGroup, DescribeError>,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
     let is_hidden = |indexes: &PartitionSet| {
@@ -88,7 +88,7 @@ fn encode<'a>(
                 ..base
             }
         }
-        Err(Undescribed::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
+        Err(DescribeError::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
         Err(_) if id.as_str().is_empty() => DescribedGroup { error_code: ErrorCode::InvalidGroupId.code(), ..base },
         Err(absent) => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
@@ -120,16 +120,16 @@ fn encode_member<'a>(
     // A member owns a partition until it has acknowledged the revocation.
     let owned = partitions::collect(member.held());
 
-    let facts = &member.facts;
+    let metadata = &member.metadata;
     Member {
         member_id: id.as_str().into(),
-        instance_id: facts.instance.as_ref().map(|instance| instance.as_str().into()),
-        rack_id: facts.rack.as_deref().map(Into::into),
+        instance_id: metadata.instance.as_ref().map(|instance| instance.as_str().into()),
+        rack_id: metadata.rack.as_deref().map(Into::into),
         member_epoch: member.epoch,
-        client_id: (&*facts.client_id).into(),
-        client_host: (&*facts.client_host).into(),
-        subscribed_topic_names: facts.names.iter().map(|name| (&**name).into()).collect(),
-        subscribed_topic_regex: Some(facts.regex.as_deref().unwrap_or_default().into()),
+        client_id: (&*metadata.client_id).into(),
+        client_host: (&*metadata.client_host).into(),
+        subscribed_topic_names: metadata.names.iter().map(|name| (&**name).into()).collect(),
+        subscribed_topic_regex: Some(metadata.regex.as_deref().unwrap_or_default().into()),
         assignment: encode_partitions(image, &owned),
         target_assignment: encode_partitions(image, target),
         member_type: i8::from(!member.is_classic()),

@@ -10,7 +10,7 @@
 
 use crate::group::consumer::heartbeat::HeartbeatReply;
 use crate::group::consumer::member::sorted_names;
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::share::heartbeat::ShareHeartbeat;
 use crate::request::Request;
 use crate::serve::groups::{Unserved, java_host};
@@ -41,7 +41,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-pub(crate) fn response(reply: Result<HeartbeatReply, Refused>) -> ShareGroupHeartbeatResponse<'static> {
+pub(crate) fn response(reply: Result<HeartbeatReply, GroupError>) -> ShareGroupHeartbeatResponse<'static> {
     let topic = |(topic_id, partitions)| TopicPartitions { topic_id, partitions: Vec::from_iter(partitions) };
     match reply {
         Ok(reply) => ShareGroupHeartbeatResponse {
@@ -51,7 +51,7 @@ pub(crate) fn response(reply: Result<HeartbeatReply, Refused>) -> ShareGroupHear
             assignment: reply.assignment.map(|it| Assignment { topic_partitions: it.into_iter().map(topic).collect() }),
             ..Default::default()
         },
-        Err(Refused { error, message }) => ShareGroupHeartbeatResponse {
+        Err(GroupError { error, message }) => ShareGroupHeartbeatResponse {
             error_code: error.code(),
             error_message: message.map(Into::into),
             ..Default::default()

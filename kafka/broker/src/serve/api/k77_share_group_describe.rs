@@ -8,9 +8,9 @@
 
 use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::describe::Undescribed;
+use crate::group::describe::DescribeError;
 use crate::group::ids::GroupId;
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::group::share::admin::DescribedShareGroup;
 use crate::group::share::{assignor, state};
@@ -50,7 +50,7 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroup
         let group_id = group.as_str().into();
         match encode(access, group, described) {
             Ok(described) => DescribedGroup { group_id, authorized_operations: *operations, ..described },
-            Err(Refused { error, message }) => DescribedGroup {
+            Err(GroupError { error, message }) => DescribedGroup {
                 group_id,
                 error_code: error.code(),
                 error_message: message.map(Into::into),
@@ -66,11 +66,11 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroup
 fn encode<'a>(
     access: Access<'_>,
     id: &GroupId,
-    described: &'a Result<DescribedShareGroup, Undescribed>,
-) -> Result<DescribedGroup<'a>, Refused> {
+    described: &'a Result<DescribedShareGroup, DescribeError>,
+) -> Result<DescribedGroup<'a>, GroupError> {
     let group = described.as_ref().map_err(|why| match why {
-        Undescribed::Failed(error) => Refused::from(*error),
-        _ => Refused { error: ErrorCode::GroupIdNotFound, message: why.message(id, state::TYPE) },
+        DescribeError::Failed(error) => GroupError::from(*error),
+        _ => GroupError { error: ErrorCode::GroupIdNotFound, message: why.message(id, state::TYPE) },
     })?;
 
     let mut members = Vec::new();
@@ -82,7 +82,7 @@ fn encode<'a>(
                 Err(ErrorCode::UnknownTopicId) => continue,
                 Err(error) => {
                     let message = "The group has described topic(s) that the client is not authorized to describe.";
-                    return Err(Refused::new(error, message));
+                    return Err(GroupError::new(error, message));
                 }
             };
             topic_partitions.push(TopicPartitions {

@@ -12,7 +12,7 @@ use super::k03_metadata::may_create;
 use crate::access::Access;
 use crate::controller::CONTROLLER;
 use crate::group::limits::STREAMS_HEARTBEAT_BYTES_MAX;
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::streams::endpoints::{Directory, PartitionsByTopic};
 use crate::group::streams::heartbeat::StreamsReply;
 use crate::group::streams::request::{Sender, StreamsHeartbeat, check_limit};
@@ -50,7 +50,7 @@ fn serve<S: Storage>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
     body: StreamsGroupHeartbeatRequest<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), GroupError> {
     check_limit(ErrorCode::InvalidRequest, "bytes", request.frame.len(), STREAMS_HEARTBEAT_BYTES_MAX)?;
     let sender = Sender {
         version: request.header.version,
@@ -75,7 +75,7 @@ fn serve<S: Storage>(
     Ok(())
 }
 
-pub(crate) fn response(reply: &Result<StreamsReply, Refused>, version: i16) -> StreamsGroupHeartbeatResponse<'_> {
+pub(crate) fn response(reply: &Result<StreamsReply, GroupError>, version: i16) -> StreamsGroupHeartbeatResponse<'_> {
     match reply {
         Ok(reply) => encode(reply, version),
         Err(refused) => StreamsGroupHeartbeatResponse {

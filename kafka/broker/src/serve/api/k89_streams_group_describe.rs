@@ -8,7 +8,7 @@
 
 use super::dedup::distinct;
 use crate::access::Access;
-use crate::group::describe::Undescribed;
+use crate::group::describe::DescribeError;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::group::streams::describe::DescribedStreamsGroup;
@@ -57,7 +57,7 @@ pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, pending: &PendingGroup
             return None;
         };
         Some(match described {
-            Err(Undescribed::Failed(error)) => failed(id.as_str(), *error, None),
+            Err(DescribeError::Failed(error)) => failed(id.as_str(), *error, None),
             Err(absent) => failed(id.as_str(), ErrorCode::GroupIdNotFound, absent.message(id, TYPE)),
             Ok(group) if has_hidden_topic(access, group) => {
                 let message = "The described group uses topics that the client is not authorized to describe.";

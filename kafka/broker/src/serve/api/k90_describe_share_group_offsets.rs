@@ -160,7 +160,9 @@ fn response_skeleton<S: Storage>(
     pending: &PendingGroupRequest,
     result: GroupResult,
 ) -> (Group<'static>, BTreeSet<PartitionKey>) {
-    let GroupResult::SharePartitions { group, is_of_all, mut topics } = result else { unreachable!("{result:?}") };
+    let GroupResult::SharePartitions { group, is_for_all_topics, mut topics } = result else {
+        unreachable!("{result:?}")
+    };
     if broker.image.share_version() == 0 {
         topics = Err(ErrorCode::UnsupportedVersion);
     } else if group.as_str().len() > CLASSIC_STRING_BYTES_MAX {
@@ -173,9 +175,9 @@ fn response_skeleton<S: Storage>(
 
     let access = broker.access_of(&pending.client, pending.header.key);
     for OffsetsTopic { name, partitions, .. } in topics.unwrap_or_default() {
-        let topic = if is_of_all { access.unaudited() } else { access }.topic_ref(&name);
+        let topic = if is_for_all_topics { access.unaudited() } else { access }.topic_ref(&name);
         let summary = match topic {
-            Err(_) if is_of_all => continue,
+            Err(_) if is_for_all_topics => continue,
             Err(error @ ErrorCode::TopicAuthorizationFailed) => Err(error),
             _ => Ok(ShareState::NONE),
         };

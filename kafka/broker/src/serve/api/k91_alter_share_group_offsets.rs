@@ -7,7 +7,7 @@
 //! KIPs: 932. Deviations: the group epoch is bumped, which fences writes of the old state. An offset below -1 is
 //! INVALID_REQUEST.
 
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
@@ -45,7 +45,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-pub(crate) fn response(reply: &Result<Vec<TopicResult>, Refused>) -> AlterShareGroupOffsetsResponse<'_> {
+pub(crate) fn response(reply: &Result<Vec<TopicResult>, GroupError>) -> AlterShareGroupOffsetsResponse<'_> {
     let partition = |&(partition_index, error): &(i32, Option<ErrorCode>)| Partition {
         partition_index,
         error_code: error.map_or(0, |error| error.code()),
@@ -57,6 +57,6 @@ pub(crate) fn response(reply: &Result<Vec<TopicResult>, Refused>) -> AlterShareG
         partitions: it.partitions.iter().map(partition).collect(),
     });
 
-    let (error_code, error_message) = Refused::fields(reply.as_ref().err());
+    let (error_code, error_message) = GroupError::fields(reply.as_ref().err());
     AlterShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() }
 }

@@ -5,7 +5,7 @@
 //!
 //! KIPs: 932. Deviations: none known.
 
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::share::admin::TopicResult;
 use crate::request::Request;
 use crate::serve::groups::Unserved;
@@ -28,12 +28,12 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-pub(crate) fn response(reply: &Result<Vec<TopicResult>, Refused>) -> DeleteShareGroupOffsetsResponse<'_> {
+pub(crate) fn response(reply: &Result<Vec<TopicResult>, GroupError>) -> DeleteShareGroupOffsetsResponse<'_> {
     let topics = reply.iter().flatten().map(|it| {
-        let (error_code, error_message) = Refused::fields(it.error.as_ref());
+        let (error_code, error_message) = GroupError::fields(it.error.as_ref());
         Topic { topic_name: (&*it.name).into(), topic_id: it.id, error_code, error_message }
     });
 
-    let (error_code, error_message) = Refused::fields(reply.as_ref().err());
+    let (error_code, error_message) = GroupError::fields(reply.as_ref().err());
     DeleteShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() }
 }

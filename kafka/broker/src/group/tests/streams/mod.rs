@@ -9,7 +9,7 @@ mod topologies;
 
 use super::*;
 use crate::config::resource::ResourceType;
-use crate::group::modern::Refused;
+use crate::group::modern::GroupError;
 use crate::group::streams::describe::DescribedStreamsGroup;
 use crate::group::streams::heartbeat::StreamsReply;
 use crate::group::streams::request::{Sender, StreamsHeartbeat};
@@ -142,7 +142,7 @@ impl Scene {
         self.change_topics(&[record::config(ResourceType::Group, "g", &format!("streams.{key}"), Some(value))]);
     }
 
-    fn send_streams(&mut self, request: Request) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), Refused> {
+    fn send_streams(&mut self, request: Request) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), GroupError> {
         self.send_streams_at(1, request)
     }
 
@@ -150,7 +150,7 @@ impl Scene {
         &mut self,
         version: i16,
         request: Request,
-    ) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), Refused> {
+    ) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), GroupError> {
         let sender = Sender { version, client_id: "client".into(), client_host: "/127.0.0.1".into() };
         let ticket = self.ticket();
         let topics =
@@ -159,7 +159,7 @@ impl Scene {
         Ok((ticket, topics))
     }
 
-    fn streams_reply(&mut self, ticket: RequestTicket) -> Result<StreamsReply, Refused> {
+    fn streams_reply(&mut self, ticket: RequestTicket) -> Result<StreamsReply, GroupError> {
         let Some(Reply::StreamsHeartbeat(reply)) = self.replies.remove(&ticket) else { panic!("no response") };
         reply
     }

@@ -49,7 +49,7 @@ impl<S: Storage> Broker<S> {
         self.producer_ids.is_requested = false;
 
         // The transaction coordinator takes the block if it needs one.
-        if let Some(block) = self.coordinators.transactions.coordinator.ids_granted(self.now, granted) {
+        if let Some(block) = self.coordinators.transactions.coordinator.handle_producer_id_block(self.now, granted) {
             self.producer_ids.block = block;
         }
         for (origin, header) in std::mem::take(&mut self.producer_ids.waiting) {

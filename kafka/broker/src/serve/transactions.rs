@@ -20,8 +20,8 @@ use crate::serve::shard_message::ShardMessage;
 use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use crate::txn::remote;
-use crate::txn::service::{Sent, Verifications};
-use crate::txn::state::BUMPS_SINCE;
+use crate::txn::service::{MarkersWithEpoch, Verifications};
+use crate::txn::state::EPOCH_BUMP_SINCE;
 use crate::{Broker, ShardId, Storage};
 use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
@@ -176,7 +176,7 @@ impl<S: Storage> Broker<S> {
                         Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
                     self.append_for(Coordinated::Transactions, append);
                 }
-                TxnOutput::Mark(markers) => self.send_markers(&markers, &mut remote),
+                TxnOutput::WriteMarkers(markers) => self.send_markers(&markers, &mut remote),
                 TxnOutput::RequestProducerIds => self.request_producer_id_block(),
             }
         }
@@ -186,8 +186,8 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Sends the markers for this broker, and adds the others to `remote`, by leader.
-    fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<Sent>>) {
-        let state_partition = self.image.partition_key(TRANSACTIONS_TOPIC, markers.home);
+    fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<MarkersWithEpoch>>) {
+        let state_partition = self.image.partition_key(TRANSACTIONS_TOPIC, markers.state_partition);
         // A coordinator that has resigned must not send markers with its successor's epoch.
         let Some(coordinator_epoch) =
             self.partitions.leader_epoch(&state_partition).filter(|_| self.partitions.leads(&state_partition))
@@ -199,7 +199,7 @@ impl<S: Storage> Broker<S> {
             producer_id: markers.producer_id,
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
-            bumps_epoch: markers.version >= BUMPS_SINCE,
+            bumps_epoch: markers.version >= EPOCH_BUMP_SINCE,
             may_be_stale: self.image.has_peers(),
         };
 
@@ -235,7 +235,7 @@ impl<S: Storage> Broker<S> {
             }
             let partitions = verifications.iter().map(|(partition, _)| partition.clone()).collect();
             let request = if adds_partition {
-                TxnRequest::Add { producer, partitions, version: BUMPS_SINCE }
+                TxnRequest::Add { producer, partitions, version: EPOCH_BUMP_SINCE }
             } else {
                 TxnRequest::Verify { producer, partitions }
             };

@@ -40,8 +40,8 @@ pub(crate) enum TxnOutput {
         token: u64,
     },
     /// Send transaction markers, then call [`TxnCoordinator::handle_marker_result`] for each partition.
-    Mark(Markers),
-    /// Get a block of producer ids, then call [`TxnCoordinator::ids_granted`].
+    WriteMarkers(Markers),
+    /// Get a block of producer ids, then call [`TxnCoordinator::handle_producer_id_block`].
     RequestProducerIds,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Markers {
     /// Distinguishes these markers from those of the id's other transactions, and of earlier coordinator epochs.
     pub(crate) round: u64,
     /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
-    pub(crate) home: i32,
+    pub(crate) state_partition: i32,
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) is_commit: bool,
@@ -170,7 +170,7 @@ pub(crate) struct TxnCoordinator {
     /// The next scan for timed-out transactions, and the next for expired ids, in monotonic milliseconds.
     pub(super) sweeps_ms: (u64, u64),
     /// The producer ids that are left to assign.
-    pub(crate) ids: Block,
+    pub(crate) producer_ids: Block,
     /// A request for a block of producer ids is in flight.
     pub(super) is_requesting_ids: bool,
     /// Ids with a record that [`TxnCoordinator::poll`] has yet to submit.
@@ -344,7 +344,11 @@ impl TxnCoordinator {
         }
 
         // Deciding changes no state, except that it may take a producer id.
-        let context = &mut DecisionContext { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
+        let context = &mut DecisionContext {
+            settings: &self.settings,
+            producer_ids: &mut self.producer_ids,
+            now_ms: self.now.wall_ms,
+        };
         let response = match decide(txn, &pending.request, context) {
             Decision::Respond(response) => {
                 // An error is fatal to a producer, and a confirmed commit is final, so neither may come from a zombie
@@ -438,11 +442,11 @@ impl TxnCoordinator {
 
     /// Takes a block of producer ids if the coordinator has requested one, and returns it otherwise. If `block` is
     /// `None`, the held requests time out with a retriable error.
-    pub(crate) fn ids_granted(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
+    pub(crate) fn handle_producer_id_block(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
         if !std::mem::take(&mut self.is_requesting_ids) {
             return block;
         }
-        (self.now, self.ids) = (now, block?);
+        (self.now, self.producer_ids) = (now, block?);
         self.held.keys().cloned().collect::<Vec<_>>().iter().for_each(|id| self.serve_held(id));
         None
     }
@@ -613,7 +617,7 @@ mod tests {
     fn long_ids_have_a_memory_limit_that_short_ones_ignore() {
         let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
-            it.ids = Block::starting(0);
+            it.producer_ids = Block::starting(0);
             let request = TxnQuery::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
             it.handle_query(now, REPLY_TO, request);
             loop {
@@ -647,10 +651,10 @@ mod tests {
                 records += usize::from(matches!(output, TxnOutput::Append { .. }));
                 match output {
                     TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
-                    TxnOutput::Mark(markers) => {
+                    TxnOutput::WriteMarkers(markers) => {
                         it.handle_marker_result(now, &id, markers.round, &topic_partition, Ok(()))
                     }
-                    TxnOutput::RequestProducerIds => _ = it.ids_granted(now, Some(Block::starting(0))),
+                    TxnOutput::RequestProducerIds => _ = it.handle_producer_id_block(now, Some(Block::starting(0))),
                     TxnOutput::QueryResult(_, response) => assert!(response.is_ok(), "{response:?}"),
                 }
             }

@@ -5,7 +5,7 @@
 
 use super::query::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
-use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction};
+use super::state::{EPOCH_BUMP_SINCE, NO_PRODUCER, State, Transaction};
 use crate::controller::producer_ids::Block;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
@@ -14,7 +14,7 @@ use protocol::btree::CollectBTree;
 /// The inputs of a decision, besides the request and the id's state.
 pub(super) struct DecisionContext<'a> {
     pub(super) settings: &'a TxnSettings,
-    pub(super) ids: &'a mut Block,
+    pub(super) producer_ids: &'a mut Block,
     /// Wall clock, milliseconds.
     pub(super) now_ms: i64,
 }
@@ -89,7 +89,7 @@ fn init(
     // Bump the epoch. A new id, or one whose epochs are exhausted, gets a new producer id.
     let (producer_id, epoch) = match txn {
         Some(txn) if txn.epoch < context.settings.epoch_max => (txn.producer_id, txn.epoch + 1),
-        _ => match context.ids.take() {
+        _ => match context.producer_ids.take() {
             Some(producer_id) => (producer_id, 0),
             None => return Ok(Decision::NeedsProducerId),
         },
@@ -136,7 +136,7 @@ fn end(
     version: i16,
     context: &mut DecisionContext<'_>,
 ) -> Result<Decision, ErrorCode> {
-    let bumps_epoch = version >= BUMPS_SINCE;
+    let bumps_epoch = version >= EPOCH_BUMP_SINCE;
     let completed = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
     let confirm_retry = Decision::Respond(Ok(TxnOutcome::Producer(txn.producer_id, txn.epoch)));
 
@@ -145,7 +145,7 @@ fn end(
         producer == (txn.producer_id, txn.epoch.wrapping_sub(1)) || txn.has_replaced(producer, context.settings);
     // If the last EndTxn did not bump the epoch, it came from another instance of the producer, which owns the current
     // epoch.
-    let was_bumped = txn.version >= BUMPS_SINCE || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
+    let was_bumped = txn.version >= EPOCH_BUMP_SINCE || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
     if bumps_epoch && is_retry && was_bumped {
         return match txn.state {
             state if state == completed && txn.epoch <= context.settings.epoch_max => Ok(confirm_retry),
@@ -182,7 +182,7 @@ fn end(
 pub(super) fn fence(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
     assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted against its producer");
     let bumps_epoch = !marks::planted!("coordinator: abort without raising the epoch");
-    let version = if context.settings.feature_level >= BUMPS_SINCE && bumps_epoch { BUMPS_SINCE } else { 0 };
+    let version = if context.settings.feature_level >= EPOCH_BUMP_SINCE && bumps_epoch { EPOCH_BUMP_SINCE } else { 0 };
     prepare(ongoing, false, version, bumps_epoch, context)
 }
 
@@ -199,13 +199,13 @@ fn prepare(
 
     // The markers use the old producer id's last epoch. The next producer id takes effect once the transaction is
     // complete.
-    let is_exhausted = version >= BUMPS_SINCE && txn.epoch >= context.settings.epoch_max;
+    let is_exhausted = version >= EPOCH_BUMP_SINCE && txn.epoch >= context.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");
     }
     Some(Transaction {
         epoch: txn.epoch.saturating_add(bumps_epoch.into()),
-        next_producer_id: if is_exhausted { context.ids.take()? } else { NO_PRODUCER },
+        next_producer_id: if is_exhausted { context.producer_ids.take()? } else { NO_PRODUCER },
         last_epoch: if bumps_epoch { txn.epoch } else { -1 },
         state: if is_commit { State::PrepareCommit } else { State::PrepareAbort },
         partitions: txn.partitions.clone(),

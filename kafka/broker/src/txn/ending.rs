@@ -64,10 +64,10 @@ impl TxnCoordinator {
             self.write_later(id, Some(complete));
             return self.serve_held(id);
         }
-        self.outputs.push_back(TxnOutput::Mark(Markers {
+        self.outputs.push_back(TxnOutput::WriteMarkers(Markers {
             id: id.clone(),
             round: progress.round,
-            home: entry.partition,
+            state_partition: entry.partition,
             producer_id: prepared.producer_id,
             epoch: prepared.epoch,
             is_commit: prepared.state == State::PrepareCommit,
@@ -77,7 +77,7 @@ impl TxnCoordinator {
         }));
     }
 
-    /// Handles one partition's result of a [`TxnOutput::Mark`], or the failure to get one.
+    /// Handles one partition's result of a [`TxnOutput::WriteMarkers`], or the failure to get one.
     pub(crate) fn handle_marker_result(
         &mut self,
         now: Now,
@@ -216,8 +216,11 @@ impl TxnCoordinator {
             }
 
             // If the abort needs a new producer id and none is available, the next scan tries again.
-            let context =
-                &mut DecisionContext { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
+            let context = &mut DecisionContext {
+                settings: &self.settings,
+                producer_ids: &mut self.producer_ids,
+                now_ms: self.now.wall_ms,
+            };
             let aborted = fence(ongoing, context);
             marks::reached!("coordinator: a transaction timed out");
             if aborted.is_some() { self.write(&id, aborted) } else { self.request_producer_ids() }

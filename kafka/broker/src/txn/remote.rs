@@ -2,7 +2,7 @@
 //! coordinator to the leaders. They use separate connections, because a verification may wait for markers.
 
 use super::coordinator::TxnCoordinator;
-use super::service::{Sent, Verifications};
+use super::service::{MarkersWithEpoch, Verifications};
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::group::offsets::by_topic;
 use crate::partition::Partitions;
@@ -25,7 +25,7 @@ type Context<'a> = crate::cluster::context::Context<'a, TxnCall>;
 #[derive(Debug)]
 pub(crate) enum TxnCall {
     Verifications(Verifications),
-    Markers(Vec<Sent>),
+    Markers(Vec<MarkersWithEpoch>),
 }
 
 fn call_broker(cx: &mut Context<'_>, id: i32, channel: Channel, call: Call, purpose: TxnCall) {
@@ -75,7 +75,7 @@ pub(crate) fn handle_verification_response(
     }
 }
 
-pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
+pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<MarkersWithEpoch>) {
     let topic = |(name, partition_indexes): (std::sync::Arc<str>, _)| WritableTxnMarkerTopic {
         name: name.to_string().into(),
         partition_indexes,
@@ -103,7 +103,7 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
 pub(crate) fn handle_markers_response(
     coordinator: &mut TxnCoordinator,
     now: Now,
-    sent: &[Sent],
+    sent: &[MarkersWithEpoch],
     outcome: &Outcome<impl Chunk>,
 ) {
     let response = outcome.read(WriteTxnMarkersResponse::decode).unwrap_or_default();

@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) type Verifications = Vec<(TopicPartition, VerificationRequest)>;
 
 /// Markers, and the epoch of the coordinator that sends them.
-pub(crate) type Sent = (Markers, i32);
+pub(crate) type MarkersWithEpoch = (Markers, i32);
 
 /// One shard's transaction coordinator, and its verifications and markers in flight.
 #[derive(Debug)]

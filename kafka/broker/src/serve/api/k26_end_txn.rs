@@ -9,7 +9,7 @@
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
 use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
-use crate::txn::state::BUMPS_SINCE;
+use crate::txn::state::EPOCH_BUMP_SINCE;
 use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const TRANSACTION_V2_SINCE: i16 = 5;
 /// Passes the request to the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
-    let version = if request.header.version >= TRANSACTION_V2_SINCE { BUMPS_SINCE } else { 0 };
+    let version = if request.header.version >= TRANSACTION_V2_SINCE { EPOCH_BUMP_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
     broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())

@@ -410,7 +410,7 @@ impl<S: Storage> Broker<S> {
         if self.image.generation() != old.generation() {
             // Another region has been the primary, and has assigned the ids that remain in this shard's blocks.
             self.producer_ids.block = Block::default();
-            self.coordinators.transactions.coordinator.ids = Block::default();
+            self.coordinators.transactions.coordinator.producer_ids = Block::default();
         }
 
         self.apply_image_to_history();

@@ -11,7 +11,7 @@
 
 use crate::config::resource::ResourceType;
 use crate::config::{remote, topic};
-use crate::controller::plan::passed_over;
+use crate::controller::plan::not_taken_over;
 use crate::metadata::batches::Batches;
 use crate::metadata::features::RINGLOG_VERSION;
 use crate::metadata::image::UNASSIGNED_DIRECTORY;
@@ -93,7 +93,7 @@ impl HandBack<'_> {
             features.iter().map(|(name, level)| record::feature(name, *level)).collect();
         records.push(self.broker(level).into());
         // Before our own: of two values the later one counts.
-        records.extend(passed_over(self.before, self.image));
+        records.extend(not_taken_over(self.before, self.image));
         for record in self.image.records() {
             match record {
                 MetadataRecord::Partition(own) => records.push(self.partition(&own, level, has_eligible).into()),

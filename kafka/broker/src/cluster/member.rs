@@ -228,15 +228,15 @@ impl Member {
                 let at = image
                     .endpoint(id, &cluster.inter_broker_listener_name)
                     .map(|at| format!(" at {}:{}", at.host, at.port));
-                let is_barred = image.duplicates().iter().any(|it| it.incarnation_id == self.incarnation);
+                let is_rejected = image.duplicates().iter().any(|it| it.incarnation_id == self.incarnation);
                 let (at, is_down) = (at.unwrap_or_default(), !image.is_alive(id));
-                let mut text = if is_barred && is_down {
+                let mut text = if is_rejected && is_down {
                     format!("these log directories were refused as a duplicate of broker {id}{at}")
                 } else {
                     format!("broker {id} is running already{at}")
                 };
                 text += "; give each node a node.id of its own";
-                if is_barred {
+                if is_rejected {
                     text += ". To replace that broker with this node, stop it and run `ringlog kafka-cluster unregister`, which gives up the \
                              records that only that broker has";
                 }
@@ -244,7 +244,7 @@ impl Member {
                 if now_ms >= *since_ms + cluster.initial_broker_registration_timeout_ms {
                     return Err(text);
                 } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_logged, true) {
-                    if is_barred {
+                    if is_rejected {
                         tracing::error!("{text}");
                     } else if image.broker(id).is_some_and(|before| before.fenced) {
                         tracing::info!(

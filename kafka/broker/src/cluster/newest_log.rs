@@ -3,7 +3,7 @@
 //! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
 //! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
 //!
-//! Each [`Piece`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without topics:
+//! Each [`MetadataChunk`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without topics:
 //!
 //! ```text
 //! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
@@ -59,7 +59,7 @@ struct Incoming {
 
 /// A part of the snapshot of a node whose log ends at `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Piece<'a> {
+pub(crate) struct MetadataChunk<'a> {
     pub(crate) node: i32,
     pub(crate) end: OffsetAndEpoch,
     pub(crate) position: u64,
@@ -100,8 +100,8 @@ impl Search {
         true
     }
 
-    pub(crate) fn handle_piece(&mut self, piece: Piece<'_>, now_ms: u64) -> Received {
-        let Piece { node, end, position, size_bytes, bytes } = piece;
+    pub(crate) fn handle_piece(&mut self, piece: MetadataChunk<'_>, now_ms: u64) -> Received {
+        let MetadataChunk { node, end, position, size_bytes, bytes } = piece;
         if !self.is_wanted(node, end) || size_bytes > SNAPSHOT_BYTES_MAX {
             return Received::Unwanted;
         }
@@ -148,7 +148,7 @@ impl Search {
     }
 }
 
-impl<'a> Piece<'a> {
+impl<'a> MetadataChunk<'a> {
     /// Writes the body of its request.
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let field: [&[u8]; 6] = [
@@ -168,12 +168,12 @@ impl<'a> Piece<'a> {
     }
 
     /// Reads the body of a FetchSnapshot request without topics.
-    pub(crate) fn decode(body: &mut Reader<'a>) -> Result<Option<Piece<'a>>, DecodeError> {
+    pub(crate) fn decode(body: &mut Reader<'a>) -> Result<Option<MetadataChunk<'a>>, DecodeError> {
         let Some(mut field) = tagged::find(body, FIXED_BYTES)? else { return Ok(None) };
         let (node, end) = (field.i32()?, OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? });
         let (position, size_bytes) = (field.i64()?.cast_unsigned(), field.i64()?.cast_unsigned());
         let rest = field.remaining();
-        Ok(Some(Piece { node, end, position, size_bytes, bytes: field.take(rest)? }))
+        Ok(Some(MetadataChunk { node, end, position, size_bytes, bytes: field.take(rest)? }))
     }
 }
 
@@ -189,8 +189,8 @@ mod tests {
         Recovery { included: end(offset), first_epoch: 1001, ..Recovery::default() }
     }
 
-    fn piece(node: i32, offset: i64, position: u64) -> Piece<'static> {
-        Piece { node, end: end(offset), position, size_bytes: 4, bytes: b"ab" }
+    fn piece(node: i32, offset: i64, position: u64) -> MetadataChunk<'static> {
+        MetadataChunk { node, end: end(offset), position, size_bytes: 4, bytes: b"ab" }
     }
 
     fn is_over(search: &Search, now_ms: u64) -> bool {
@@ -230,9 +230,9 @@ mod tests {
 
     #[test]
     fn a_piece_round_trips_in_a_valid_request() {
-        let (piece, mut writer) = (Piece { bytes: &[7; 300], ..piece(5, 30, 2) }, Writer::new());
+        let (piece, mut writer) = (MetadataChunk { bytes: &[7; 300], ..piece(5, 30, 2) }, Writer::new());
         piece.encode(&mut writer, 1).unwrap();
-        assert_eq!(Piece::decode(&mut Reader::new(writer.as_bytes())), Ok(Some(piece)));
+        assert_eq!(MetadataChunk::decode(&mut Reader::new(writer.as_bytes())), Ok(Some(piece)));
         assert!(FetchSnapshotRequest::decode(&mut Reader::new(writer.as_bytes()), 1).unwrap().topics.is_empty());
     }
 }

@@ -84,7 +84,7 @@ impl Cluster {
     fn report(&mut self, id: i32, kind: Kind) {
         let PartitionImage { topic_id, leader_epoch, .. } = self.partition();
         let report = Report { key: PartitionKey { topic: topic_id, index: 0 }, leader_epoch, kind };
-        self.plan.take_report(&mut self.logs, id, report, 0);
+        self.plan.handle_report(&mut self.logs, id, report, 0);
     }
 
     /// Brokers report logs with these ends, and the controller has waited for the others.

@@ -133,7 +133,7 @@ impl Attempts {
         store(plan, &duplicates[duplicates.len().saturating_sub(DUPLICATES_MAX)..]);
     }
 
-    /// Ends the reports of duplicates that have stopped trying. They stay barred.
+    /// Ends the reports of duplicates that have stopped trying. They stay rejected.
     pub(crate) fn expire(&mut self, plan: &mut Plan, now_ms: u64) {
         let mut duplicates = plan.image().duplicates();
         for duplicate in duplicates.iter_mut().filter(|it| it.address.is_some()) {
@@ -148,7 +148,7 @@ impl Attempts {
 }
 
 /// Whether one of these processes of a log directory, newest first, was refused, and none has registered as the broker since.
-pub(crate) fn is_barred(image: &MetadataImage, node_id: i32, processes: &[Uuid]) -> bool {
+pub(crate) fn is_rejected(image: &MetadataImage, node_id: i32, processes: &[Uuid]) -> bool {
     let holder = image.broker(node_id).map(|it| it.incarnation_id);
     let since_registration = || processes.iter().take_while(|it| Some(**it) != holder);
     let is_known = |it: &Duplicate| it.broker_id == node_id && since_registration().any(|id| *id == it.incarnation_id);

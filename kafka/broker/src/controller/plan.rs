@@ -32,7 +32,7 @@ mod upgrade;
 pub(super) use configs::is_cluster_state;
 pub use configs::{How, Target};
 pub(crate) use features::Direction;
-pub(crate) use inherited::passed_over;
+pub(crate) use inherited::not_taken_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(super) use manual_moves::{ManualMoves, is_moving};
 pub(crate) use region::PeerTopic;

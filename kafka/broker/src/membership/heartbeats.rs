@@ -116,7 +116,7 @@ impl Membership {
         }
 
         // The controller registration is retried until it appears in the metadata.
-        if is_ready && !self.screen.is_barred && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
+        if is_ready && !self.screen.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
             self.register_ms = member.controller_registration(image, cluster).map(|call| {
                 cx.links.call(to, Channel::BrokerToController, call, MemberCall::ControllerRegistration, deadline_ms);
                 timer.after(PROPOSAL_RETRY_MS)

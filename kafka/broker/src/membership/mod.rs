@@ -143,7 +143,7 @@ impl Membership {
 
     /// Takes over the state that the previous process left. It must precede any other call. See
     /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
-    pub(crate) fn adopt_past(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
+    pub(crate) fn adopt_previous_run(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
         self.member.probe_files = ProbeFiles::new(probe_contents);
         self.screen.stored_committed = committed;
     }

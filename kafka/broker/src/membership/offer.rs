@@ -4,7 +4,7 @@
 use super::{Context, MemberCall, Membership};
 use crate::Chunk;
 use crate::cluster::links::{Call, Channel, Outcome};
-use crate::cluster::newest_log::Piece;
+use crate::cluster::newest_log::MetadataChunk;
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::settings::ClusterSettings;
@@ -79,7 +79,7 @@ impl Membership {
         let size_bytes = transfer.snapshot.len() as u64;
         (transfer.position, transfer.is_in_flight) = (transfer.position + bytes.len(), true);
         let encode = move |writer: &mut protocol::Writer, version| {
-            Piece { node, end, position, size_bytes, bytes: &bytes }.encode(writer, version)
+            MetadataChunk { node, end, position, size_bytes, bytes: &bytes }.encode(writer, version)
         };
         let call =
             Call { key: FetchSnapshotRequest::KEY, versions: FetchSnapshotRequest::VERSIONS, encode: Box::new(encode) };

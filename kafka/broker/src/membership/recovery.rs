@@ -6,7 +6,7 @@
 use super::Membership;
 use super::offer::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
 use crate::Chunk;
-use crate::cluster::newest_log::{Piece, Received, Search};
+use crate::cluster::newest_log::{MetadataChunk, Received, Search};
 use crate::controller::plan::Plan;
 use crate::controller::recovery;
 use crate::io::{Now, Timer};
@@ -74,7 +74,7 @@ impl Membership {
             raft::Request::Fetch(fetch) => self.intercept_fetch(now, fetch),
             // A FetchSnapshot without topics carries a chunk of another node's metadata (`offer`).
             raft::Request::FetchSnapshot(fetch) if fetch.topics.is_empty() => {
-                let piece = request.body(|body, _| Piece::decode(body)).ok()??;
+                let piece = request.body(|body, _| MetadataChunk::decode(body)).ok()??;
                 Some(if self.receive_piece(now, piece) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
             }
             _ => None,
@@ -106,7 +106,7 @@ impl Membership {
     }
 
     /// Handles a chunk of another node's metadata. Returns whether the sender should continue.
-    fn receive_piece(&mut self, now: Now, piece: Piece<'_>) -> bool {
+    fn receive_piece(&mut self, now: Now, piece: MetadataChunk<'_>) -> bool {
         let local_id = self.replica.image().settings().node_id;
         let (Some((search, own)), quorum) = (&mut self.recovering.search, &mut self.replica.quorum) else {
             return false;
@@ -117,7 +117,7 @@ impl Membership {
             Received::Complete(snapshot) => snapshot,
         };
 
-        let Piece { node, end, .. } = piece;
+        let MetadataChunk { node, end, .. } = piece;
         match recovery::adopt(&snapshot, end, (&*own, &search.recovery), quorum, now) {
             Ok(None) => return false,
             Ok(Some((image, recovery))) => {

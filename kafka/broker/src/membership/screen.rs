@@ -58,7 +58,7 @@ pub(super) struct Screen {
     /// The node that knows of the newest committed records that this one lacks.
     pub(super) witness: Option<i32>,
     /// This process has been rejected as a duplicate.
-    pub(super) is_barred: bool,
+    pub(super) is_rejected: bool,
     /// Used only while this node is the leader.
     pub(super) incumbents: Incumbents,
     /// The duplicates that have fetched since the last review, each with the processes that have used its log
@@ -119,7 +119,7 @@ impl Membership {
             return Screened::Admitted;
         }
 
-        let is_barred = duplicates::is_barred(image, id, &sender.processes);
+        let is_rejected = duplicates::is_rejected(image, id, &sender.processes);
         if self.has_other_history(body, &sender) {
             if is_due(&mut self.screen.warn_ms[0], now) {
                 tracing::error!(
@@ -142,8 +142,8 @@ impl Membership {
         let is_newcomer = sender.processes.first().is_some_and(|it| self.screen.incumbents.is_newcomer(id, *it));
         match body {
             raft::Request::Fetch(fetch) => {
-                self.detect_duplicate_controller(now, fetch, (sender, is_barred), cluster);
-                if is_barred {
+                self.detect_duplicate_controller(now, fetch, (sender, is_rejected), cluster);
+                if is_rejected {
                     fetch.replica_state.replica_id = -1;
                 }
                 Screened::Admitted
@@ -152,7 +152,7 @@ impl Membership {
                 Screened::Refused(ErrorCode::RequestTimedOut)
             }
             raft::Request::BeginQuorumEpoch(_) | raft::Request::EndQuorumEpoch(_) => Screened::Admitted,
-            _ if is_barred => Screened::Refused(ErrorCode::InvalidVoterKey),
+            _ if is_rejected => Screened::Refused(ErrorCode::InvalidVoterKey),
             _ => Screened::Admitted,
         }
     }
@@ -213,7 +213,7 @@ impl Membership {
         &mut self,
         now: Now,
         fetch: &FetchRequest<'_>,
-        (sender, is_barred): (Provenance, bool),
+        (sender, is_rejected): (Provenance, bool),
         cluster: &ClusterSettings,
     ) {
         let (quorum, image, id) = (&self.replica.quorum, self.replica.image(), fetch.replica_state.replica_id);
@@ -226,7 +226,7 @@ impl Membership {
 
         let address = sender.address.as_deref().map(duplicates::printable);
         let this = Duplicate { broker_id: id, incarnation_id: process, address };
-        let proven = if is_barred {
+        let proven = if is_rejected {
             Some((this, sender.processes))
         } else if id == image.settings().node_id {
             self.member.processes().all(|own| own != process).then_some((this, Vec::new()))
@@ -252,13 +252,13 @@ impl Membership {
         }
     }
 
-    /// Records the duplicates that have fetched. The active controller is never one: if it was barred, the operator has
+    /// Records the duplicates that have fetched. The active controller is never one: if it was rejected, the operator has
     /// since recovered the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.screen.proven).into_values() {
             attempts.bar(plan, duplicate, &earlier, now_ms);
         }
-        if self.screen.is_barred {
+        if self.screen.is_rejected {
             duplicates::readmit(plan, &Vec::from_iter(self.member.processes()));
         }
     }
@@ -267,9 +267,9 @@ impl Membership {
     pub(super) fn apply_duplicates(&mut self, now: Now, cluster: &ClusterSettings) {
         let image = self.replica.image();
         let (id, refused) = (image.settings().node_id, image.duplicates());
-        let is_barred =
-            !refused.is_empty() && duplicates::is_barred(image, id, &Vec::from_iter(self.member.processes()));
-        if is_barred && !self.screen.is_barred && !cluster.is_broker {
+        let is_rejected =
+            !refused.is_empty() && duplicates::is_rejected(image, id, &Vec::from_iter(self.member.processes()));
+        if is_rejected && !self.screen.is_rejected && !cluster.is_broker {
             tracing::error!(
                 "this log directory was refused as a duplicate of controller {id}, so this node does not vote; give each node a \
                  node.id of its own. To replace that controller with this node, stop it, and start this one with an empty log directory"
@@ -278,11 +278,11 @@ impl Membership {
 
         // A duplicate registers before it is detected, so this process must replace that registration.
         let registered = image.members().controllers.get(&id).map(|it| it.incarnation_id);
-        if !is_barred && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
+        if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
             self.register_ms.get_or_insert(0);
         }
-        self.screen.is_barred = is_barred;
-        self.replica.quorum.abstain(now.into(), is_barred);
+        self.screen.is_rejected = is_rejected;
+        self.replica.quorum.abstain(now.into(), is_rejected);
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn of_client_metrics(kafka: &MetadataImage, name: &str, dropped: &mut
 
 /// Kafka's configuration that this broker did not take over: that of other brokers, and invalid values. It is restored
 /// when the log directory is handed back to Kafka, except for topics that were deleted here.
-pub(crate) fn passed_over(kafka: &MetadataImage, image: &MetadataImage) -> Vec<Record> {
+pub(crate) fn not_taken_over(kafka: &MetadataImage, image: &MetadataImage) -> Vec<Record> {
     let node = image.settings().node_id.to_string();
     let dropped = &mut Dropped::default();
     let mut found = Vec::new();

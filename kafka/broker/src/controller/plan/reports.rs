@@ -14,7 +14,7 @@ use protocol::ErrorCode;
 
 impl Plan {
     /// Handles one report from a broker whose epoch is current.
-    pub(crate) fn take_report(&mut self, logs: &mut LogReports, broker: i32, report: Report, now_ms: u64) {
+    pub(crate) fn handle_report(&mut self, logs: &mut LogReports, broker: i32, report: Report, now_ms: u64) {
         let Report { key, leader_epoch, kind } = report;
         let Ok(old) = self.partition(key.topic, key.index) else { return };
         if old.leader_epoch != leader_epoch || !old.replicas.contains(&broker) || !self.image.has_reports(&old) {

@@ -44,7 +44,7 @@ impl<S: Storage> Broker<S> {
         match Membership::new(self.now, &self.settings, self.shard_count, found, restored, self.cluster.lost) {
             Ok(mut membership) => {
                 let (probe_contents, committed) = std::mem::take(&mut self.cluster.previous_run);
-                membership.adopt_past(&probe_contents, committed);
+                membership.adopt_previous_run(&probe_contents, committed);
                 self.cluster.membership.insert(Box::new(membership)).resume_recovery(self.now);
             }
             Err(reason) => self.fail_node(reason),

@@ -3,7 +3,8 @@
 //! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
 //! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
 //!
-//! Each [`MetadataChunk`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without topics:
+//! Each [`MetadataChunk`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without
+//! topics:
 //!
 //! ```text
 //! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
@@ -28,8 +29,8 @@ const UNABLE_MS: u64 = 15_000;
 /// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
 const FIXED_BYTES: usize = 9;
 
-/// Calling order: [`Search::handle_fetch`] and [`Search::handle_piece`] until [`Search::is_over`]. Each complete snapshot is followed by
-/// [`Search::adopt`] or [`Search::pass_over`].
+/// Calling order: [`Search::handle_fetch`] and [`Search::handle_chunk`] until [`Search::is_over`]. Each complete
+/// snapshot is followed by [`Search::adopt`] or [`Search::pass_over`].
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) recovery: Recovery,
@@ -67,7 +68,7 @@ pub(crate) struct MetadataChunk<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// The result of handling a piece.
+/// The result of handling a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
     Unwanted,
@@ -100,8 +101,8 @@ impl Search {
         true
     }
 
-    pub(crate) fn handle_piece(&mut self, piece: MetadataChunk<'_>, now_ms: u64) -> Received {
-        let MetadataChunk { node, end, position, size_bytes, bytes } = piece;
+    pub(crate) fn handle_chunk(&mut self, chunk: MetadataChunk<'_>, now_ms: u64) -> Received {
+        let MetadataChunk { node, end, position, size_bytes, bytes } = chunk;
         if !self.is_wanted(node, end) || size_bytes > SNAPSHOT_BYTES_MAX {
             return Received::Unwanted;
         }
@@ -189,7 +190,7 @@ mod tests {
         Recovery { included: end(offset), first_epoch: 1001, ..Recovery::default() }
     }
 
-    fn piece(node: i32, offset: i64, position: u64) -> MetadataChunk<'static> {
+    fn chunk(node: i32, offset: i64, position: u64) -> MetadataChunk<'static> {
         MetadataChunk { node, end: end(offset), position, size_bytes: 4, bytes: b"ab" }
     }
 
@@ -204,10 +205,10 @@ mod tests {
             [(4, 10), (5, 30), (6, 20), (7, 30)].map(|(node, offset)| search.handle_fetch(node, end(offset), 0));
         assert_eq!(asked, [false, true, false, true]);
 
-        assert_eq!(search.handle_piece(piece(6, 20, 0), 0), Received::Unwanted);
-        assert_eq!(search.handle_piece(piece(5, 30, 0), 0), Received::Partial);
-        assert_eq!(search.handle_piece(piece(7, 30, 0), 0), Received::Unwanted);
-        assert_eq!(search.handle_piece(piece(5, 30, 2), 0), Received::Complete(b"abab".to_vec()));
+        assert_eq!(search.handle_chunk(chunk(6, 20, 0), 0), Received::Unwanted);
+        assert_eq!(search.handle_chunk(chunk(5, 30, 0), 0), Received::Partial);
+        assert_eq!(search.handle_chunk(chunk(7, 30, 0), 0), Received::Unwanted);
+        assert_eq!(search.handle_chunk(chunk(5, 30, 2), 0), Received::Complete(b"abab".to_vec()));
 
         search.adopt(recovery(30), [4, 5, 8].into());
         assert_eq!(search.missing(), [8]);
@@ -229,10 +230,10 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_round_trips_in_a_valid_request() {
-        let (piece, mut writer) = (MetadataChunk { bytes: &[7; 300], ..piece(5, 30, 2) }, Writer::new());
-        piece.encode(&mut writer, 1).unwrap();
-        assert_eq!(MetadataChunk::decode(&mut Reader::new(writer.as_bytes())), Ok(Some(piece)));
+    fn a_chunk_round_trips_in_a_valid_request() {
+        let (chunk, mut writer) = (MetadataChunk { bytes: &[7; 300], ..chunk(5, 30, 2) }, Writer::new());
+        chunk.encode(&mut writer, 1).unwrap();
+        assert_eq!(MetadataChunk::decode(&mut Reader::new(writer.as_bytes())), Ok(Some(chunk)));
         assert!(FetchSnapshotRequest::decode(&mut Reader::new(writer.as_bytes()), 1).unwrap().topics.is_empty());
     }
 }

@@ -18,7 +18,7 @@ pub(super) const NEWER_METADATA_WANTED: ErrorCode = ErrorCode::OffsetNotAvailabl
 /// A Fetch response with this error means that it is too late to send newer metadata.
 pub(super) const NEWER_METADATA_REJECTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 
-const PIECE_BYTES_MAX: usize = 1 << 20;
+const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// The delay between the end of one transfer and the start of the next.
 const PAUSE_MS: u64 = 500;
 const WARN_INTERVAL_MS: u64 = 60_000;
@@ -71,7 +71,7 @@ impl Membership {
     /// Sends the next chunk, unless one is in flight.
     pub(crate) fn send_offer(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) {
         let Some(transfer) = self.offer.transfer.as_mut().filter(|it| !it.is_in_flight) else { return };
-        let bytes_max = usize::try_from(cluster.quorum_fetch_max_bytes).unwrap_or(0).clamp(1, PIECE_BYTES_MAX);
+        let bytes_max = usize::try_from(cluster.quorum_fetch_max_bytes).unwrap_or(0).clamp(1, CHUNK_BYTES_MAX);
         let rest = &transfer.snapshot[transfer.position..];
         let bytes = rest[..rest.len().min(bytes_max)].to_vec();
 

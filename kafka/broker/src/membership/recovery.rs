@@ -74,8 +74,8 @@ impl Membership {
             raft::Request::Fetch(fetch) => self.intercept_fetch(now, fetch),
             // A FetchSnapshot without topics carries a chunk of another node's metadata (`offer`).
             raft::Request::FetchSnapshot(fetch) if fetch.topics.is_empty() => {
-                let piece = request.body(|body, _| MetadataChunk::decode(body)).ok()??;
-                Some(if self.receive_piece(now, piece) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
+                let chunk = request.body(|body, _| MetadataChunk::decode(body)).ok()??;
+                Some(if self.receive_chunk(now, chunk) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
             }
             _ => None,
         }
@@ -106,18 +106,18 @@ impl Membership {
     }
 
     /// Handles a chunk of another node's metadata. Returns whether the sender should continue.
-    fn receive_piece(&mut self, now: Now, piece: MetadataChunk<'_>) -> bool {
+    fn receive_chunk(&mut self, now: Now, chunk: MetadataChunk<'_>) -> bool {
         let local_id = self.replica.image().settings().node_id;
         let (Some((search, own)), quorum) = (&mut self.recovering.search, &mut self.replica.quorum) else {
             return false;
         };
-        let snapshot = match search.handle_piece(piece, now.mono_ms) {
+        let snapshot = match search.handle_chunk(chunk, now.mono_ms) {
             Received::Unwanted => return false,
             Received::Partial => return true,
             Received::Complete(snapshot) => snapshot,
         };
 
-        let MetadataChunk { node, end, .. } = piece;
+        let MetadataChunk { node, end, .. } = chunk;
         match recovery::adopt(&snapshot, end, (&*own, &search.recovery), quorum, now) {
             Ok(None) => return false,
             Ok(Some((image, recovery))) => {

@@ -252,8 +252,8 @@ impl Membership {
         }
     }
 
-    /// Records the duplicates that have fetched. The active controller is never one: if it was rejected, the operator has
-    /// since recovered the quorum on it.
+    /// Records the duplicates that have fetched. The active controller is never one: if it was rejected, the operator
+    /// has since recovered the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.screen.proven).into_values() {
             attempts.bar(plan, duplicate, &earlier, now_ms);

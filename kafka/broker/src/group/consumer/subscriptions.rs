@@ -28,7 +28,8 @@ pub(crate) struct Resolved {
     pub(crate) matched_wall_ms: i64,
 }
 
-/// The topics that match and that `principal` may describe. `None` while an authorizer needs a principal and there is none.
+/// The topics that match and that `principal` may describe. `None` while an authorizer needs a principal and there is
+/// none.
 pub(super) fn matching_topics(
     image: &MetadataImage,
     pattern: &Pattern,

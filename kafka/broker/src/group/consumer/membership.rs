@@ -38,6 +38,14 @@ impl ConsumerGroup {
         if !is_classic && !member.is_classic() && member.epoch != STATIC_LEAVE_EPOCH {
             return Err(modern::unreleased_instance(id, instance, current));
         }
+
+        // A member cannot have both its own assignment and that of the member it replaces. Deviation: Kafka accepts the
+        // join, and overwrites the member's own assignment. No client changes its instance id under one member id.
+        if self.members.contains_key(id) {
+            return Err(GroupError::invalid(format!(
+                "Member {id} is already in the group and cannot take over instance id {instance}."
+            )));
+        }
         Ok(JoinKind::Replacing(current.clone()))
     }
 
@@ -53,6 +61,7 @@ impl ConsumerGroup {
     }
 
     /// Moves a static member to a new member id, with its target and current assignment. The group epoch stays.
+    /// `new` must not be a member yet, which [`ConsumerGroup::check_instance`] ensures.
     pub(super) fn replace(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
         let target = self.targets.get(old).cloned();
 

@@ -181,6 +181,23 @@ fn a_static_member_returns_to_its_assignment() {
 }
 
 #[test]
+fn a_member_cannot_take_over_the_instance_id_of_another() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let mut clients = [Client::new("a"), Client::new("b")];
+    clients[0].instance = Some("i");
+    s.settle(&mut clients);
+    assert_eq!(s.beat_now(Beat::at("a", -2).instance("i")).unwrap().epoch, -2);
+    let written = s.log.len();
+    assert_eq!(s.beat_now(Beat::join("b").instance("i")), Err(ErrorCode::InvalidRequest));
+    assert_eq!(s.log.len(), written, "a refused join changes nothing");
+
+    // Both assignments are intact.
+    let back = s.beat_now(Beat::join("a2").instance("i")).unwrap();
+    assert_eq!(back.assignment, Some(clients[0].owned.clone()));
+    assert!(!clients[1].cycle(&mut s), "the other member is not affected");
+}
+
+#[test]
 fn a_static_member_may_come_back_under_its_own_id() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let mut clients = [Client::new("a"), Client::new("b")];

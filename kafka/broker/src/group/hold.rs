@@ -240,7 +240,12 @@ impl Coordinator {
             for heartbeat in self.holds.held_in(&id) {
                 // This is not a new heartbeat, so it does not restart the member's session.
                 let outcome = match &heartbeat {
-                    HeldHeartbeat::Classic(heartbeat) => self.check_heartbeat(heartbeat).err().map(Reply::Heartbeat),
+                    HeldHeartbeat::Classic(heartbeat) => match self.check_heartbeat(heartbeat) {
+                        Err(error) => Some(Reply::Heartbeat(error)),
+                        // A heartbeat passes while its partition is loaded again. The member is unknown until then, so
+                        // `prune` would drop the hold without a response.
+                        Ok(()) => self.check_active(&id).is_err().then_some(Reply::Heartbeat(ErrorCode::None)),
+                    },
                     HeldHeartbeat::Consumer(heartbeat) => self
                         .recheck_consumer_heartbeat(heartbeat, &mut records)
                         .transpose()

@@ -141,6 +141,20 @@ fn a_hold_can_end_without_a_group_change() {
 }
 
 #[test]
+fn a_held_heartbeat_is_completed_when_its_partition_is_loaded_again() {
+    let mut s = Scene::new();
+    let ids = s.stable(1);
+    let ticket = s.waiting_heartbeat(&ids[0], 1, HeartbeatWait::Both).unwrap();
+
+    // No output is polled in between, so the heartbeat is checked only once the load has begun.
+    s.coordinator.unload(s.now, 0);
+    s.coordinator.begin_load(0);
+    s.pump();
+    assert_eq!(s.heartbeat_reply(ticket), ErrorCode::None);
+    assert!(s.coordinator.holds.is_empty());
+}
+
+#[test]
 fn some_clients_are_never_held() {
     let mut s = Scene::new();
     let ids = s.stable(1);

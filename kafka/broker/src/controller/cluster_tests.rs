@@ -15,7 +15,7 @@ use crate::replication::report::{Kind, LogState, Report, ReportedCompleteness};
 use crate::testing::cluster_image;
 use crate::{ConnId, PartitionKey};
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
-use protocol::messages::{BrokerHeartbeatRequest, RegisterBrokerRecord};
+use protocol::messages::{BrokerHeartbeatRequest, PartitionChangeRecord, RegisterBrokerRecord};
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
@@ -471,6 +471,37 @@ fn sessions_end_early_with_their_connection_and_not_by_a_stall_of_the_controller
     let times = (0..=1_000).step_by(50).chain((60_000..61_000).step_by(50));
     let ended: Vec<_> = times.map(|ms| (ms, sessions.expire(ms))).filter(|(_, ids)| !ids.is_empty()).collect();
     assert_eq!(ended, [(400, vec![2]), (60_400, vec![1, 3, 4])]);
+}
+
+#[test]
+fn an_unclean_election_is_counted_once_it_is_durable() {
+    let cluster = Cluster::new();
+    let topic_id = cluster.partition().topic_id;
+    let (_, image) = cluster.plan.finish().unwrap();
+    let mut controller = Controller::new(Arc::new(image), 1, 1);
+    let elect = |controller: &mut Controller| {
+        let election = PartitionChangeRecord {
+            topic_id,
+            partition_id: 0,
+            leader: 2,
+            isr: Some(vec![2]),
+            leader_recovery_state: RECOVERING,
+            ..Default::default()
+        };
+        let mut plan = controller.plan();
+        plan.push(election.into());
+        controller.stage(plan).unwrap()
+    };
+
+    let failed = elect(&mut controller);
+    assert!(controller.poll().is_some(), "the change is submitted to the log");
+    controller.appended(failed, Err(ErrorCode::KafkaStorageError));
+    assert_eq!(settle(&mut controller, 1).0, [(failed, Err(ErrorCode::KafkaStorageError))]);
+    assert_eq!(controller.unclean_elections(), 0, "the election was rolled back");
+
+    elect(&mut controller);
+    settle(&mut controller, 1);
+    assert_eq!(controller.unclean_elections(), 1);
 }
 
 #[test]

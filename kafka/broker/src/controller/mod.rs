@@ -77,6 +77,8 @@ struct Staged {
     image: Arc<MetadataImage>,
     /// Empty once it has been submitted to the log.
     batch: Vec<u8>,
+    /// The number of unclean leader elections in it. They count once it is durable, because it may be rolled back.
+    unclean_elections: u64,
 }
 
 /// The controller.
@@ -156,7 +158,7 @@ impl Controller {
         &self.newest
     }
 
-    /// The number of unclean leader elections that this controller has staged.
+    /// The number of unclean leader elections that this controller has made durable.
     pub fn unclean_elections(&self) -> u64 {
         self.unclean_elections
     }
@@ -184,12 +186,12 @@ impl Controller {
         self.next_ticket += 1;
         let is_unclean =
             |record: &&Record| matches!(record, Record::PartitionChange(it) if it.leader_recovery_state == RECOVERING);
-        self.unclean_elections += records.iter().filter(is_unclean).count() as u64;
+        let unclean_elections = records.iter().filter(is_unclean).count() as u64;
 
         // The next plan builds on this change at once, without waiting for the log.
         let batch = encode_batch(&self.newest, &records);
         self.newest = Arc::new(image);
-        self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch });
+        self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch, unclean_elections });
         if self.in_flight.len() == 1 {
             self.append_next();
         }
@@ -222,6 +224,7 @@ impl Controller {
                 // A change is done only once every shard has applied it, so that its client sees it on any connection.
                 for staged in self.in_flight.drain(..=last) {
                     self.published.push_back((staged.image.version(), staged.ticket));
+                    self.unclean_elections += staged.unclean_elections;
                     self.durable = staged.image;
                 }
                 self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));

@@ -24,8 +24,8 @@ pub fn moment(text: &str) -> Result<i64, TimeError> {
 pub fn text(ms: i64) -> String {
     const DAY: i64 = 86_400;
     let (days, second) = (ms.div_euclid(1000).div_euclid(DAY), ms.div_euclid(1000).rem_euclid(DAY));
-    // No year has more than 366 days, so for a time after 1970 the estimate is never too late.
-    let mut year = 1970 + days.div_euclid(366);
+    // The estimate must not be too late, so it assumes long years after 1970 and short ones before.
+    let mut year = 1970 + days.div_euclid(if days < 0 { 365 } else { 366 });
     while days_since_1970(year + 1, 1, 1) <= days {
         year += 1;
     }
@@ -99,7 +99,7 @@ fn days_in(year: i64, month: i64) -> i64 {
 /// Days from 1970-01-01 in the Gregorian calendar.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let before = year - 1;
-    let years = before * 365 + before / 4 - before / 100 + before / 400;
+    let years = before * 365 + before.div_euclid(4) - before.div_euclid(100) + before.div_euclid(400);
     let months: i64 = (1..month).map(|month| days_in(year, month)).sum();
     years + months + day - 1 - 719_162
 }
@@ -201,6 +201,19 @@ mod tests {
         assert_eq!(text(1_795_658_898_250), "2026-11-26T02:08:18Z");
         for at in [0, 951_782_400, 951_868_799, 1_709_164_800, 1_735_689_599, 4_102_444_800, 68_256_000] {
             assert_eq!(moment(&text(at * 1000)), Ok(at * 1000), "{}", text(at * 1000));
+        }
+    }
+
+    #[test]
+    fn timestamps_before_1970_are_formatted() {
+        for (ms, expect) in [
+            (-1, "1969-12-31T23:59:59Z"),
+            (-365 * 86_400_000, "1969-01-01T00:00:00Z"),
+            (-366 * 86_400_000, "1968-12-31T00:00:00Z"),
+            (-2_208_988_801_000, "1899-12-31T23:59:59Z"),
+            (-62_167_219_200_000, "0000-01-01T00:00:00Z"),
+        ] {
+            assert_eq!(text(ms), expect, "{ms}");
         }
     }
 

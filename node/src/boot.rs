@@ -15,7 +15,6 @@ pub use crate::compat::in_boot::*;
 
 pub(crate) use mounts::AUTO_FORMAT;
 
-use crate::args::StartArgs;
 use crate::banner::Banner;
 use crate::budget::{ShardBudget, TaskLimit};
 use crate::cluster::standalone;
@@ -29,6 +28,7 @@ use crate::log_dirs::LogDirsError;
 use crate::machine::{self, Machine};
 use crate::remote_storage::{ConfiguredBucket, RemoteStorage};
 use crate::shards::{MetadataCounts, Shards, ShardsError};
+use crate::start_args::StartArgs;
 use crate::sys::{self, Signals};
 use crate::systemd::{self, State};
 use crate::transports::{self, PrepareError, Prepared};

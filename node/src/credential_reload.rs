@@ -301,8 +301,8 @@ fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::StartArgs;
     use crate::config::Config;
+    use crate::start_args::StartArgs;
     use security::tls::authority::Authority;
     use security::tls::{Trusted, self_signed};
     use std::path::Path;

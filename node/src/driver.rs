@@ -1,6 +1,6 @@
 //! Chooses and opens the I/O driver that the shards run on.
 
-use crate::args::IoChoice;
+use crate::start_args::IoChoice;
 use crate::sys;
 use engine::io::Driver;
 #[cfg(feature = "glommio")]

@@ -37,6 +37,7 @@ pub mod scripts;
 mod security_checks;
 pub mod shard;
 pub mod shards;
+mod start_args;
 pub mod store;
 pub mod sys;
 mod systemd;

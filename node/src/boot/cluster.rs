@@ -2,12 +2,12 @@
 
 use super::StartError;
 use super::plan::ClusterEntry;
-use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
 use crate::config::Config;
 use crate::credential_reload::CredentialReloader;
 use crate::identity;
 use crate::shards::ShardsError;
+use crate::start_args::StartArgs;
 use broker::config::resource::ResourceType;
 use broker::config::{Layers, Values};
 

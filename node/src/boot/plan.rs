@@ -1,11 +1,11 @@
 //! Decides how a node starts. [`Facts::gather`] reads the inputs, and everything else here is pure.
 
-use crate::args::StartArgs;
 use crate::budget::{ShardBudget, TaskLimit};
 use crate::cluster::join::Past;
 use crate::cluster::standalone;
 use crate::config::Config;
 use crate::machine::Machine;
+use crate::start_args::StartArgs;
 
 /// What the command line, the configuration and the log directories say about the node's cluster.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,6 @@
 
 use super::plan::{LogCheck, MetadataLog, StartupPlan};
 use super::{StartError, system};
-use crate::args::StartArgs;
 use crate::cluster::join::Past;
 use crate::cluster::{files, standalone};
 use crate::config::Config;
@@ -10,6 +9,7 @@ use crate::data_dir::NOT_BY_FIRST;
 use crate::identity::{self, Identity, IdentityError};
 use crate::log_dirs::{LogDirsError, Places};
 use crate::shards::ShardsError;
+use crate::start_args::StartArgs;
 use crate::{metadata_log, stopped};
 use node_storage::dir_generations::DirGenerations;
 use node_storage::member::{check_never_shared, is_member};

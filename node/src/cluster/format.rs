@@ -5,13 +5,13 @@
 pub use crate::compat::in_format::*;
 
 use super::join::{self, Past};
-use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::{self, Config, ConfigError};
 use crate::identity::{self, Identity};
 use crate::initial_users;
 use crate::kafka_bootstrap;
 use crate::metadata_log::FOLDER;
+use crate::start_args::StartArgs;
 use broker::metadata::batches::NO_TIMESTAMP;
 use broker::metadata::snapshot::SnapshotId;
 use broker::settings::ClusterSettings;

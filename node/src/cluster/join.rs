@@ -5,9 +5,9 @@
 pub(crate) mod quorum_probe;
 pub(crate) mod waiting;
 
-use crate::args::StartArgs;
 use crate::config::Config;
 use crate::identity::{self, Identity, IdentityError};
+use crate::start_args::StartArgs;
 use broker::metadata::features::{self, KRAFT_VERSION};
 use broker::settings::ClusterSettings;
 pub use node_storage::member::{MEMBER, Past};

@@ -5,10 +5,10 @@
 //! start opens it only if that bypasses no security setting and changes nothing for clients. It becomes required with
 //! the first peer, or with `--join`.
 
-use crate::args::StartArgs;
 use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
 use crate::identity;
+use crate::start_args::StartArgs;
 use crate::stopped;
 use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};

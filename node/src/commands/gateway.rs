@@ -1,7 +1,7 @@
 //! `ringlog gateway`: proxies Kafka clients from TCP to brokers over QUIC. The `gateway` crate has the proxy; this file
 //! has its options, banner and shutdown.
 
-use crate::args::CongestionChoice;
+use crate::start_args::CongestionChoice;
 use clap::Args;
 use cli::failure::Outcome;
 use cli::io::Io;

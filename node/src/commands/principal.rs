@@ -1,9 +1,9 @@
 //! `ringlog principal`: shows the principal that a file's mapping rules give a certificate, before the rules lock a
 //! client out.
 
-use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::Config;
+use crate::start_args::StartArgs;
 use clap::Args;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;

@@ -1,11 +1,11 @@
 //! `ringlog rebuild-metadata`: gives a stopped single node, whose metadata log is damaged, a new one that keeps all its
 //! records.
 
-use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::Config;
 use crate::log_dirs::Places;
 use crate::metadata_log::rebuild::{self, Diagnosis, Partitions, REBUILT};
+use crate::start_args::StartArgs;
 use crate::{identity, stopped};
 use broker::BrokerSettings;
 use broker::internal::rebuilt_image;

@@ -11,8 +11,8 @@
 
 use super::listeners::{self, Listener};
 use super::{ConfigError, Notice, Origin, RawConfig, log_dirs, node_id};
-use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
+use crate::start_args::StartArgs;
 use crate::{identity, listen, stopped, sys};
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};

@@ -8,7 +8,7 @@
 use super::bitnami::{self, Bitnami};
 use super::listener_security::Security;
 use super::{Config, ConfigError, Level, Notice, Origin, RawConfig, listeners, redacted};
-use crate::args::StartArgs;
+use crate::start_args::StartArgs;
 use crate::{initial_topics, initial_users};
 use broker::config::Values;
 use broker::config::broker::{self as table, Standing};

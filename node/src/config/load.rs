@@ -4,10 +4,10 @@ use super::{
     Config, ConfigError, Environment, Notice, RawConfig, Transports, bitnami, cluster, console, ineffective,
     listener_security, listeners, log_dirs, providers, remote_storage, tls, zookeeper,
 };
-use crate::args::{StartArgs, Transport};
 use crate::cluster::join::Past;
 use crate::cluster::standalone;
 use crate::listen;
+use crate::start_args::{StartArgs, Transport};
 use broker::config::broker as table;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::value::decimal;

@@ -108,7 +108,7 @@ mod tests {
     fn used(parent: &Path) -> (PathBuf, usize) {
         let text = format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}/für", parent.display());
         let file = Some((Path::new("server.properties"), text.as_bytes()));
-        let config = Config::from_parts(&crate::args::StartArgs::default(), file).expect("valid settings");
+        let config = Config::from_parts(&crate::start_args::StartArgs::default(), file).expect("valid settings");
         (config.data_dirs[0].clone(), config.notices.len())
     }
 

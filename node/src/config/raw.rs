@@ -1,7 +1,7 @@
 //! The settings as text, merged from all sources. Each remembers its origin, for errors and warnings.
 
 use super::{ConfigError, Level, Notice, Origin, Transports, listeners, properties, tls};
-use crate::args::StartArgs;
+use crate::start_args::StartArgs;
 use broker::config::Values;
 use broker::config::broker::{self as table, Standing};
 use broker::config::value::words_of;

@@ -2,9 +2,9 @@
 //! has failed, or depends on other nodes, which the calling script may be about to start. A broker in the foreground
 //! writes the same file.
 
-use crate::args::StartArgs;
 use crate::config::Config;
 use crate::ensemble::LOG_PREFIX;
+use crate::start_args::StartArgs;
 use crate::{output, sys};
 use cli::client::Address;
 use cli::failure::{Failure, Outcome};

@@ -12,7 +12,7 @@ mod zookeeper;
 pub(crate) use background::{READY, program, read_log_since};
 pub(crate) use stop::command_line;
 
-use crate::args::StartArgs;
+use crate::start_args::StartArgs;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! `kafka-server-start [-daemon] FILE [--override KEY=VALUE]…`.
 
 use super::{Todo, background};
-use crate::args::StartArgs;
+use crate::start_args::StartArgs;
 use clap::Args;
 use cli::failure::Failure;
 

@@ -1,13 +1,13 @@
 //! `kafka-storage`, which scripts and tutorials run before a first start. A single node needs no formatting, but keeps
 //! a cluster id that is given. For a cluster's node, see [`format`](mod@crate::cluster::format).
 
-use crate::args::StartArgs;
 use crate::boot::AUTO_FORMAT;
 use crate::cluster::format::{BootstrapArgs, check_id};
 use crate::commands::failed;
 use crate::config::Config;
 use crate::identity::{self, Identity};
 use crate::kafka_bootstrap;
+use crate::start_args::StartArgs;
 use clap::{Args, Subcommand};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;

@@ -5,11 +5,11 @@ pub use transport_quic::Linking;
 pub use transport_quic::tls::Policy;
 
 use super::quic_tls::LinkTls;
-use crate::args::CongestionChoice;
 use crate::config::Config;
 use crate::config::listener_security::ListenerTls;
 use crate::endpoints::BoundListener;
 use crate::identity;
+use crate::start_args::CongestionChoice;
 use security::Keys;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -12,11 +12,11 @@
 //! quorum.
 
 use super::{ClusterStartArgs, at, secure};
-use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::console::TOKEN;
 use crate::config::tls::LINKS;
 use crate::config::{Config, Environment};
+use crate::start_args::StartArgs;
 use crate::{data_dir, identity, initial_users, scripts};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};

@@ -2,13 +2,13 @@
 //! its disks. With `--merge` it rebuilds the controller's damaged metadata log instead. The `cli` crate implements
 //! `--finish`.
 
-use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
 use crate::cluster::lost_quorum::Survivor;
 use crate::cluster::quorum_log::Merged;
 use crate::commands::failed;
 use crate::config::Config;
 use crate::log_dirs::Places;
+use crate::start_args::StartArgs;
 use crate::{identity, stopped};
 use broker::controller::recovery;
 use broker::metadata::PartitionImage;

@@ -1,8 +1,8 @@
 //! The bucket: its settings, the choice of one of its backups, and its errors.
 
-use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::Config;
+use crate::start_args::StartArgs;
 use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
 use bucket::{BlockingService, Settings, Store};
 use cli::exit::Exit;

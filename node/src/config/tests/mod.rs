@@ -13,7 +13,7 @@ mod stock;
 
 use super::listeners::Listener;
 use super::{Config, ConfigError, Environment, Level};
-use crate::args::StartArgs;
+use crate::start_args::StartArgs;
 use broker::config::broker as table;
 use broker::config::broker::dynamic::PER_IP_OVERRIDES;
 use broker::settings::ControllerListener;

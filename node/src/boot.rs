@@ -237,7 +237,10 @@ fn complete_config(args: &StartArgs, loaded: Config, log: Option<&Inspected>) ->
         .map_err(io::Error::other)
         .map_err(system("take over Kafka's log directories, so nothing was changed"))?;
 
-    let config = ensemble::configure(args, loaded)?;
+    let config = ensemble::configure(args, loaded).map_err(|error| match error {
+        ensemble::ConfigureError::Refused(why) => StartError::Ensemble(why),
+        ensemble::ConfigureError::Config(error) => StartError::Config(error),
+    })?;
     if !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs) {
         return Ok((standalone::open(config, args, log), true));
     }

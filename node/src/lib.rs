@@ -16,6 +16,7 @@ mod disk_reads;
 pub mod driver;
 mod ensemble;
 mod entry;
+mod failure;
 mod help;
 mod initial_topics;
 mod initial_users;

@@ -5,8 +5,8 @@
 pub use crate::compat::in_format::*;
 
 use super::join::{self, Past};
-use crate::commands::failed;
 use crate::config::{self, Config, ConfigError};
+use crate::failure::failed;
 use crate::identity::{self, Identity};
 use crate::initial_users;
 use crate::kafka_bootstrap;

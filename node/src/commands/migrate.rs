@@ -3,8 +3,8 @@
 pub use migrate::{StepArgs, Whose};
 
 use crate::args::{Cli, StartArgs};
-use crate::commands::failed;
 use crate::config::{Config, ConfigError};
+use crate::failure::failed;
 use crate::identity::{self, Identity};
 use crate::sys;
 use clap::Subcommand;

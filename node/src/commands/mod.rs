@@ -7,10 +7,3 @@ pub mod migrate;
 pub mod principal;
 mod rebuild_metadata;
 mod restore;
-
-use cli::failure::Failure;
-
-/// Converts an error into a command's failure.
-pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(error.to_string())
-}

@@ -1,8 +1,8 @@
 //! `ringlog principal`: shows the principal that a file's mapping rules give a certificate, before the rules lock a
 //! client out.
 
-use crate::commands::failed;
 use crate::config::Config;
+use crate::failure::failed;
 use crate::start_args::StartArgs;
 use clap::Args;
 use cli::failure::{Failure, Outcome};

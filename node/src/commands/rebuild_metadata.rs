@@ -1,8 +1,8 @@
 //! `ringlog rebuild-metadata`: gives a stopped single node, whose metadata log is damaged, a new one that keeps all its
 //! records.
 
-use crate::commands::failed;
 use crate::config::Config;
+use crate::failure::failed;
 use crate::log_dirs::Places;
 use crate::metadata_log::rebuild::{self, Diagnosis, Partitions, REBUILT};
 use crate::start_args::StartArgs;

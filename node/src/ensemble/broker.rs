@@ -11,10 +11,9 @@ use super::defaults::{self, ShareError};
 use super::discovery::Discovery;
 use super::membership::Membership;
 use super::{GENERATED_IDS, LISTENER, QUIET_WAIT, RETRY_PAUSE};
-use crate::boot::StartError;
 use crate::cluster::join;
 use crate::config::zookeeper::{CONNECT, KRAFT_KEYS, TIMEOUT};
-use crate::config::{self, Config};
+use crate::config::{self, Config, ConfigError};
 use crate::data_dir;
 use crate::start_args::StartArgs;
 use crate::zookeeper::Plan;
@@ -44,17 +43,26 @@ const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const PROTECTIONS: [&str; 4] =
     [AUTHORIZER, "delegation.token.secret.key", "zookeeper.set.acl", "zookeeper.ssl.client.enable"];
 
+/// Why a ZooKeeper-mode broker cannot start.
+#[derive(Debug)]
+pub(crate) enum ConfigureError {
+    /// The cluster at `zookeeper.connect` cannot be joined.
+    Refused(String),
+    /// The configuration is invalid with the settings of that cluster.
+    Config(ConfigError),
+}
+
 /// Completes a node's configuration. A ZooKeeper-mode broker first looks for its controllers, which can block.
-pub(crate) fn configure(args: &StartArgs, loaded: Config) -> Result<Config, StartError> {
+pub(crate) fn configure(args: &StartArgs, loaded: Config) -> Result<Config, ConfigureError> {
     let mut config = with_membership(args, loaded)?;
     yield_client_port(&mut config);
     Ok(config)
 }
 
-fn with_membership(args: &StartArgs, config: Config) -> Result<Config, StartError> {
+fn with_membership(args: &StartArgs, config: Config) -> Result<Config, ConfigureError> {
     let Some(connect) = config.statics.get(CONNECT).filter(|text| !text.is_empty()).cloned() else { return Ok(config) };
     let broker = Broker { args, config: &config, connect: &connect };
-    let refused = |why| StartError::Ensemble(format!("{LOG_PREFIX}{connect}: {why}"));
+    let refused = |why| ConfigureError::Refused(format!("{LOG_PREFIX}{connect}: {why}"));
 
     let is_in_force =
         |it: &Membership| it.settings().iter().all(|(key, value)| config.statics.get(*key) == Some(value));
@@ -67,7 +75,7 @@ fn with_membership(args: &StartArgs, config: Config) -> Result<Config, StartErro
 
     // As in ZooKeeper mode, a container's `CLUSTER_ID` does not count.
     let cluster_id = Some(broker.join(membership).map_err(refused)?);
-    Ok(Config { cluster_id, ..Config::load(args)? })
+    Ok(Config { cluster_id, ..Config::load(args).map_err(ConfigureError::Config)? })
 }
 
 struct Broker<'a> {

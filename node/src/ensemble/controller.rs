@@ -7,11 +7,13 @@
 use super::announcement::{Announcement, Probe, Voters, format_voters};
 use super::zoo_cfg::{Server, ZooCfg};
 use super::{CONTROLLER_ID_BASE, LISTENER, QUIET_WAIT, RETRY_PAUSE, is_wildcard};
-use crate::args::{Cli, Command, StartArgs};
+use crate::cluster::format::FormatArgs;
 use crate::cluster::join;
 use crate::config::Config;
+use crate::start_args::StartArgs;
 use crate::zookeeper::{Plan, ZooKeeper};
 use crate::{identity, listen, sys};
+use clap::{Args, FromArgMatches};
 use cli::client::Address;
 use cli::client::text::joined;
 use cli::io::Io;
@@ -245,7 +247,9 @@ fn serve_peers(address: SocketAddr, mut announcement: Announcement, log_dir: Pat
 
 /// `ringlog format FILE`.
 fn format(settings: &Path) -> Result<(), String> {
-    let Ok(Command::Format(args)) = Cli::command_of(vec!["ringlog".into(), "format".into(), settings.into()]) else {
+    let command = FormatArgs::augment_args(clap::Command::new("format"));
+    let matches = command.try_get_matches_from([Path::new("format"), settings]);
+    let Ok(args) = matches.and_then(|matches| FormatArgs::from_arg_matches(&matches)) else {
         unreachable!("an absolute path is a valid argument");
     };
     tracing::info!("no server has any metadata: creating a new cluster");

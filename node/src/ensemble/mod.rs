@@ -16,7 +16,7 @@ mod discovery;
 pub(crate) mod membership;
 pub(crate) mod zoo_cfg;
 
-pub(crate) use self::broker::{LOG_PREFIX, configure};
+pub(crate) use self::broker::{ConfigureError, LOG_PREFIX, configure};
 
 use security::Protocol;
 use std::time::Duration;

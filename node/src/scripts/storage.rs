@@ -3,8 +3,8 @@
 
 use crate::boot::AUTO_FORMAT;
 use crate::cluster::format::{BootstrapArgs, check_id};
-use crate::commands::failed;
 use crate::config::Config;
+use crate::failure::failed;
 use crate::identity::{self, Identity};
 use crate::kafka_bootstrap;
 use crate::start_args::StartArgs;

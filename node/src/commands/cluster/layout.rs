@@ -12,10 +12,10 @@
 //! quorum.
 
 use super::{ClusterStartArgs, at, secure};
-use crate::commands::failed;
 use crate::config::console::TOKEN;
 use crate::config::tls::LINKS;
 use crate::config::{Config, Environment};
+use crate::failure::failed;
 use crate::start_args::StartArgs;
 use crate::{data_dir, identity, initial_users, scripts};
 use cli::client::address::DEFAULT_PORT;

@@ -5,8 +5,8 @@
 use crate::cluster::join::{self, Past};
 use crate::cluster::lost_quorum::Survivor;
 use crate::cluster::quorum_log::Merged;
-use crate::commands::failed;
 use crate::config::Config;
+use crate::failure::failed;
 use crate::log_dirs::Places;
 use crate::start_args::StartArgs;
 use crate::{identity, stopped};

@@ -1,7 +1,7 @@
 //! The bucket: its settings, the choice of one of its backups, and its errors.
 
-use crate::commands::failed;
 use crate::config::Config;
+use crate::failure::failed;
 use crate::start_args::StartArgs;
 use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
 use bucket::{BlockingService, Settings, Store};

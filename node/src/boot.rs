@@ -33,7 +33,7 @@ use crate::sys::{self, Signals};
 use crate::systemd::{self, State};
 use crate::transports::{self, PrepareError, Prepared};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
-use crate::{data_dir, ensemble, initial_topics, journal_dirs, metrics, output};
+use crate::{data_dir, ensemble, format_state, initial_topics, journal_dirs, metrics, output};
 use broker::config::{Layers, TopicSettings, Values};
 use broker::store::Durability;
 use node_storage::quorum_log::Inspected;
@@ -241,7 +241,7 @@ fn complete_config(args: &StartArgs, loaded: Config, log: Option<&Inspected>) ->
         ensemble::ConfigureError::Refused(why) => StartError::Ensemble(why),
         ensemble::ConfigureError::Config(error) => StartError::Config(error),
     })?;
-    if !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs) {
+    if !config.shares_metadata_log() && format_state::is_standalone(&config.data_dirs) {
         return Ok((standalone::open(config, args, log), true));
     }
     Ok((config, false))

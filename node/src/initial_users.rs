@@ -2,10 +2,10 @@
 //! a user, like those in Kafka's `bootstrap.checkpoint`. Then the file is deleted, so that a deleted user never comes
 //! back.
 
-use crate::cluster::join::Past;
 use crate::identity;
 use crate::kafka_bootstrap;
 use crate::metadata_log::FOLDER;
+use node_storage::member::Past;
 use security::sasl::Mechanism;
 use security::sasl::scram::{Credential, Salted};
 use std::collections::BTreeMap;

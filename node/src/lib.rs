@@ -17,6 +17,7 @@ pub mod driver;
 mod ensemble;
 mod entry;
 mod failure;
+mod format_state;
 mod help;
 mod initial_topics;
 mod initial_users;

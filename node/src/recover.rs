@@ -6,7 +6,8 @@ pub use crate::compat::in_recover::*;
 
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
-use crate::cluster::{shard_map, standalone};
+use crate::cluster::shard_map;
+use crate::format_state::STANDALONE_MARKER;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
@@ -262,7 +263,7 @@ async fn scan_shared(
 }
 
 async fn has_optional_listener(io: &Io, data: &Path) -> bool {
-    log::read_whole(io, &data.join(standalone::MARKER), TEXT_BYTES_MAX).await.is_ok()
+    log::read_whole(io, &data.join(STANDALONE_MARKER), TEXT_BYTES_MAX).await.is_ok()
 }
 
 /// Scans the log directories of a node whose metadata log is private, which means that no other node replicates it.

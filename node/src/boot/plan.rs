@@ -2,8 +2,8 @@
 
 use crate::budget::{ShardBudget, TaskLimit};
 use crate::cluster::join::Past;
-use crate::cluster::standalone;
 use crate::config::Config;
+use crate::format_state;
 use crate::machine::Machine;
 use crate::start_args::StartArgs;
 
@@ -90,7 +90,7 @@ impl Facts {
         let bootstrap_servers = config.statics.get("controller.quorum.bootstrap.servers");
         Facts {
             history: Past::of(&config.data_dirs),
-            is_formatted_standalone: standalone::is_marked(&config.data_dirs),
+            is_formatted_standalone: format_state::is_standalone(&config.data_dirs),
             is_controller_optional,
             join: match &args.join {
                 None => JoinFlag::Absent,

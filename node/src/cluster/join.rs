@@ -6,7 +6,8 @@ pub(crate) mod quorum_probe;
 pub(crate) mod waiting;
 
 use crate::config::Config;
-use crate::identity::{self, Identity, IdentityError};
+pub use crate::format_state::stored;
+use crate::identity::{self, IdentityError};
 use crate::start_args::StartArgs;
 use broker::metadata::features::{self, KRAFT_VERSION};
 use broker::settings::ClusterSettings;
@@ -16,7 +17,7 @@ use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use security::client::{Protection, Stream};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Once;
 use std::time::Duration;
 use std::{fmt, thread};
@@ -141,13 +142,6 @@ pub(crate) fn check_levels(config: &Config) -> Result<(), String> {
     let is_only_voter = cluster.controller.is_some() && cluster.voters.len().max(cluster.bootstrap_servers.len()) == 1;
     let image = is_only_voter.then(|| crate::stopped::metadata_of_member(&config.data_dirs[0])).flatten();
     image.map_or(Ok(()), |image| features::check(image.levels()))
-}
-
-/// The identity in the first log directory that has one.
-pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
-    dirs.iter()
-        .find_map(|dir| identity::stored(dir).ok().flatten())
-        .map_or_else(|| identity::stored(&dirs[0]), |found| Ok(Some(found)))
 }
 
 /// The cluster id that a controller reports, and the membership to record for a node that joins now.

@@ -7,6 +7,7 @@
 
 use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
+use crate::format_state::{STANDALONE_MARKER, image_of};
 use crate::identity;
 use crate::start_args::StartArgs;
 use crate::stopped;
@@ -16,15 +17,13 @@ use broker::config::resource::ResourceType;
 use broker::metadata::MetadataImage;
 use broker::settings::ClusterSettings;
 use broker::settings::ControllerListener;
-use node_storage::member::{Past, is_member};
+use node_storage::member::is_member;
 use node_storage::quorum_log::Inspected;
 use raft::Address;
 use security::Protocol;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
-/// An empty file in the first log directory.
-pub(crate) const MARKER: &str = ".ringlog/standalone";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
 /// Makes the listener of a newly formatted node optional, if `config` describes a dynamic quorum.
@@ -32,7 +31,7 @@ pub(crate) fn mark(config: &Config) -> io::Result<()> {
     if !is_set(config, BOOTSTRAP) || is_set(config, "controller.quorum.voters") {
         return Ok(());
     }
-    let path = config.data_dirs[0].join(MARKER);
+    let path = config.data_dirs[0].join(STANDALONE_MARKER);
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     identity::replace(&path, &[])
 }
@@ -40,26 +39,7 @@ pub(crate) fn mark(config: &Config) -> io::Result<()> {
 /// Makes the listener required from the next start on.
 pub(crate) fn unmark(dir: &Path) {
     // If the marker stays, the metadata still shows any peer.
-    let _ = fs::remove_file(dir.join(MARKER));
-}
-
-pub(crate) fn is_marked(dirs: &[PathBuf]) -> bool {
-    dirs.iter().any(|dir| dir.join(MARKER).exists())
-}
-
-/// Whether a log directory has the marker file, and no other node depends on the listener; `None` if the metadata is
-/// unreadable. Leaves the shared metadata log in `log`, if it had to read it.
-pub(crate) fn is_optional(dirs: &[PathBuf], log: &mut Option<Inspected>) -> Option<bool> {
-    let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
-    match Past::of(dirs) {
-        Past::Unused | Past::Alone => Some(true),
-        Past::Joined => {
-            *log = stopped::inspect(home).ok();
-            let image = image_of(log.as_ref()).or_else(|| stopped::metadata_of_member(home))?;
-            Some(image.is_cluster_of(image.quorum().voters().first()?.0))
-        }
-        Past::Member | Past::Newer => Some(false),
-    }
+    let _ = fs::remove_file(dir.join(STANDALONE_MARKER));
 }
 
 /// Checks again that the listener is optional, with the log directories locked, and that this node can elect itself.
@@ -165,10 +145,6 @@ fn blocks_addresses_dynamically(node_id: i32, image: &MetadataImage) -> bool {
         values.get("max.connections.per.ip").is_some_and(|max| max.trim().parse() == Ok(0_usize))
             || overrides.iter().any(|(_, max)| *max == 0)
     })
-}
-
-fn image_of(log: Option<&Inspected>) -> Option<MetadataImage> {
-    log?.image(MetadataImage::default()).filter(|image| image.version() > 0)
 }
 
 fn is_set(config: &Config, key: &str) -> bool {

@@ -280,7 +280,7 @@ impl Bitnami {
 /// Whether this is the first start of an initial controller. Even a single one expects other nodes.
 pub(super) fn bootstraps_cluster(raw: &RawConfig, log_dirs: &[PathBuf]) -> bool {
     matches!(raw.origin(VOTERS), Origin::Variable(name) if name == INITIAL_CONTROLLERS)
-        && matches!(crate::cluster::join::stored(log_dirs), Ok(None))
+        && matches!(crate::format_state::stored(log_dirs), Ok(None))
 }
 
 /// The settings that one of the TLS variables stands for; none for any other variable.

@@ -11,11 +11,11 @@
 
 use super::listeners::{self, Listener};
 use super::{ConfigError, Notice, Origin, RawConfig, log_dirs, node_id};
-use crate::cluster::join::{self, Past};
 use crate::start_args::StartArgs;
-use crate::{identity, listen, stopped, sys};
+use crate::{format_state, identity, listen, stopped, sys};
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
+use node_storage::member::Past;
 use raft::Address;
 use security::Protocol;
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ pub(super) fn add_flags(raw: &mut RawConfig, args: &StartArgs, dirs: &[PathBuf])
     }
 
     // A new node has no default id, since the first node probably uses that one.
-    let stored = join::stored(dirs).ok().flatten().map(|identity| identity.node_id);
+    let stored = format_state::stored(dirs).ok().flatten().map(|identity| identity.node_id);
     if let (None, Some(id)) = (node_id(raw)?, stored.or(other.is_none().then_some(identity::NODE_ID_DEFAULT))) {
         raw.set("node.id", id.to_string(), Origin::Flag);
     }
@@ -139,7 +139,7 @@ pub(super) fn is_told_to_grow(raw: &RawConfig, args: &StartArgs, cluster_id: Opt
     let is_own =
         |own: identity::Identity| cluster_id == Some(own.cluster_id.as_str()) && ids.iter().min() == Some(&own.node_id);
     ids.len() > 1
-        && join::stored(dirs).ok().flatten().is_some_and(is_own)
+        && format_state::stored(dirs).ok().flatten().is_some_and(is_own)
         && check_can_accept_peers(raw, args).is_ok()
         && settings(raw, Past::Joined).is_ok()
 }

@@ -4,14 +4,14 @@ use super::{
     Config, ConfigError, Environment, Notice, RawConfig, Transports, bitnami, cluster, console, ineffective,
     listener_security, listeners, log_dirs, providers, remote_storage, tls, zookeeper,
 };
-use crate::cluster::join::Past;
-use crate::cluster::standalone;
+use crate::format_state;
 use crate::listen;
 use crate::start_args::{StartArgs, Transport};
 use broker::config::broker as table;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::value::decimal;
 use broker::settings::{ClusterSettings, ControllerListener};
+use node_storage::member::Past;
 use node_storage::quorum_log::Inspected;
 use std::collections::HashMap;
 use std::io;
@@ -175,7 +175,7 @@ fn plan_cluster(
     // directories locked.
     let wants_peers = args.is_member || args.join.is_some() || args.controller.is_some();
     let is_controller_optional = !wants_peers
-        && standalone::is_optional(data_dirs, log) != Some(false)
+        && format_state::is_listener_optional(data_dirs, log) != Some(false)
         && cluster::key_naming_peers(raw).is_none();
     let past = match cluster::past(raw, data_dirs) {
         _ if is_controller_optional => Past::Alone,

@@ -2,10 +2,9 @@
 //! providers, and the node's own tokens. This blocks, so it runs on threads of its own. If a reload fails, the old
 //! credential stays in use.
 
-use crate::config::listener_security::{ListenerTls, Security};
+use crate::config::listener_security::{ListenerTls, Renewable, Security};
 use crate::config::providers::{self, PROVIDERS};
 use crate::sys;
-use crate::transports::Renewable;
 use broker::config::broker::dynamic::is_of_stores;
 use broker::config::{Layers, Values};
 use protocol::btree::CollectBTree;

@@ -16,6 +16,7 @@ pub mod listener_security;
 pub mod listeners;
 mod load;
 mod log_dirs;
+pub(crate) mod membership;
 pub mod notice;
 pub(crate) mod providers;
 mod raw;

@@ -1,8 +1,7 @@
 //! `zookeeper.listener`, and the settings that [`crate::ensemble`] adds to a ZooKeeper-mode file.
 
+use super::membership::Membership;
 use super::{ConfigError, Environment, Notice, Origin, RawConfig};
-use crate::ensemble::controller::HEADER;
-use crate::ensemble::membership::Membership;
 use crate::listen;
 use crate::zookeeper::Plan;
 use std::path::{Path, PathBuf};
@@ -11,6 +10,9 @@ use zookeeper::Chroot;
 const KEY: &str = "zookeeper.listener";
 pub(crate) const CONNECT: &str = "zookeeper.connect";
 pub(crate) const TIMEOUT: &str = "zookeeper.connection.timeout.ms";
+
+/// The first line of the properties file that is generated for a controller.
+pub(crate) const HEADER: &str = "# Generated from ZooKeeper's configuration at every start.";
 
 /// With one of these, a file is in KRaft mode even if it has `zookeeper.connect`.
 pub(crate) const KRAFT_KEYS: [&str; 3] =

@@ -8,12 +8,9 @@
 //! ```
 
 use super::is_wildcard;
+use crate::config::membership::{Voters, format_voters, parse_voters};
 use cli::client::Address;
-use cli::client::text::joined;
 use std::fmt;
-
-/// Node ids with their controller listeners, by id.
-pub(super) type Voters = Vec<(i32, Address)>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Announcement {
@@ -57,14 +54,4 @@ impl fmt::Display for Announcement {
         let Announcement { myid, voters, is_empty } = self;
         writeln!(f, "serverId={myid}\nringlog.voters={}\nringlog.empty={is_empty}", format_voters(voters))
     }
-}
-
-/// Formats the voters as in `controller.quorum.voters`.
-pub(super) fn format_voters(voters: &Voters) -> String {
-    joined(voters.iter().map(|(id, at)| format!("{id}@{at}")), ",")
-}
-
-pub(super) fn parse_voters(text: &str) -> Option<Voters> {
-    let voter = |word| crate::config::cluster::voter(word).map(|(id, at)| (id, Address::new(at.host, at.port)));
-    text.split(',').map(voter).collect()
 }

@@ -6,12 +6,12 @@
 //! | With a [`Membership`] | Rejoins | Waits indefinitely |
 //! | With any other data | Standalone | Standalone |
 
-use super::announcement::{Announcement, Probe, Voters, format_voters};
+use super::announcement::{Announcement, Probe};
 use super::defaults::{self, ShareError};
 use super::discovery::Discovery;
-use super::membership::Membership;
-use super::{GENERATED_IDS, LISTENER, QUIET_WAIT, RETRY_PAUSE};
+use super::{GENERATED_IDS, QUIET_WAIT, RETRY_PAUSE};
 use crate::cluster::join;
+use crate::config::membership::{LISTENER, Membership, Voters, format_voters};
 use crate::config::zookeeper::{CONNECT, KRAFT_KEYS, TIMEOUT};
 use crate::config::{self, Config, ConfigError};
 use crate::data_dir;

@@ -4,12 +4,14 @@
 //! on its election port, that it is empty too. The others then join it like any empty node. A majority is not enough:
 //! two servers that have lost their disks would create a second cluster.
 
-use super::announcement::{Announcement, Probe, Voters, format_voters};
+use super::announcement::{Announcement, Probe};
 use super::zoo_cfg::{Server, ZooCfg};
-use super::{CONTROLLER_ID_BASE, LISTENER, QUIET_WAIT, RETRY_PAUSE, is_wildcard};
+use super::{CONTROLLER_ID_BASE, QUIET_WAIT, RETRY_PAUSE, is_wildcard};
 use crate::cluster::format::FormatArgs;
 use crate::cluster::join;
 use crate::config::Config;
+use crate::config::membership::{LISTENER, Voters, format_voters};
+use crate::config::zookeeper::HEADER;
 use crate::start_args::StartArgs;
 use crate::zookeeper::{Plan, ZooKeeper};
 use crate::{identity, listen, sys};
@@ -26,8 +28,6 @@ use std::{fs, thread};
 /// The controller's log directory. It is in `dataDir`, beside `myid` and anything that a real ZooKeeper has left.
 const LOG_DIR: &str = "ringlog";
 const SETTINGS: &str = "ringlog.properties";
-/// The first line of [`SETTINGS`].
-pub(crate) const HEADER: &str = "# Generated from ZooKeeper's configuration at every start.";
 /// ZooKeeper's customary client and quorum ports.
 const USUAL_PORTS: (u16, u16) = (2181, 2888);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,8 @@
 //! Looks for controllers at the addresses of `zookeeper.connect`.
 
 use super::RETRY_PAUSE;
-use super::announcement::{Announcement, Probe, Voters};
+use super::announcement::{Announcement, Probe};
+use crate::config::membership::Voters;
 use crate::sys;
 use cli::client::Address;
 use std::sync::mpsc::{self, Receiver};

@@ -13,17 +13,13 @@ mod broker;
 pub(crate) mod controller;
 mod defaults;
 mod discovery;
-pub(crate) mod membership;
 pub(crate) mod zoo_cfg;
 
 pub(crate) use self::broker::{ConfigureError, LOG_PREFIX, configure};
 
+use crate::config::membership::LISTENER;
 use security::Protocol;
 use std::time::Duration;
-
-/// The controllers' listener. ZooKeeper-mode files may already use the name CONTROLLER, for
-/// `control.plane.listener.name`.
-const LISTENER: &str = "ENSEMBLE";
 
 /// A controller's `node.id` is this plus its `myid`: tutorials number both servers and brokers from 1.
 const CONTROLLER_ID_BASE: i32 = 9000;

@@ -11,7 +11,7 @@ pub mod quic;
 pub mod quic_tls;
 
 pub use adopted::ControllerQuic;
-pub(crate) use quic::{QuicError as PrepareError, Renewable};
+pub(crate) use quic::QuicError as PrepareError;
 pub use transport_quic::{QuicLinks, refusals};
 
 use crate::config::{Config, Transports};

@@ -1,12 +1,12 @@
 //! Prepares QUIC at startup: each listener's certificate, each shard's server, and the TLS between nodes.
 //! [`endpoints`](crate::endpoints) binds the sockets.
 
+pub use crate::config::listener_security::Renewable;
 pub use transport_quic::Linking;
 pub use transport_quic::tls::Policy;
 
 use super::quic_tls::LinkTls;
 use crate::config::Config;
-use crate::config::listener_security::ListenerTls;
 use crate::endpoints::BoundListener;
 use crate::identity;
 use crate::start_args::CongestionChoice;
@@ -67,45 +67,6 @@ pub struct Quic {
     pub links: Option<Linking>,
     /// The TLS configurations to rebuild when a keystore or truststore changes.
     pub renewables: Vec<Renewable>,
-}
-
-type Remake = dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync;
-
-/// A listener's client or server TLS configuration, which can be rebuilt when its keystore or truststore changes.
-#[derive(Clone)]
-pub struct Renewable {
-    /// The listener's name.
-    pub listener: String,
-    /// Whether it secures connections between nodes, which then must trust its certificate.
-    pub is_of_nodes: bool,
-    /// Builds a new configuration from the stores, and returns a closure that activates it.
-    pub remake: Arc<Remake>,
-}
-
-impl std::fmt::Debug for Renewable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.listener)
-    }
-}
-
-impl ListenerTls {
-    /// Whether links between nodes use its certificates, over any transport.
-    pub(crate) fn secures_links(&self) -> bool {
-        self.connector.is_some() || self.over_quic.iter().any(|config| config.is_of_nodes)
-    }
-
-    /// Attaches the QUIC TLS configurations in `configs` that belong to this listener, and updates them to its current
-    /// certificates.
-    pub(crate) fn attach(&mut self, configs: &[Renewable]) {
-        self.over_quic.extend(configs.iter().filter(|config| config.listener == self.name).cloned());
-        // The stores may have changed while the node waited for its cluster.
-        self.over_quic.iter().flat_map(|config| (config.remake)(&self.stores)).for_each(|change| change());
-    }
-
-    /// Rebuilds the attached configurations from `stores`, and returns the closures that activate them.
-    pub(crate) fn rebuild_quic_configs(&self, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, TlsError> {
-        self.over_quic.iter().map(|config| (config.remake)(stores)).collect()
-    }
 }
 
 impl Quic {

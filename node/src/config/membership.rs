@@ -9,23 +9,30 @@
 //! shared.num.partitions=8
 //! ```
 
-use super::LISTENER;
-use super::announcement::{Voters, format_voters, parse_voters};
 use crate::{data_dir, identity};
 use broker::config::Values;
+use cli::client::Address;
+use cli::client::text::joined;
 use protocol::btree::CollectBTree;
 use std::path::PathBuf;
 use std::{fs, io};
 
+/// The controllers' listener. ZooKeeper-mode files may already use the name CONTROLLER, for
+/// `control.plane.listener.name`.
+pub(crate) const LISTENER: &str = "ENSEMBLE";
+
 const FILE: &str = "ringlog.ensemble";
 const SHARED: &str = "shared.";
+
+/// Node ids with their controller listeners, by id.
+pub(crate) type Voters = Vec<(i32, Address)>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Membership {
     pub(crate) node_id: i32,
-    pub(super) voters: Voters,
-    /// The settings that this broker last [passed to the controllers](super::defaults).
-    pub(super) shared: Values,
+    pub(crate) voters: Voters,
+    /// The settings that this broker last passed to the controllers, in `ensemble::defaults`.
+    pub(crate) shared: Values,
 }
 
 impl Membership {
@@ -53,7 +60,7 @@ impl Membership {
 
     /// Writes the file to the log directories, and fails only if no write succeeds. A failed disk is reported later in
     /// the startup.
-    pub(super) fn write(&self, dirs: &[PathBuf]) -> io::Result<()> {
+    pub(crate) fn write(&self, dirs: &[PathBuf]) -> io::Result<()> {
         let mut text = format!("node.id={}\nvoters={}\n", self.node_id, format_voters(&self.voters));
         text.extend(self.shared.iter().map(|(key, value)| format!("{SHARED}{key}={value}\n")));
 
@@ -78,4 +85,14 @@ impl Membership {
             ("controller.quorum.voters", format_voters(&self.voters)),
         ]
     }
+}
+
+/// Formats the voters as in `controller.quorum.voters`.
+pub(crate) fn format_voters(voters: &Voters) -> String {
+    joined(voters.iter().map(|(id, at)| format!("{id}@{at}")), ",")
+}
+
+pub(crate) fn parse_voters(text: &str) -> Option<Voters> {
+    let voter = |word| super::cluster::voter(word).map(|(id, at)| (id, Address::new(at.host, at.port)));
+    text.split(',').map(voter).collect()
 }

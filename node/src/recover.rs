@@ -1,16 +1,17 @@
 //! Log recovery at startup. Shard 0 scans the log directories, and then each shard opens its partitions' logs and
 //! passes them to its broker.
 
+mod shard_map;
+
 #[doc(hidden)]
 pub use crate::compat::in_recover::*;
 
 use crate::budget::CleanerShare;
-use crate::cluster::files::ClusterFiles;
-use crate::cluster::shard_map;
 use crate::format_state::STANDALONE_MARKER;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
+use crate::store::cluster_files::ClusterFiles;
 use crate::store::{EngineChunk, EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::internal::Storage;

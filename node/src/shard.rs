@@ -34,7 +34,6 @@ mod stray_dirs;
 
 pub use crate::transports::ControllerQuic;
 
-use crate::cluster::ClusterSink;
 use crate::cluster::addresses::NodeAddresses;
 use crate::cluster::dial::Dialer;
 use crate::disk_reads::{DiskReadQueue, MEMORY_POLL_MS};
@@ -43,6 +42,7 @@ use crate::log_throttle::LogThrottle;
 use crate::mailboxes::{MailboxItem, Mailboxes, MigratedConnection};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::reconfig::MainThreadTask;
+use crate::store::cluster_files::ClusterSink;
 use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
 use broker::api::telemetry::Pushed;

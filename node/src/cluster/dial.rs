@@ -5,8 +5,8 @@ pub use crate::transports::QuicLinks;
 pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
 pub use transport::resolver::{Lookup, Resolver};
 
-use super::ClusterSink;
 use crate::store::EngineChunk;
+use crate::store::cluster_files::ClusterSink;
 use broker::cluster::{ClusterInput, Destination, LinkId};
 use broker::metadata::MetadataImage;
 use engine::shard::Io;

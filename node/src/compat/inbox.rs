@@ -1,10 +1,10 @@
 //! The released queue of broker inputs, and the methods that report to it.
 #![allow(deprecated, reason = "the released forms use each other")]
 
-use crate::cluster::ClusterSink;
 use crate::cluster::dial::Dialer;
 use crate::cluster::files::{ClusterFiles, Work};
 use crate::store::EngineChunk;
+use crate::store::cluster_files::ClusterSink;
 use broker::Input;
 use engine::shard::Io;
 use std::cell::RefCell;

@@ -6,8 +6,8 @@
 
 use super::Shard;
 use crate::cluster::dial::Resolver;
-use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
+use crate::store::cluster_files::Work;
 use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::ClusterEffect;
 use broker::internal::{Input, Storage};

@@ -2,8 +2,8 @@
 //! and the location of their journals.
 
 use super::Shard;
-use crate::cluster::disk_probe;
 use crate::journal_dirs;
+use crate::store::disk_probe;
 use crate::store::{EngineChunk, EngineStore};
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;

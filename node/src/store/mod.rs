@@ -2,13 +2,16 @@
 //!
 //! [`EngineStore`] passes most calls straight to its [`LogSet`]: `log`, `repair` and `dirs` implement one trait each.
 //! Its own job is to choose the log directory of a new log (`dirs`), and to notice a log that has vanished since the
-//! last run (`create`).
+//! last run (`create`). It also owns the metadata log and the checkpoints (`cluster_files`). `disk_probe` tests whether
+//! a log directory works.
 //!
 //! The broker's `store.append(..)` and similar calls are the methods of the same name in `log`, `repair` and `dirs`.
 
 mod chunk;
+pub(crate) mod cluster_files;
 mod create;
 mod dirs;
+pub(crate) mod disk_probe;
 mod log;
 mod read_errors;
 mod repair;
@@ -22,9 +25,9 @@ pub(crate) use read_errors::read_fault;
 pub use crate::compat::store::*;
 
 use crate::budget::CleanerShare;
-use crate::cluster::files::ClusterFiles;
 use broker::internal::ViaStore;
 use broker::log_dirs::DirId;
+use cluster_files::ClusterFiles;
 use engine::log::{CheckpointedLog, LogId, LogLimits, LogSet};
 use engine::mem::Gauge;
 use engine::shard::Io;

@@ -1,11 +1,10 @@
 //! Decides at startup which shard of a cluster node recovers each partition.
 
-use super::checkpoints;
-use crate::recover::RecoverError;
 use crate::shards::ShardSettings;
 use broker::PartitionKey;
 use broker::metadata::{MetadataImage, ShardMap};
 use engine::shard::Io;
+use node_storage::{RecoverError, checkpoints};
 
 /// Assigns partitions to shards, based on the node's local metadata, and moves each partition's high watermark
 /// checkpoint entries to the file of its shard.

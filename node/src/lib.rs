@@ -4,6 +4,7 @@
 //! [`shard`] is the event loop. The `broker` crate handles Kafka requests, and the `engine` crate stores the logs.
 
 pub mod args;
+mod authenticator;
 mod banner;
 pub mod boot;
 pub mod budget;
@@ -38,6 +39,7 @@ mod schema_registry;
 pub mod scripts;
 mod security_checks;
 pub mod shard;
+mod shard_settings;
 pub mod shards;
 mod start_args;
 pub mod store;

@@ -10,7 +10,7 @@ use crate::budget::CleanerShare;
 use crate::format_state::STANDALONE_MARKER;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
-use crate::shards::ShardSettings;
+use crate::shard_settings::ShardSettings;
 use crate::store::cluster_files::ClusterFiles;
 use crate::store::{EngineChunk, EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};

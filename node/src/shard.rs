@@ -29,10 +29,10 @@ mod probes;
 mod reads;
 mod remote;
 mod shutdown;
-mod startup;
+pub(crate) mod startup;
 mod stray_dirs;
 
-pub use crate::transports::ControllerQuic;
+pub use crate::transports::adopted::ControllerQuic;
 
 use crate::cluster::addresses::NodeAddresses;
 use crate::cluster::dial::Dialer;

@@ -13,7 +13,10 @@ mod shutdown;
 #[doc(hidden)]
 pub use crate::compat::in_shards::*;
 
-use crate::driver::{Kind, OpenError, Rings};
+pub use crate::shard::startup::MetadataCounts;
+pub use crate::shard_settings::ShardSettings;
+
+use crate::driver::OpenError;
 use crate::endpoints::{BoundListener, ControllerSockets};
 use crate::lifecycle::{Lifecycle, STALL_TIMEOUT_MS};
 use crate::metrics::SupplementSlot;
@@ -23,57 +26,16 @@ use crate::remote_storage::RemoteStorage;
 use crate::sys::Signals;
 use crate::transports::{self, Bindings, Prepared};
 use crate::{mailboxes, output};
-use broker::BrokerSettings;
 use engine::io::{Caps, Waker};
-use engine::log::{LogLimits, ShutdownError};
+use engine::log::ShutdownError;
 use node_storage::quorum_log::Inspected;
 use shard_thread::ShardThread;
 use shutdown::{ShutdownWatch, watch_signals};
-use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Instant;
-use transport::Limits;
-
-/// The settings of all shards.
-#[derive(Clone, Debug)]
-pub struct ShardSettings {
-    /// The number of shards.
-    pub shards: usize,
-    /// The core that each shard is pinned to, if they are pinned.
-    pub cores: Option<Vec<usize>>,
-    /// The I/O driver.
-    pub driver: Kind,
-    /// The io_uring instances that were reserved for the shards.
-    pub rings: Rings,
-    /// The online log directories, as locked absolute paths. The first has the metadata log.
-    pub data_dirs: Vec<PathBuf>,
-    /// The real path of every entry of [`BrokerSettings::log_dirs`], including offline ones.
-    pub log_dirs: Vec<PathBuf>,
-    /// Lock files that stay locked for as long as any driver may still write; see
-    /// [`DataDir::running`](crate::data_dir::DataDir::running).
-    pub running: Vec<Arc<File>>,
-    /// The limits of each shard's logs.
-    pub log_limits: LogLimits,
-    /// Each shard's memory budget for disk reads, in bytes.
-    pub cold_bytes: usize,
-    /// The limits of each transport.
-    pub limits: Limits,
-    /// Applies dynamic settings, such as the connection limits.
-    pub live: Reconfigurer,
-    /// Whether a new connection goes to the shard with the fewest connections, and may migrate later. Otherwise it
-    /// stays on the shard whose port the client chose.
-    pub share_connections: bool,
-    /// TLS and SASL, for the listeners and for connections to other nodes.
-    pub security: crate::config::listener_security::Security,
-    /// Receives the metrics that clients push (KIP-714).
-    pub pushes: Option<std::sync::mpsc::SyncSender<Box<broker::api::telemetry::Pushed>>>,
-    /// The broker's settings.
-    pub broker: Arc<BrokerSettings>,
-}
 
 /// Why the shards did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -156,15 +118,6 @@ pub struct Shards {
     pub observed: Option<(Vec<crate::metrics::ProbeSender>, Arc<Lifecycle>)>,
     /// The capabilities of the I/O driver.
     pub caps: Caps,
-}
-
-/// The numbers of topics and partitions in the metadata.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MetadataCounts {
-    /// The number of topics.
-    pub topics: usize,
-    /// The number of partitions of all topics.
-    pub partitions: usize,
 }
 
 /// Shards that have their threads and drivers, and have not touched a log directory yet.

@@ -4,7 +4,6 @@
 //! `families` formats the sums for Prometheus, and `summary` for the web console. `client_routes` decides how the
 //! console connects to the brokers.
 
-pub(crate) mod authenticator;
 mod client_memory;
 mod client_routes;
 mod families;
@@ -29,7 +28,7 @@ use crate::config::console::{Port, REGISTRY_NAME, registry_port};
 use crate::credential_reload::CredentialReloader;
 use crate::lifecycle::Lifecycle;
 use crate::schema_registry::{Logins, SchemaRegistry};
-use crate::{listen, logging, output, sys};
+use crate::{authenticator, listen, logging, output, sys};
 use broker::BrokerSettings;
 use broker::api::telemetry::Pushed;
 use console::exposition::Exposition;
@@ -196,7 +195,7 @@ impl Monitoring {
     pub fn attach(
         &self,
         config: &Config,
-        settings: &crate::shards::ShardSettings,
+        settings: &crate::shard_settings::ShardSettings,
         probes: Vec<probe::ProbeSender>,
         lifecycle: Arc<Lifecycle>,
     ) {
@@ -207,7 +206,7 @@ impl Monitoring {
     pub(crate) fn attach_with(
         &self,
         config: &Config,
-        settings: &crate::shards::ShardSettings,
+        settings: &crate::shard_settings::ShardSettings,
         probes: Vec<probe::ProbeSender>,
         supplements: Vec<SupplementSlot>,
         lifecycle: Arc<Lifecycle>,

@@ -1,6 +1,6 @@
 //! Decides at startup which shard of a cluster node recovers each partition.
 
-use crate::shards::ShardSettings;
+use crate::shard_settings::ShardSettings;
 use broker::PartitionKey;
 use broker::metadata::{MetadataImage, ShardMap};
 use engine::shard::Io;

@@ -3,8 +3,8 @@
 //!
 //! If any listener authenticates its clients, the registry admits no anonymous one.
 
+use crate::authenticator::Listeners;
 use crate::config::Config;
-use crate::metrics::authenticator::Listeners;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::metadata::MetadataImage;

@@ -7,7 +7,7 @@
 
 use super::Shard;
 use crate::cluster::addresses::NodeAddresses;
-use crate::shards::ShardSettings;
+use crate::shard_settings::ShardSettings;
 use crate::store::{EngineChunk, EngineStore};
 use broker::internal::Storage;
 use engine::time::Mono;

@@ -3,13 +3,21 @@
 use super::Shard;
 use super::shutdown::Phase;
 use crate::reconfig::MainThreadTask;
-use crate::shards::MetadataCounts;
 use crate::store::{EngineChunk, EngineStore};
 use broker::controller::plan::TakeOver;
 use broker::internal::Storage;
 use protocol::Uuid;
 use std::io;
 use transport::{Binding, ListenContext};
+
+/// The numbers of topics and partitions in the metadata.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MetadataCounts {
+    /// The number of topics.
+    pub topics: usize,
+    /// The number of partitions of all topics.
+    pub partitions: usize,
+}
 
 impl<R> Shard<R>
 where

@@ -4,18 +4,17 @@
 //! TCP and QUIC share port numbers, so [`endpoints`] binds them together, through [`listen`]. [`quic_tls`] reads QUIC's
 //! TLS settings, and [`quic`] loads the certificates.
 
-mod adopted;
+pub(crate) mod adopted;
 pub mod endpoints;
 pub mod listen;
 pub mod quic;
 pub mod quic_tls;
 
-pub use adopted::ControllerQuic;
 pub(crate) use quic::QuicError as PrepareError;
 pub use transport_quic::{QuicLinks, refusals};
 
 use crate::config::{Config, Transports};
-use crate::shards::ShardSettings;
+use crate::shard_settings::ShardSettings;
 use endpoints::{BoundListener, ControllerSockets, ShardSockets};
 use engine::shard::Io;
 use std::io;

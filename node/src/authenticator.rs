@@ -21,7 +21,7 @@ pub(crate) struct Listeners {
 impl Listeners {
     /// Returns `None` if `port` can accept neither client certificates nor OAuth tokens. `port_name` is its name in
     /// `listener.name.*` keys.
-    pub(super) fn of(
+    pub(crate) fn of(
         config: &Config,
         port: Option<&Port>,
         port_name: &str,

@@ -2,6 +2,7 @@
 
 mod broker;
 mod engine;
+mod node;
 mod partition;
 
 use std::fs;
@@ -134,6 +135,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     let mut wrong = broker::check(root)?;
     wrong.extend(partition::check(root)?);
     wrong.extend(engine::check(root)?);
+    wrong.extend(node::check(root)?);
     for member in members(root)? {
         let manifest = read(&root.join(&member).join("Cargo.toml"))?;
         // Packages are named as their folders, also those that lie inside another's.

@@ -15,7 +15,6 @@ pub use crate::compat::in_boot::*;
 
 pub(crate) use mounts::AUTO_FORMAT;
 
-use crate::args::StartArgs;
 use crate::banner::Banner;
 use crate::budget::{ShardBudget, TaskLimit};
 use crate::cluster::standalone;
@@ -29,11 +28,12 @@ use crate::log_dirs::LogDirsError;
 use crate::machine::{self, Machine};
 use crate::remote_storage::{ConfiguredBucket, RemoteStorage};
 use crate::shards::{MetadataCounts, Shards, ShardsError};
+use crate::start_args::StartArgs;
 use crate::sys::{self, Signals};
 use crate::systemd::{self, State};
 use crate::transports::{self, PrepareError, Prepared};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
-use crate::{data_dir, ensemble, initial_topics, journal_dirs, metrics, output};
+use crate::{data_dir, ensemble, format_state, initial_topics, journal_dirs, metrics, output};
 use broker::config::{Layers, TopicSettings, Values};
 use broker::store::Durability;
 use node_storage::quorum_log::Inspected;
@@ -237,8 +237,11 @@ fn complete_config(args: &StartArgs, loaded: Config, log: Option<&Inspected>) ->
         .map_err(io::Error::other)
         .map_err(system("take over Kafka's log directories, so nothing was changed"))?;
 
-    let config = ensemble::configure(args, loaded)?;
-    if !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs) {
+    let config = ensemble::configure(args, loaded).map_err(|error| match error {
+        ensemble::ConfigureError::Refused(why) => StartError::Ensemble(why),
+        ensemble::ConfigureError::Config(error) => StartError::Config(error),
+    })?;
+    if !config.shares_metadata_log() && format_state::is_standalone(&config.data_dirs) {
         return Ok((standalone::open(config, args, log), true));
     }
     Ok((config, false))

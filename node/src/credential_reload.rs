@@ -2,10 +2,9 @@
 //! providers, and the node's own tokens. This blocks, so it runs on threads of its own. If a reload fails, the old
 //! credential stays in use.
 
-use crate::config::listener_security::{ListenerTls, Security};
+use crate::config::listener_security::{ListenerTls, Renewable, Security};
 use crate::config::providers::{self, PROVIDERS};
 use crate::sys;
-use crate::transports::Renewable;
 use broker::config::broker::dynamic::is_of_stores;
 use broker::config::{Layers, Values};
 use protocol::btree::CollectBTree;
@@ -301,8 +300,8 @@ fn prepare(listener: &ListenerTls, keys: Keys<'_>, stores: &Stores) -> Result<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::StartArgs;
     use crate::config::Config;
+    use crate::start_args::StartArgs;
     use security::tls::authority::Authority;
     use security::tls::{Trusted, self_signed};
     use std::path::Path;

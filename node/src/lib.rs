@@ -4,6 +4,7 @@
 //! [`shard`] is the event loop. The `broker` crate handles Kafka requests, and the `engine` crate stores the logs.
 
 pub mod args;
+mod authenticator;
 mod banner;
 pub mod boot;
 pub mod budget;
@@ -16,6 +17,8 @@ mod disk_reads;
 pub mod driver;
 mod ensemble;
 mod entry;
+mod failure;
+mod format_state;
 mod help;
 mod initial_topics;
 mod initial_users;
@@ -36,7 +39,9 @@ mod schema_registry;
 pub mod scripts;
 mod security_checks;
 pub mod shard;
+mod shard_settings;
 pub mod shards;
+mod start_args;
 pub mod store;
 pub mod sys;
 mod systemd;

@@ -1,15 +1,17 @@
 //! Log recovery at startup. Shard 0 scans the log directories, and then each shard opens its partitions' logs and
 //! passes them to its broker.
 
+mod shard_map;
+
 #[doc(hidden)]
 pub use crate::compat::in_recover::*;
 
 use crate::budget::CleanerShare;
-use crate::cluster::files::ClusterFiles;
-use crate::cluster::{shard_map, standalone};
+use crate::format_state::STANDALONE_MARKER;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
-use crate::shards::ShardSettings;
+use crate::shard_settings::ShardSettings;
+use crate::store::cluster_files::ClusterFiles;
 use crate::store::{EngineChunk, EngineStore, StoreDir};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::internal::Storage;
@@ -262,7 +264,7 @@ async fn scan_shared(
 }
 
 async fn has_optional_listener(io: &Io, data: &Path) -> bool {
-    log::read_whole(io, &data.join(standalone::MARKER), TEXT_BYTES_MAX).await.is_ok()
+    log::read_whole(io, &data.join(STANDALONE_MARKER), TEXT_BYTES_MAX).await.is_ok()
 }
 
 /// Scans the log directories of a node whose metadata log is private, which means that no other node replicates it.

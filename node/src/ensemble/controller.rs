@@ -4,14 +4,18 @@
 //! on its election port, that it is empty too. The others then join it like any empty node. A majority is not enough:
 //! two servers that have lost their disks would create a second cluster.
 
-use super::announcement::{Announcement, Probe, Voters, format_voters};
+use super::announcement::{Announcement, Probe};
 use super::zoo_cfg::{Server, ZooCfg};
-use super::{CONTROLLER_ID_BASE, LISTENER, QUIET_WAIT, RETRY_PAUSE, is_wildcard};
-use crate::args::{Cli, Command, StartArgs};
+use super::{CONTROLLER_ID_BASE, QUIET_WAIT, RETRY_PAUSE, is_wildcard};
+use crate::cluster::format::FormatArgs;
 use crate::cluster::join;
 use crate::config::Config;
+use crate::config::membership::{LISTENER, Voters, format_voters};
+use crate::config::zookeeper::HEADER;
+use crate::start_args::StartArgs;
 use crate::zookeeper::{Plan, ZooKeeper};
 use crate::{identity, listen, sys};
+use clap::{Args, FromArgMatches};
 use cli::client::Address;
 use cli::client::text::joined;
 use cli::io::Io;
@@ -24,8 +28,6 @@ use std::{fs, thread};
 /// The controller's log directory. It is in `dataDir`, beside `myid` and anything that a real ZooKeeper has left.
 const LOG_DIR: &str = "ringlog";
 const SETTINGS: &str = "ringlog.properties";
-/// The first line of [`SETTINGS`].
-pub(crate) const HEADER: &str = "# Generated from ZooKeeper's configuration at every start.";
 /// ZooKeeper's customary client and quorum ports.
 const USUAL_PORTS: (u16, u16) = (2181, 2888);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -245,7 +247,9 @@ fn serve_peers(address: SocketAddr, mut announcement: Announcement, log_dir: Pat
 
 /// `ringlog format FILE`.
 fn format(settings: &Path) -> Result<(), String> {
-    let Ok(Command::Format(args)) = Cli::command_of(vec!["ringlog".into(), "format".into(), settings.into()]) else {
+    let command = FormatArgs::augment_args(clap::Command::new("format"));
+    let matches = command.try_get_matches_from([Path::new("format"), settings]);
+    let Ok(args) = matches.and_then(|matches| FormatArgs::from_arg_matches(&matches)) else {
         unreachable!("an absolute path is a valid argument");
     };
     tracing::info!("no server has any metadata: creating a new cluster");

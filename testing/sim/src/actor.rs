@@ -1,4 +1,4 @@
-//! A script's means: virtual time, random numbers of its own, and one connection at a time.
+//! The context of a script: virtual time, its own random stream, and one connection at a time.
 
 use crate::checks::{Checked, Violation, ensure, name_of};
 use crate::cluster::process::NEVER;
@@ -19,20 +19,22 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-/// A client gives up a connection after so many milliseconds without an answer.
+/// The request timeout in milliseconds, after which a client closes its connection.
 const REQUEST_MS: u64 = 3_000;
-/// The same for a client whose checks assume that no request takes effect after it has given up: longer than any stall.
+/// The timeout of a client whose checks assume that no request takes effect after it has timed out. It is longer than
+/// any stall.
 pub(crate) const LONG_REQUEST_MS: u64 = 30_000;
-/// What has to come true without faults has so many milliseconds: longer than `replica.socket.timeout.ms`.
+/// The time in milliseconds within which a condition must hold if no fault is active. It is longer than
+/// `replica.socket.timeout.ms`.
 pub(crate) const PATIENCE_MS: u64 = 45_000;
 
 /// Added to each pause of a client while the scene is quiet.
 const QUIET_MS: u64 = 1_000;
 
-/// Until when a script waits, and at which connection.
+/// The deadline of a waiting script, and the connection that can wake it earlier.
 type Wait = Rc<Cell<(Mono, Option<ConnId>)>>;
 
-/// A script under way.
+/// A running script.
 pub(crate) struct Task {
     pub(crate) name: String,
     pub(crate) wait: Wait,
@@ -43,9 +45,9 @@ pub(crate) struct Actor {
     pub(crate) name: String,
     pub(crate) scene: Rc<Scene>,
     pub(crate) rng: Rng,
-    /// It comes to the listener that asks for a login.
+    /// It connects to the SASL listener.
     pub(crate) is_guest: bool,
-    /// Of the connections that it opens from now on.
+    /// The `client.id` of the connections that it opens from now on.
     pub(crate) client_id: &'static str,
     /// How long it waits for a response.
     pub(crate) request_ms: u64,
@@ -54,7 +56,7 @@ pub(crate) struct Actor {
     /// The API of the last response, which violations name.
     pub(crate) last_api: &'static str,
     wait: Wait,
-    /// With the node that it leads to.
+    /// The connection, and the id of the node at its other end.
     link: Option<(i32, Link)>,
     /// How often that node had started when the connection was opened.
     starts: u64,
@@ -104,13 +106,14 @@ impl Actor {
         pick(&mut self.rng, &self.scene.ids())
     }
 
-    /// On several nodes it is the first half of the time, so that clients, changes and faults meet there.
+    /// Picks a partition. On several nodes, half of the picks are the first partition, so that clients, changes and
+    /// faults collide there.
     pub(crate) fn any_partition(&mut self) -> PartitionKey {
         let all = self.scene.partitions();
         if self.rng.coin() && !self.scene.plan.is_single() { all[0] } else { self.pick(&all) }
     }
 
-    /// A partition as any of the nodes would describe it, however far behind that is.
+    /// Looks a partition up in the metadata of a random node, however stale that is.
     pub(crate) fn look_up(&mut self, key: PartitionKey) -> Option<PartitionImage> {
         let id = self.any_node();
         self.scene.node(id).image()?.partition(key).cloned()
@@ -157,7 +160,7 @@ impl Actor {
         Ok(false)
     }
 
-    /// The same for a request about a partition, which may have been deleted meanwhile.
+    /// As [`Actor::succeeded`], for a request about a partition that may have been deleted meanwhile.
     pub(crate) fn succeeded_for(&self, key: PartitionKey, code: i16) -> Checked<bool> {
         let is_gone = [
             ErrorCode::UnknownTopicOrPartition,
@@ -174,13 +177,13 @@ impl Actor {
         self.wait(self.now().plus_millis(ms), None).await;
     }
 
-    /// Sleeps for so many milliseconds on average.
+    /// Sleeps for `ms` milliseconds on average.
     pub(crate) async fn sleep_about(&mut self, ms: u64) {
         let ms = 1 + self.rng.below(2 * ms);
         self.sleep(if self.scene.is_quiet.get() { ms + QUIET_MS } else { ms }).await;
     }
 
-    /// Waits until `check` passes, for at most so many milliseconds.
+    /// Waits at most `ms` milliseconds until `check` passes.
     pub(crate) async fn until(&self, ms: u64, check: impl Fn(&Scene) -> Checked) -> Checked {
         let end = self.now().plus_millis(ms);
         while let Err(missing) = check(&self.scene) {
@@ -192,7 +195,7 @@ impl Actor {
         Ok(())
     }
 
-    /// The same for a condition. `missing` says what is wrong if it does not come true.
+    /// As [`Actor::until`], for a predicate. `missing` is the error message if it times out.
     pub(crate) async fn wait_for(&self, ms: u64, missing: &str, holds: impl Fn(&Scene) -> bool) -> Checked {
         self.until(ms, |scene| if holds(scene) { Ok(()) } else { Err(missing.into()) }).await
     }
@@ -224,14 +227,14 @@ impl Actor {
         ids.iter().for_each(|id| self.scene.node(*id).down_until = self.now());
     }
 
-    /// Starts each node at a random time within so many milliseconds.
+    /// Starts each node at a random time within `ms` milliseconds.
     pub(crate) fn start_within(&mut self, ids: impl IntoIterator<Item = i32>, ms: u64) {
         for id in ids {
             self.scene.node(id).down_until = self.now().plus_millis(self.rng.below(ms));
         }
     }
 
-    /// Sends a request to a node, over the connection that it has there or a new one.
+    /// Sends a request to a node, and connects first if necessary.
     pub(crate) fn send<Q: Api>(&mut self, to: i32, version: i16, request: &Q) {
         if let Some(link) = self.link_to(to) {
             link.ask(version, request);
@@ -275,7 +278,7 @@ impl Actor {
         self.link.is_some()
     }
 
-    /// The next answer; `None` if the connection is lost or given up.
+    /// The next response; `None` if the connection is lost or the request times out.
     pub(crate) async fn receive<Q: Api>(&mut self) -> Checked<Option<Answer<Q>>> {
         let Some((asked, frame)) = self.receive_frame().await? else { return Ok(None) };
         self.last_api = asked.key.name();
@@ -283,14 +286,15 @@ impl Actor {
         Ok(Some(wire::decode(&asked, frame).map_err(|error| malformed(error.to_string()))?))
     }
 
-    /// The same without decoding its body.
+    /// As [`Actor::receive`], without decoding the body.
     pub(crate) async fn receive_frame(&mut self) -> Checked<Option<(InFlight, Vec<u8>)>> {
         let began = self.now();
         while let Some((to, link)) = &mut self.link {
             let calm_since = self.scene.calm_since.get().filter(|_| self.request_ms >= LONG_REQUEST_MS);
             let end = began.max(calm_since.unwrap_or(began)).plus_millis(self.request_ms);
             if let Some(answer) = link.poll(&self.name)? {
-                // The checks have accounted for what the restart of a single node may lose, and this predates it.
+                // The response predates a restart of the single node, and the checks have already accounted for what
+                // that may lose.
                 if self.scene.plan.is_single() && self.scene.node(*to).starts != self.starts {
                     break;
                 }
@@ -315,7 +319,7 @@ impl Actor {
         self.receive().await
     }
 
-    /// What was sent may still arrive.
+    /// Closes the connection. Requests that were sent may still arrive.
     pub(crate) fn hang_up(&mut self) {
         self.link.take().into_iter().for_each(|(_, link)| link.peer().close());
     }

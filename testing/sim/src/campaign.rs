@@ -1,4 +1,4 @@
-//! Many seeds: on all cores, of all levels, with everything counted, and a failing one shrunk to what it needs.
+//! Runs many seeds in parallel, sums up their statistics, and shrinks a failing plan to a minimal one.
 
 use crate::{Finding, Plan, Summary, Violation, logs, simulate};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use crate::cluster::{caught_plan, shrink};
 
-/// Every so many seeds one is for the logs by themselves.
+/// One seed in this many runs the log level.
 const LOGS_EVERY: u64 = 5;
 
 /// Which part of the product a run drives.
@@ -24,7 +24,7 @@ pub enum Level {
     Logs,
     /// Several nodes.
     Nodes,
-    /// The same, and what they send each other is garbled.
+    /// Several nodes whose traffic is corrupted.
     Garbled,
     /// Two clusters, of which one follows the other.
     Regions,
@@ -58,41 +58,41 @@ pub struct Done {
     pub real: Duration,
     /// Kills and power cuts.
     pub crashes: u64,
-    /// Requests answered, or steps of a log.
+    /// Requests that got a response, or operations on a log.
     pub ops: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Hash over everything that happened.
+    /// The hash of all events.
     pub trace: u64,
 }
 
-/// What a run found.
+/// A failure of a run.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The kind of promise that was broken.
+    /// The kind of invariant that was violated.
     pub kind: String,
     /// When, in virtual time.
     pub at: Duration,
-    /// For people.
+    /// A human-readable description.
     pub text: String,
 }
 
-/// Everything that a campaign did.
+/// The statistics of a campaign.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// Seeds that were run.
     pub runs: u64,
-    /// Of all of the cluster's together.
+    /// The totals of all runs with nodes.
     pub sum: Done,
-    /// Of those of the logs by themselves.
+    /// The totals of all runs of the log level.
     pub logs: Done,
-    /// Seeds that found something.
+    /// The seeds that failed.
     pub failed: Vec<(Level, u64, Found)>,
-    /// The hash of everything that happened, by seed.
+    /// The trace hash of each seed that passed.
     pub traces: BTreeMap<u64, u64>,
 }
 
-/// Runs a seed, a cluster's for `seconds` if they are given; an assertion that fails in the node counts as found.
+/// Runs a seed. `seconds` overrides the duration of its plan. A panic in a node is reported as a failure.
 pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Found> {
     match level.plan(seed) {
         Some(drawn) => caught_nodes(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }),
@@ -136,21 +136,21 @@ pub(crate) fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done,
 pub struct Campaign {
     /// The seeds, in this order.
     pub seeds: Range<u64>,
-    /// How long it goes on.
+    /// The time limit.
     pub time: Duration,
-    /// Seeds at a time.
+    /// The number of seeds that run in parallel.
     pub threads: usize,
     /// Runs each seed twice and compares.
     pub twice: bool,
-    /// Virtual seconds of each cluster until its faults stop; as the seed says if there are none.
+    /// Overrides the virtual seconds of each plan until its faults stop.
     pub seconds: Option<u64>,
-    /// Of all seeds; without one, they are shared between one node and its logs.
+    /// The level of all seeds. With `None`, they are divided between a single node and the log level.
     pub level: Option<Level>,
-    /// Seeds whose cluster has another number of nodes are left out.
+    /// Seeds whose cluster has a different number of nodes are skipped.
     pub size: Option<usize>,
 }
 
-/// Runs seeds until there are no more, or no more time.
+/// Runs seeds until the range is exhausted or the time is up.
 pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
     let Campaign { seeds, time, threads, twice, seconds, level, size } = plan.clone();
     let began = Instant::now();
@@ -186,7 +186,7 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
     tally.into_inner().unwrap_or_default()
 }
 
-/// Runs a seed once more, which must go the same way.
+/// Runs a seed again, and checks that the result is identical.
 fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<Done, Found> {
     let again = Done { real: once.real, ..caught(level, seed, seconds)? };
     if again == *once {
@@ -196,7 +196,7 @@ fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<
     Err(Found { kind: violation.kind(), at: again.time, text: format!("seed {seed}: {violation}") })
 }
 
-/// The command line that repeats a seed.
+/// The command line that reproduces a seed.
 pub fn command(level: Level, seed: u64) -> String {
     let level = match level {
         Level::Cluster => "",
@@ -245,8 +245,8 @@ const REDUCTIONS: [(&str, Reduction); 3] = [
     ("half the time", |plan| (plan.seconds > 1).then(|| Plan { seconds: plan.seconds / 2, ..plan.clone() })),
 ];
 
-/// Takes away from a failing plan what it does not need to fail in the same way: features one after the other, then
-/// clients, shards and time. Each try is a run; what is left is the smallest plan that was seen to fail.
+/// Shrinks a failing plan while it still fails in the same way: first by one feature at a time, then by clients, shards
+/// and time. Each attempt is a full run. Returns the smallest plan that failed.
 pub fn minimize(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
     let mut best = (plan.clone(), caught_nodes(plan).err()?);
     let attempt = |best: &mut (Plan, Found), smaller: Plan, what: &str| match caught_nodes(&smaller) {

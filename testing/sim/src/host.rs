@@ -1,5 +1,5 @@
-//! One node without injected faults, for tests and fuzz targets that script their own requests. It is booted, turned and ended as in
-//! production.
+//! One node without injected faults, for tests and fuzz targets that script their own requests. It starts, runs and
+//! stops as in production.
 
 #![expect(clippy::expect_used, reason = "a broken set-up ends the test")]
 
@@ -12,7 +12,7 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// Virtual milliseconds that a start may take, and a stop.
+/// The timeout of a start or a stop, in virtual milliseconds.
 const PATIENCE_MS: u64 = 60_000;
 /// Turns at one moment of virtual time before the node counts as spinning.
 const TURNS_MAX: usize = 100_000;
@@ -37,7 +37,7 @@ pub struct Host {
     /// How far `meter` has risen during turns.
     pub metered: u64,
     setup: Setup,
-    /// None between an end and the next start.
+    /// `None` while the node is down.
     process: Option<Process>,
     starts: u64,
 }
@@ -53,11 +53,11 @@ pub fn setup(shards: usize, log_limits: LogLimits, statics: &[(&str, &str)]) -> 
 }
 
 impl Host {
-    /// A world with an empty disk, and a node that serves.
+    /// Creates a world with an empty disk, and starts a node in it.
     pub fn boot(setup: Setup) -> Host {
         let world = SimWorld::new(1);
         world.take_the_clock();
-        // The folder itself is made before any shard runs.
+        // A real node creates the log directory before any shard runs.
         world.write_file(Path::new(DATA[0]).join(".keep"), b"").expect("an empty disk takes a file");
         let mut host = Host { world, meter: || 0, metered: 0, setup, process: None, starts: 0 };
         host.start();
@@ -72,7 +72,7 @@ impl Host {
         assert!(serves && self.phase() == Phase::Serving, "{:?}: {:?}", self.phase(), self.process().failure());
     }
 
-    /// Ends it; a clean end has nothing to say.
+    /// Ends the process. A clean shutdown must not report a failure.
     pub fn end(&mut self, ending: Ending) {
         match ending {
             Ending::Clean => {
@@ -96,7 +96,7 @@ impl Host {
         self.run_until(ms, |_| false);
     }
 
-    /// Lets virtual time pass until something is so; false when it did not come within `ms`.
+    /// Advances virtual time until `done` returns true. Returns false if that takes longer than `ms`.
     pub fn run_until(&mut self, ms: u64, mut done: impl FnMut(&Host) -> bool) -> bool {
         let end = self.world.now().plus_millis(ms);
         let mut turns = 0;

@@ -1,12 +1,14 @@
-//! The simulator: Ringlog's own code on a disk, a network and a clock that misbehave, in one thread, from one seed.
+//! The deterministic simulator. It runs Ringlog's own code on a faulty disk, network and clock, in one thread, from one
+//! seed.
 //!
-//! [`simulate`] runs a [`Plan`] for one node, a cluster, or two regions. `run` is the loop, `node` one machine with its process, and
-//! `scene` all of them. `clients` and `faults` are async scripts in virtual time, each played by an `actor`; `story` starts them and
-//! ends the run. `bucket` is the object store of tiered runs. `checks` holds what must be true.
+//! [`simulate`] runs a [`Plan`] for a single node, a cluster, or two regions. `run` is the event loop, `node` is one
+//! machine with its process, and `scene` is the state that a run shares. `clients` and `faults` are async scripts in
+//! virtual time, each run by an `actor`; `story` starts them and ends the run. `bucket` is the object store of tiered
+//! runs. `checks` has the invariants.
 //!
-//! [`logs`] drives one shard's logs directly, harder than any client could. [`campaign`] runs many seeds, [`planted`] examines whether
-//! they would notice a bug, and [`reach`] whether they reach rare states. [`quic`] is deterministic QUIC. [`host`] runs one node
-//! for a caller that scripts its own requests.
+//! [`logs`] drives one shard's logs directly, harder than any client could. [`campaign`] runs many seeds, [`planted`]
+//! tests whether they would detect a bug, and [`reach`] whether they cover rare states. [`quic`] is deterministic QUIC.
+//! [`host`] runs one node for a caller that scripts its own requests.
 
 mod actor;
 mod bucket;

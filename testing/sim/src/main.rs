@@ -1,4 +1,4 @@
-//! `sim`: runs seeds, prints what they did, and for a violation the seed that shows it again.
+//! The `sim` command. It runs seeds and prints their statistics, and for a violation the seed that reproduces it.
 
 use clap::error::ErrorKind;
 use clap::{ArgGroup, CommandFactory, Parser};
@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tracing::subscriber::NoSubscriber;
 
-/// Runs are many small allocations, as the node's are.
+/// A run makes many small allocations, as a real node does.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulates Ringlog with its clients on disks, networks and clocks that misbehave. Without --minutes or --seeds it runs one
-/// seed, on a single node twice.
+/// Simulates Ringlog with its clients on disks, networks and clocks that misbehave. Without --minutes or --seeds it
+/// runs one seed, on a single node twice.
 #[derive(Parser)]
 #[command(group(ArgGroup::new("campaign").args(["minutes", "seeds"]).multiple(true)))]
 struct Options {
@@ -60,7 +60,8 @@ struct Options {
     /// What the nodes of a seed of --nodes reach each other over, in place of its own choice.
     #[arg(long, requires = "nodes", conflicts_with = "campaign")]
     links: Option<Links>,
-    /// Writes what a campaign ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
+    /// Writes what a campaign ran as lines of seed and trace hash. Two such files are equal when a change kept
+    /// behaviour.
     #[arg(long, value_name = "FILE", requires = "campaign")]
     traces: Option<PathBuf>,
     /// Adds features to the seed, e.g. --with quic,bad-datagrams.
@@ -84,15 +85,15 @@ struct Options {
     /// Takes away from a failing seed what it does not need to fail.
     #[arg(long)]
     shrink: bool,
-    /// Plants each known bug and shows that it is caught; a name, or a part of one, plants only those. Needs a build with
-    /// RUSTFLAGS='--cfg planted', see `cargo xtask planted`.
+    /// Plants each known bug and shows that it is caught; a name, or a part of one, plants only those. Needs a build
+    /// with RUSTFLAGS='--cfg planted', see `cargo xtask planted`.
     #[arg(long, value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
     planted: Option<String>,
     /// How long a planted bug may stay hidden, in seconds.
     #[arg(long, default_value_t = 300)]
     patience: u64,
-    /// Bounds the hunt for each planted bug by runs instead of time, so that every machine gets the same result. Bugs that the
-    /// simulator is known to miss get a tenth of the runs, and do not fail the hunt.
+    /// Bounds the hunt for each planted bug by runs instead of time, so that every machine gets the same result. Bugs
+    /// that the simulator is known to miss get a tenth of the runs, and do not fail the hunt.
     #[arg(long, requires = "planted", conflicts_with = "patience")]
     runs: Option<u64>,
 }
@@ -160,7 +161,7 @@ fn one(options: &Options) -> bool {
     }
 }
 
-/// A seed that does not repeat its run proves nothing.
+/// Runs a plan twice and compares the traces, because a failure is useful only if its seed reproduces it.
 fn twice(plan: &Plan) -> bool {
     let began = Instant::now();
     let Ok(once) = simulate(plan, &mut |_| ()).inspect_err(|finding| println!("{finding}")) else { return false };
@@ -204,7 +205,7 @@ fn shrunk(plan: &Plan, options: &Options) -> bool {
     false
 }
 
-/// An assertion that fails is a finding with its seed, not a page of its own.
+/// Silences the panic hook. A failed assertion is reported as a finding with its seed instead.
 fn quiet() {
     std::panic::set_hook(Box::new(|_| ()));
 }
@@ -233,10 +234,10 @@ fn traces(tally: &Tally) -> String {
     tally.traces.iter().map(|(seed, trace)| format!("{seed} {trace:016x}\n")).collect()
 }
 
-/// What this process has had of the cores, which on a shared machine is less than the clock says.
+/// The CPU time of this process. On a shared machine it is less than the elapsed time suggests.
 fn processor_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // Behind the name: the state, ten fields, then user and system time in hundredths of a second.
+    // The process name is followed by the state, ten other fields, and the user and system time in units of 10 ms.
     let ticks = stat.rsplit(") ").next()?.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().ok());
     Some(Duration::from_millis(10 * ticks.sum::<Option<u64>>()?))
 }

@@ -1,4 +1,4 @@
-//! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
+//! One machine of the cluster, and the supervisor that restarts its process whenever it ends.
 
 use crate::bucket::SimBucket;
 use crate::bucket::service::ServiceHost;
@@ -40,25 +40,26 @@ pub(crate) enum Step {
 
 pub(crate) struct Node {
     pub(crate) id: i32,
-    /// What the bucket and the trace call it: its id, unless it belongs to a second cluster.
+    /// Its id in the bucket and the trace. It equals `id` unless the node belongs to a second cluster.
     pub(crate) host_id: i32,
     pub(crate) machine: SimWorld,
     pub(crate) dns: Rc<Dns>,
     pub(crate) process: Option<Process>,
-    /// The ids of its data folders.
+    /// The ids of its log directories.
     pub(crate) directories: Vec<Uuid>,
-    /// No process starts before.
+    /// No process starts before this time.
     pub(crate) down_until: Mono,
     pub(crate) paused_until: Mono,
-    /// Faults of its disk that are under way.
+    /// The number of active disk faults.
     pub(crate) disk_faults: u32,
-    /// This process has met one, and may give up.
+    /// The current process has met a disk fault, and may exit with an error.
     pub(crate) is_troubled: bool,
-    /// Its disk has had one, or rot, so that a replica may be out of service.
+    /// Its disk has had a fault or bit rot, so a replica may be out of service.
     pub(crate) may_be_damaged: bool,
-    /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in an ISR.
+    /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in
+    /// an ISR.
     pub(crate) has_lost_data: bool,
-    /// Since they were last counted.
+    /// The turns that its processes have taken.
     pub(crate) turns: u64,
     /// The last process that started has served clients.
     pub(crate) has_served: bool,
@@ -103,7 +104,7 @@ impl Node {
         node
     }
 
-    /// Lets the process act, start or end.
+    /// Starts the process, gives it a turn, or discards it if it has ended.
     pub(crate) fn step(&mut self, now: Mono) -> Checked<Step> {
         let Some(process) = &mut self.process else {
             if now >= self.down_until {
@@ -164,7 +165,7 @@ impl Node {
         self.process.insert(process).resolver = Some(Rc::clone(&self.dns).resolver());
     }
 
-    /// When it acts although nothing happens in the world.
+    /// The next time at which it must run even without an I/O event.
     pub(crate) fn due(&self, now: Mono) -> Mono {
         let due = match &self.process {
             None => self.down_until,
@@ -179,7 +180,7 @@ impl Node {
         Some(self.process.as_ref()?.brokers().find(|broker| broker.is_ready())?.image())
     }
 
-    /// The version of the metadata that all its shards act on.
+    /// The lowest metadata version among its shards.
     pub(crate) fn version(&self) -> i64 {
         self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().version()).min().unwrap_or(-1)
     }
@@ -201,7 +202,7 @@ impl Node {
         self.process.as_ref()?.brokers().find_map(|broker| broker.local_log_start(&key))
     }
 
-    /// Oldest first; none if it has no replica.
+    /// The replica's segments, oldest first; empty if it has no replica.
     pub(crate) fn segments(&self, key: PartitionKey) -> Vec<SegmentInfo> {
         self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.local_segments(&key)).collect()
     }

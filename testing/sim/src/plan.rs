@@ -1,4 +1,4 @@
-//! What a run is made of. Each seed has only some of the features, so that no fault is always hidden behind another.
+//! The plan of a run. Each seed enables only some of the features, so that no fault is always masked by another.
 
 mod feature;
 mod settings;
@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use engine::io::sim::Rng;
 use std::collections::BTreeSet;
 
-/// What nodes reach each other over.
+/// The transport of the links between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Links {
     /// TCP.
@@ -21,28 +21,29 @@ pub enum Links {
     Changing,
 }
 
-/// A run before it begins.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Everything else follows from it.
+    /// The seed from which all random choices are derived.
     pub seed: u64,
-    /// What the run has.
+    /// The enabled workloads and faults.
     pub features: BTreeSet<Feature>,
     /// Virtual time until the faults stop, in seconds.
     pub seconds: u64,
-    /// Brokers, with ids from 1.
+    /// The number of brokers. Their ids start at 1.
     pub nodes: usize,
-    /// So many of the first are controllers too.
+    /// The number of brokers, counted from the first, that are also controllers.
     pub voters: usize,
-    /// So many of the last are another cluster, which follows the first; all of them are controllers.
+    /// The number of nodes, counted from the last, that form the follower region. All of them are controllers.
     pub far_nodes: usize,
-    /// Between the nodes.
+    /// The transport between the nodes.
     pub links: Links,
-    /// What nodes send each other is garbled. No promise holds then, but that no node panics or spins.
+    /// Traffic between nodes is corrupted. The only invariant then is that no node panics or spins.
     pub is_garbled: bool,
-    /// The size of the workload: half as many producers, a quarter as many consumers, and at most so many members in a group.
+    /// The size of the workload. A run has half as many producers, a quarter as many consumers, and at most this many
+    /// members in a group.
     pub clients: usize,
-    /// Of every node. Otherwise each draws its own number.
+    /// The shard count of every node. With `None`, each node draws its own.
     pub shards: Option<usize>,
 }
 
@@ -51,7 +52,7 @@ impl Plan {
     pub fn of_one_node(seed: u64) -> Plan {
         let mut rng = stream(seed, "plan");
         let features = feature::draw_for_one_node(seed, &mut rng);
-        // A second with packets takes up to three times as long to simulate.
+        // Simulating QUIC packets takes up to three times as long.
         let seconds = (20 + rng.below(100)) / if features.contains(&Feature::Quic) { 2 } else { 1 };
         let (clients, shards) = (6 + rng.below(11) as usize, Some(1 + rng.below(4) as usize));
         let plan =
@@ -88,14 +89,15 @@ impl Plan {
         if feature::is_tiered(seed) { plan.with_tiering() } else { plan }
     }
 
-    /// The same run with tiered topics, and with the faults of the bucket that the seed selects.
+    /// The same plan with tiered topics, and with the bucket faults that the seed selects.
     pub fn with_tiering(mut self) -> Plan {
         self.features.extend(feature::draw_for_tiering(self.seed));
-        // Its segments are small, and each is an upload.
+        // Segments are small and each one is uploaded, so tiered runs are kept short.
         Plan { seconds: self.seconds.min(40), ..self }
     }
 
-    /// The plan of a seed for two regions. Of the faults that need an operator, it has only those of `regions::mishaps`.
+    /// The plan of a seed for two regions. Of the faults that need an operator, it has only those of
+    /// `regions::mishaps`.
     pub fn of_regions(seed: u64) -> Plan {
         use Feature::*;
         let (mut plan, mut rng) = (Plan::draw(seed), stream(seed, "regions"));
@@ -112,7 +114,8 @@ impl Plan {
         }
     }
 
-    /// With one node no response is stale and no error is due to an election, but a fault can destroy the only copy of a record.
+    /// With one node no response is stale and no error is due to an election, but a fault can destroy the only copy of
+    /// a record.
     pub(crate) fn is_single(&self) -> bool {
         self.nodes == 1
     }
@@ -122,7 +125,7 @@ impl Plan {
         usize::from(id as usize > self.nodes - self.far_nodes)
     }
 
-    /// Whether the run has it.
+    /// Whether the feature is enabled.
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
@@ -138,13 +141,13 @@ impl Plan {
         [Feature::Clocks, Feature::ClockJumps, Feature::ClockDrift, Feature::WrongClock].iter().any(|it| self.has(*it))
     }
 
-    /// The rng of one part of the run.
+    /// The random stream of one part of the run.
     pub(crate) fn rng(&self, part: &str) -> Rng {
         stream(self.seed, part)
     }
 }
 
-/// One of `values`, which is not empty.
+/// Picks a random element of `values`, which must not be empty.
 pub(crate) fn pick<T: Clone>(rng: &mut Rng, values: &[T]) -> T {
     values[rng.below(values.len() as u64) as usize].clone()
 }

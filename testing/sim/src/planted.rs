@@ -1,6 +1,8 @@
-//! The simulator's own examination: bugs of one line that sit in the code behind `--cfg planted`, and whether runs notice.
+//! Mutation testing of the simulator: one-line bugs are planted in the product behind `--cfg planted`, and runs must
+//! detect them.
 //!
-//! Without it a campaign that finds nothing says nothing. Each bug gets its script, if it has one, and then seeds until one of them finds it.
+//! This shows that a campaign without findings means something. Each bug is tested with its script, if it has one, and
+//! then with seeds until one of them detects it.
 
 use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
@@ -9,7 +11,7 @@ use crate::scenarios::{directories, groups, histories, recovery, restore, retent
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
-/// Every bug that is planted. A test holds the list against the sources.
+/// All planted bugs. A test compares the list with the sources.
 pub const PLANTED: &[&str] = &{
     let (mut names, mut index) = ([""; BUGS.len()], 0);
     while index < BUGS.len() {
@@ -19,7 +21,8 @@ pub const PLANTED: &[&str] = &{
     names
 };
 
-/// Each bug, and the features that bring it about, if it needs any. Few seeds have all of them, and other faults then get in the way.
+/// Each bug, and the features that trigger it, if it needs any. Few seeds have all of them, and other faults can then
+/// mask the bug.
 const BUGS: &[(&str, &[Feature])] = {
     use Feature::*;
     &[
@@ -265,26 +268,27 @@ const SCRIPTS: &[(Script, &[&str])] = &[
 pub const KNOWN_MISSES: &[&str] =
     &["engine: overwrite live journal blocks", "leader: propose a follower from a stale fetch"];
 
-/// So many seeds of a hunt are short and targeted, before any runs as it is drawn.
+/// The number of short, targeted seeds with which a hunt begins, before any seed runs its own plan.
 const TARGETED_SEEDS: u64 = 30;
 
-/// How one bug was caught, or not.
+/// The result of the hunt for one bug.
 #[derive(Debug)]
 pub struct Verdict {
     /// The bug.
     pub bug: &'static str,
-    /// What noticed it first.
+    /// The first finding, if the bug was detected.
     pub found: Option<String>,
-    /// Runs until then.
+    /// The number of runs.
     pub runs: u64,
-    /// Virtual time of all of them.
+    /// The virtual time of all runs together.
     pub simulated: Duration,
     /// Real time.
     pub real: Duration,
 }
 
-/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over. The first
-/// seeds, and later two of three, have just the bug's own features, if it has any.
+/// Enables `bug` and runs seeds, alternating between the levels that can detect it, until one fails or `timeout`
+/// expires. If the bug lists features, the first seeds and two thirds of the later ones enable only those and a basic
+/// workload.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
     hunt(bug, patience, u64::MAX)
 }
@@ -298,7 +302,7 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     let only = BUGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only).filter(|only| !only.is_empty());
-    // What only a broker can do wrong, logs by themselves do not show.
+    // The log level runs no broker, so it can detect only the engine's bugs.
     let levels = match bug.split(':').next() {
         Some("engine") => &[Level::Logs, Level::Cluster][..],
         Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => &[Level::Nodes, Level::Cluster],

@@ -1,6 +1,6 @@
-//! States that runs have to reach: the marks in the code, and which of them a campaign has seen.
+//! The rare states that runs must reach: the coverage marks in the product, and which of them a campaign has missed.
 
-/// Every mark. A test holds the list against the sources.
+/// All coverage marks. A test compares the list with the sources.
 pub const MARKS: &[&str] = &[
     "engine: a file was recycled",
     "engine: preallocated space was released",
@@ -99,13 +99,13 @@ pub const MARKS: &[&str] = &[
     "region: a failover revoked uploaded records",
 ];
 
-/// Marks that nothing has reached in this process.
+/// The marks that no run in this process has reached.
 pub fn missing() -> Vec<&'static str> {
     let reached = marks::reached();
     MARKS.iter().copied().filter(|mark| !reached.contains(mark)).collect()
 }
 
-/// Every literal behind `prefix` in the sources of the product.
+/// Every string literal that follows `prefix` in the sources of the product.
 #[cfg(test)]
 pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

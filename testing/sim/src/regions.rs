@@ -1,6 +1,7 @@
-//! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
-//! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
-//! in long runs all of it twice, and last a change of parts with the line whole.
+//! Two clusters and the WAN link between them. One follows the other. The link fails while both are running, the
+//! follower is promoted, and both accept records. The link returns, and the old primary keeps its divergent tail until
+//! the operator truncates it. The same then happens in the other direction, and long runs do both twice. The run ends
+//! with a switchover over a working link.
 //!
 //! With tiered storage both regions share one `bucket`. `mishaps` are the faults that need an operator.
 
@@ -39,14 +40,14 @@ const GROUP: &str = "group";
 /// Leader epoch and checksum of each batch, by partition and offset. A batch has one record.
 type Log = BTreeMap<(i32, i64), (i32, u32)>;
 
-/// What the story and the writers share, by region.
+/// The state that the main script and the producers share. Arrays are indexed by region.
 #[derive(Default)]
 struct Shared {
     /// The checksum of each acknowledged batch, by partition and offset.
     acknowledged: [RefCell<BTreeMap<(i32, i64), u32>>; 2],
-    /// All its nodes know that it follows, and nobody has asked for a promotion.
+    /// All nodes of the region know that it is a follower, and no promotion has been requested.
     is_read_only: [Cell<bool>; 2],
-    /// No write begins, and so many are under way.
+    /// No new write may begin. `writing` counts those in flight.
     is_paused: Cell<bool>,
     writing: Cell<u32>,
     /// Where the exactly-once job runs.
@@ -82,7 +83,7 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
     }
     Actor::spawn(&scene, "the job", |me| job::run(me, Rc::clone(&shared)));
     Actor::spawn(&scene, "the auditor", |me| job::audit(me, Rc::clone(&shared)));
-    // Every drawn plan is that long. The quick tier's shorter runs make the cut with the first job alone.
+    // Every drawn plan is at least this long. The quick tier's shorter runs fail over with only the first job.
     for job in pipeline::JOBS.into_iter().filter(|_| scene.plan.seconds >= 10) {
         Actor::spawn(&scene, &format!("job {}", job.id), |me| pipeline::run(me, job, Rc::clone(&shared)));
     }
@@ -106,7 +107,8 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
     Ok(())
 }
 
-/// The first region yields, and its follower is promoted once it has all: nothing is lost, and no tail is left.
+/// The first region yields, and its follower is promoted once it has caught up. No record is lost, and no tail
+/// diverges.
 async fn hand_over(me: &mut Actor, shared: &Shared) -> Checked {
     let scene = Rc::clone(&me.scene);
     me.sleep_about(1_000).await;
@@ -129,7 +131,7 @@ fn addresses(scene: &Scene, side: usize) -> String {
     all.collect::<Vec<_>>().join(",")
 }
 
-/// The region `first` is followed, through faults and an outage of the line.
+/// Replicates from the region `first` through faults and an outage of the WAN link.
 async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     let (scene, second) = (Rc::clone(&me.scene), 1 - first);
     shared.job_side.set(Some(first));
@@ -163,7 +165,7 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
         ensure!(me.now() < deadline, "offsets differ: the group has {offsets:?}");
         me.sleep(300).await;
     }
-    // To the follower, an offset beyond the end is like one whose records are still on their way.
+    // The follower cannot distinguish an offset beyond the log end from one whose records are still in flight.
     for step in 0..3 {
         loop {
             // The marker of a transaction that times out can still move the end.
@@ -199,7 +201,7 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     Ok(())
 }
 
-/// The line is cut, and the follower of `old` is promoted.
+/// Fails the WAN link, promotes the follower of `old`, and then makes `old` follow the new primary.
 async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     let (scene, new) = (Rc::clone(&me.scene), 1 - old);
     await_baseline(me, new).await?;
@@ -291,7 +293,8 @@ async fn fail_over(me: &mut Actor, side: usize) -> Checked {
     let count = me.pick(&[1, 2]);
     let values = &[(ROLE, "promoting"), (CUT, CUT_PENDING)][..count];
     if let Err(violation) = set(me, side, values, |role| !role.follows()).await {
-        // A handshake that the cut has interrupted makes the primary look alive. The refusal says to try again.
+        // A handshake that the outage has interrupted makes the primary look alive. The refusal tells the operator to
+        // retry.
         if role(&me.scene, side) != Some(RegionRole::Follower) {
             return Err(violation);
         }
@@ -314,7 +317,7 @@ async fn change_retention(me: &mut Actor, side: usize) -> Checked {
     me.ask(to, 1, &requests::set_configs(2, TOPIC, &[("retention.ms", &value)])).await.map(drop)
 }
 
-/// Writes to a region whatever its role is, and commits how far that has got.
+/// Produces to a region whatever its role is, and commits the offset that it has reached.
 async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
     for serial in 0_u64.. {
         me.sleep_about(if shared.is_read_only[side].get() { 500 } else { 80 }).await;
@@ -376,11 +379,11 @@ fn leader(scene: &Scene, side: usize, (topic, index): (&str, i32)) -> Option<i32
     Some(image(scene, side)?.topic(topic)?.partition(index)?.leader).filter(|id| *id >= 0)
 }
 
-/// Sets keys of a region until that is answered, and waits until its role `is_right`.
+/// Sets a region's configs, retrying until that succeeds, and waits until its role satisfies `is_right`.
 async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(RegionRole) -> bool) -> Checked {
     tracing::info!("region {side} gets {values:?}");
     let (request, deadline) = (requests::set_configs(4, "", values), me.now().plus_millis(PATIENCE_MS));
-    // An operator's request that is answered late, or twice, is not what is tested here.
+    // Faults are paused, because delayed or duplicated operator requests are not the subject of this test.
     let was_held = me.scene.is_held.replace(true);
     while me.scene.deeds.get() > 0 {
         me.sleep(100).await;
@@ -404,7 +407,7 @@ async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(
     .await
 }
 
-/// Waits for something through the faults. It needs some seconds without them, which they may never leave.
+/// Waits for a condition while faults continue. It may need some seconds without faults, so they are paused after 10 s.
 async fn outlast(me: &mut Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
     if me.until(10_000, &check).await.is_ok() {
         return Ok(());
@@ -415,7 +418,7 @@ async fn outlast(me: &mut Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
     checked
 }
 
-/// Whether all nodes of a region serve, and know the same.
+/// Checks that all nodes of a region are active and have the same metadata version.
 fn check_whole(scene: &Scene, side: usize) -> Checked {
     let newest = image(scene, side).unwrap_or_default();
     for id in ids(scene, side) {
@@ -424,14 +427,14 @@ fn check_whole(scene: &Scene, side: usize) -> Checked {
     Ok(())
 }
 
-/// Ends faults and writes.
+/// Pauses faults and writes, and waits for those in progress.
 async fn rest(me: &Actor, shared: &Shared) {
     me.scene.is_held.set(true);
     shared.is_paused.set(true);
     while me.scene.deeds.get() + shared.writing.get() > 0 {
         me.sleep(100).await;
     }
-    // What the faults have delayed still has its effects.
+    // Messages that the faults have delayed may still take effect.
     me.sleep(2_000).await;
 }
 
@@ -469,7 +472,7 @@ fn has_all(log: &Log, shared: &Shared, side: usize) -> Checked {
     Ok(())
 }
 
-/// All that a region has, once its replicas are level with each other.
+/// Reads a region's whole log, once all its replicas have caught up.
 async fn whole(me: &mut Actor, side: usize) -> Checked<Log> {
     let deadline = me.now().plus_millis(PATIENCE_MS);
     let is_level = |scene: &Scene| {
@@ -542,7 +545,7 @@ async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
     me.ask(to, 8, &requests::offset_commit(GROUP, TOPIC, 0, committed_offset)).await.map(drop)
 }
 
-/// The group's offset in a region, if its coordinator says it.
+/// The group's committed offset in a region; `None` if its coordinator does not return it.
 async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
     let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
     fetch_one(me, to, &requests::offset_fetch(GROUP, TOPIC, 0)).await

@@ -1,4 +1,4 @@
-//! The loop: nodes and scripts take turns, and time passes when all of them wait.
+//! The event loop. Nodes and scripts take turns, and virtual time advances when all of them are waiting.
 
 use crate::actor::{Actor, Task};
 use crate::checks::{Checked, Violation, ensure, key_of};
@@ -18,19 +18,20 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tracing_subscriber::fmt::format::Writer;
 
-/// Milliseconds between two looks at all replicas.
+/// The interval between two inspections of all replicas, in milliseconds.
 const INSPECT_MS: u64 = 50;
-/// Turns of a node within a virtual second before it counts as spinning.
+/// A node that takes more turns in one virtual second is spinning.
 pub(crate) const TURNS_MAX: u64 = 20_000;
 
-/// Further turns for each record that a replica has appended in that second. A follower that catches up costs itself and its
-/// leader a fetch and an acknowledgement for every few records, as fast as its disk allows.
+/// Further turns for each record that a replica has appended in that second. A follower that catches up costs itself
+/// and its leader a fetch and an acknowledgement for every few records, as fast as its disk allows.
 const TURNS_PER_RECORD: u64 = 20;
 
-/// [`TURNS_MAX`] for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
+/// [`TURNS_MAX`] for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may
+/// take a turn.
 const BUSY_TURNS_MAX: u64 = 1_000_000;
 
-/// What a run did.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Virtual time that passed.
@@ -43,7 +44,7 @@ pub struct Summary {
     pub crashes_at_start: u64,
     /// Clean restarts.
     pub restarts: u64,
-    /// Requests of clients that were answered.
+    /// Client requests that got a response.
     pub answers: u64,
     /// Batches acknowledged.
     pub acknowledged: u64,
@@ -51,11 +52,11 @@ pub struct Summary {
     pub read: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Hash over everything that happened.
+    /// The hash of all events.
     pub trace: u64,
 }
 
-/// A violation, and when it showed.
+/// A violation, and when it was detected.
 #[derive(Debug, thiserror::Error)]
 #[error("seed {seed} at {at:.3?}: {violation}")]
 pub struct Finding {
@@ -63,16 +64,16 @@ pub struct Finding {
     pub seed: u64,
     /// Virtual time.
     pub at: Duration,
-    /// What was wrong.
+    /// The invariant that was violated.
     pub violation: Violation,
 }
 
 thread_local! {
-    /// The time and the node that acts, 0 for a script.
+    /// The current time, and the id of the node that is running, or 0 for a script.
     static ACTING: Cell<(Mono, i32)> = const { Cell::new((Mono(0), 0)) };
 }
 
-/// From now on the process prints what nodes log and what is done to them, with virtual times.
+/// Prints the nodes' logs and the injected faults from now on, with virtual timestamps.
 pub fn print_events() {
     let stamp: fn(&mut Writer<'_>) -> fmt::Result = |w| {
         let (now, id) = ACTING.get();
@@ -81,7 +82,7 @@ pub fn print_events() {
     tracing_subscriber::fmt().with_timer(stamp).with_target(false).with_ansi(false).init();
 }
 
-/// Runs a plan to its end. `tell` gets a line whenever a process ends.
+/// Runs a plan to its end. `report` gets a line whenever a process ends.
 pub fn simulate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let features = plan.features.iter().copied().filter(|it| it.applies_to(plan.nodes)).collect();
     let plan = &Plan { features, ..plan.clone() };
@@ -142,7 +143,7 @@ impl Progress {
         Progress { turns: node.turns, log_ends }
     }
 
-    /// The records that the node has appended since, to the logs that it had then.
+    /// The number of records that the node has appended since this sample, to the logs that it had then.
     fn appended_since(&self, node: &Node) -> u64 {
         let growth = |(key, end): (&PartitionKey, &i64)| u64::try_from(node.replica(*key)?.offsets.end - end).ok();
         self.log_ends.iter().filter_map(growth).sum()
@@ -185,7 +186,7 @@ impl Loop {
         Ok(())
     }
 
-    /// Gives each node a turn; true if one had something to do.
+    /// Gives each node a turn. Returns true if any node had work.
     fn step_nodes(&mut self, scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked<bool> {
         let is_busy =
             scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
@@ -217,7 +218,7 @@ impl Loop {
                 }
             }
             ran = true;
-            // The truth is that of one cluster.
+            // The oracle models only a single cluster.
             if scene.plan.far_nodes == 0 {
                 promised(scene, scene.truth.borrow_mut().observe(node))?;
             }
@@ -240,7 +241,7 @@ impl Loop {
     }
 }
 
-/// Executes the calls that are due. Those of a copy are executed by the loop of its original.
+/// Executes the bucket calls that are due. The calls of a copied cluster are executed by the loop of its original.
 fn observe_bucket(scene: &Scene) -> Checked {
     while !scene.is_copy
         && let Some(event) = scene.bucket.poll_event()
@@ -252,7 +253,7 @@ fn observe_bucket(scene: &Scene) -> Checked {
     Ok(())
 }
 
-/// Goes on with the scripts whose wait is over; true if there was one.
+/// Polls the scripts whose wait is over. Returns true if there was one.
 fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
     let (now, mut touched, mut ran) = (scene.world.now(), scene.world.take_touched(), false);
     scene.gateways.turn(&mut touched)?;
@@ -273,7 +274,7 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
     Ok(ran)
 }
 
-/// A broken promise counts only among nodes that hear each other right.
+/// No invariant holds if the traffic between nodes is corrupted.
 fn promised(scene: &Scene, checked: Checked) -> Checked {
     if scene.plan.is_garbled { Ok(()) } else { checked }
 }

@@ -1,4 +1,4 @@
-//! What all actors of a run share: the nodes, the truth, and how far the story is.
+//! The state that all actors of a run share: the nodes, the oracle, and the phase of the run.
 
 use crate::actor::Task;
 use crate::bucket::SimBucket;
@@ -28,15 +28,15 @@ pub(crate) struct Scene {
     pub(crate) world: SimWorld,
     pub(crate) nodes: RefCell<Vec<Node>>,
     pub(crate) truth: RefCell<Truth>,
-    /// Of transactions, in the order of their beginnings.
+    /// All transaction attempts, in the order in which they began.
     pub(crate) attempts: RefCell<Vec<Attempt>>,
     /// Tasks that the loop has yet to take.
     pub(crate) spawned: RefCell<Vec<Task>>,
-    /// The names of all that have not ended.
+    /// The names of all running scripts.
     pub(crate) running: RefCell<Vec<String>>,
-    /// No fault and no change by the operator begins.
+    /// No new fault or operator change may begin.
     pub(crate) is_held: Cell<bool>,
-    /// Those that are under way.
+    /// The faults and operator changes that are in progress.
     pub(crate) deeds: Cell<u32>,
     /// Clients slow down. Otherwise the logs would grow with each audit that reads them, and prolong the next one.
     pub(crate) is_quiet: Cell<bool>,
@@ -44,13 +44,13 @@ pub(crate) struct Scene {
     pub(crate) is_load_bounded: Cell<bool>,
     /// Clients finish what they have begun.
     pub(crate) is_ending: Cell<bool>,
-    /// Since when all faults are over for good, so that every request must get a response.
+    /// When the last fault ended for good. From then on every request must get a response.
     pub(crate) calm_since: Cell<Option<Mono>>,
-    /// The next connection that sends a request passes nothing before these times, to the node and from it.
+    /// The next connection that sends a request is stalled until these times, towards the node and from it.
     pub(crate) stall: Cell<Option<(Mono, Mono)>>,
     pub(crate) gateways: Gateways,
     pub(crate) bucket: Rc<SimBucket>,
-    /// Reads backups.
+    /// Decrypts backups.
     pub(crate) cipher: SnapshotCipher,
     /// It has started from copies of another scene's disks, and shares that scene's bucket.
     pub(crate) is_copy: bool,
@@ -150,7 +150,8 @@ impl Scene {
         RefMut::map(self.truth.borrow_mut(), |truth| truth.shares.entry(key).or_default())
     }
 
-    /// Whether the node is the group's coordinator. As in Kafka, one that has not heard of its successor responds with what it has.
+    /// Whether the node is the group's current coordinator. As in Kafka, a deposed coordinator responds from stale
+    /// state until it learns of its successor.
     pub(crate) fn coordinates(&self, id: i32, group: &str) -> bool {
         Coordinated::Groups.home(&self.image(), group).is_some_and(|state| {
             let is_current = || self.replica(id, key_of(state)).is_some_and(|it| it.leader_epoch == state.leader_epoch);
@@ -177,7 +178,7 @@ impl Scene {
         Arc::clone(&self.truth.borrow().newest)
     }
 
-    /// The partitions of clients without transactions.
+    /// The partitions of the non-transactional workload.
     pub(crate) fn partitions(&self) -> Vec<PartitionKey> {
         self.image()
             .topics()
@@ -187,7 +188,7 @@ impl Scene {
             .collect()
     }
 
-    /// Those of them that a request may address by name.
+    /// The subset of [`Scene::partitions`] that a request may address by topic name.
     pub(crate) fn named_partitions(&self) -> Vec<PartitionKey> {
         self.partitions().into_iter().filter(|key| self.log(*key).has_unique_name()).collect()
     }
@@ -208,12 +209,13 @@ impl Scene {
         }
     }
 
-    /// Holds the replicas of a partition against the truth.
+    /// Checks the replicas of a partition against the oracle.
     pub(crate) fn inspect(&self, key: PartitionKey) -> Checked {
         self.truth.borrow_mut().inspect(key, &self.nodes.borrow())
     }
 
-    /// Whether every node serves and votes as it should, and every replica is in sync. The error says what is missing.
+    /// Checks that every node is serving with current metadata, the voter set is as planned, and every replica is in
+    /// sync.
     pub(crate) fn check_whole(&self) -> Checked {
         let (image, nodes) = (self.image(), self.nodes.borrow());
         for node in nodes.iter() {

@@ -1,7 +1,8 @@
-//! A run from its first topic to its last look, and the faults that destroy a copy.
+//! The top-level script of a run, from the first topic to the final audit, and the faults that destroy a replica's
+//! data.
 //!
-//! No cluster survives the loss of its last good copy. So a copy is destroyed only while all replicas are in sync and all voters are
-//! known by their disks, and other faults wait until the cluster can know of the loss.
+//! No cluster survives the loss of its last good copy. So a copy is destroyed only while all replicas are in sync and
+//! the quorum knows every voter's directory id, and other faults are paused until the cluster can know of the loss.
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
@@ -22,13 +23,15 @@ use std::rc::Rc;
 
 /// Milliseconds until the operator restarts nodes that keep a replica out of service.
 const RESTART_MS: u64 = 5_000;
-/// Turns of a node in a second without clients, at most.
+/// The most turns that a node may take in a second without clients.
 const IDLE_TURNS_MAX: u64 = 1_500;
-/// A node that is busy for so many seconds in a row without clients is spinning.
+/// A node that is busy for this many consecutive seconds without clients is spinning.
 const SECONDS_TO_REST: u32 = 3;
-/// What each end of a line to a controller adds to that over QUIC. A ping is a timer, a send and an answer; so is the other end's.
+/// The turns that each end of a QUIC link to a controller adds. A ping takes a timer, a send and a response, and both
+/// ends ping.
 const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
-/// What a restore point adds on the active controller: ten steps, each with a call to every broker, and a metadata change.
+/// What a restore point adds on the active controller: ten steps, each with a call to every broker, and a metadata
+/// change.
 const POINT_TURNS_PER_NODE: u64 = 30;
 
 pub(crate) async fn tell(mut me: Actor) -> Checked {
@@ -81,7 +84,7 @@ async fn run_workload(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// Each second another node sends nonsense, to itself too.
+/// Each second, picks a random node and corrupts its outgoing traffic, including that to itself.
 async fn garble(me: &mut Actor) -> Checked {
     let machines: Vec<_> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
     loop {
@@ -92,7 +95,7 @@ async fn garble(me: &mut Actor) -> Checked {
     }
 }
 
-/// Ends all faults and waits until the cluster is whole.
+/// Ends all faults and waits until the cluster is healthy.
 async fn heal(me: &Actor) -> Checked {
     me.scene.is_held.set(true);
     while me.scene.deeds.get() > 0 {
@@ -110,7 +113,8 @@ async fn heal(me: &Actor) -> Checked {
     attend(me, Scene::check_whole).await
 }
 
-/// Waits until `check` passes. What a disk's error has done to a process may show only much later, and needs a restart then.
+/// Waits until `check` passes. The effect of a disk error on a process may show only much later, and then needs a
+/// restart.
 async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
     let (mut rounds, mut lowest_lag) = (1, total_lag(&me.scene));
     while rounds < PATIENCE_MS / RESTART_MS {
@@ -127,7 +131,8 @@ async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
     me.until(RESTART_MS, check).await
 }
 
-/// The committed records that running replicas lack, less those that groups have consumed.
+/// The committed records that running replicas lack, minus those that groups have consumed. Only its trend is
+/// meaningful.
 fn total_lag(scene: &Scene) -> i64 {
     let lag_of = |key| -> i64 {
         let committed = scene.log(key).committed;
@@ -139,7 +144,7 @@ fn total_lag(scene: &Scene) -> i64 {
     scene.partitions().into_iter().map(lag_of).sum::<i64>() - consumed - completed
 }
 
-/// Restarts those among the nodes that keep a replica out of service.
+/// Restarts the nodes selected by `among` that have a failed log directory or a replica out of service.
 fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
     let mut keys: Vec<_> = scene.image().partitions().map(key_of).collect();
     keys.retain(|key| !scene.log(*key).is_damaged);
@@ -154,7 +159,7 @@ fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
     }
 }
 
-/// Destroys a copy after so many milliseconds of other faults.
+/// Destroys one node's data after `after_ms` of other faults.
 async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     let (id, scene, mut backup) = (me.any_node(), Rc::clone(&me.scene), Backup::new());
     me.sleep(after_ms / 2).await;
@@ -173,14 +178,15 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     let epoch = scene.image().broker_epoch(id);
     scene.node(id).down_until = NEVER;
     if loss == Feature::Rot {
-        // After a crash, rot in the last writes cannot be told from a torn write.
+        // After a crash, corruption of the last writes is indistinguishable from a torn write.
         scene.node(id).request_stop();
     } else {
         scene.node(id).machine.crash();
     }
     me.until(PATIENCE_MS, |scene| {
         ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
-        // A voter that has forgotten records under its old directory id must not be needed to elect the node that has them.
+        // A voter that has forgotten records under its old directory id must not be needed to elect the node that has
+        // them.
         ensure!(loss != Feature::Yesterday || !scene.image().is_alive(id), "node {id} is not fenced");
         Ok(())
     })
@@ -194,10 +200,10 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     let missing = format!("node {id} does not register");
     me.wait_for(PATIENCE_MS, &missing, |scene| scene.image().broker_epoch(id) != epoch).await?;
     if loss == Feature::Rot {
-        // It is found when it is read.
+        // Bit rot is detected only when the batch is read.
         audit_quietly(me).await?;
     } else if scene.plan.seed >= 4_000_000 {
-        // Lower seeds are recorded as regression tests, and keep their stories.
+        // Lower seeds are recorded as regression tests, and keep their schedules.
         make_mistake(me, loss).await?;
     }
     scene.is_held.set(false);
@@ -221,7 +227,7 @@ async fn make_mistake(me: &mut Actor, loss: Feature) -> Checked {
     Ok(())
 }
 
-/// After so many milliseconds of other faults, strikes with `fault` alone and waits until the cluster has recovered.
+/// After `after_ms` of other faults, injects only `fault` and waits until the cluster has recovered.
 async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -> Checked {
     me.sleep(after_ms).await;
     heal(me).await?;
@@ -260,7 +266,7 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         _ => sickness::check_progress(me).await?,
     }
 
-    // The metadata shows a whole cluster until the stopped nodes have registered again.
+    // The metadata still shows a healthy cluster until the stopped nodes have registered again.
     let has_stopped = |id: &i32| fault == Feature::LostDisks || me.scene.node(*id).process.is_none();
     let stopped: Vec<i32> = me.scene.ids().into_iter().filter(has_stopped).collect();
     let is_new = |id: &i32| me.scene.image().broker_epoch(*id) != before.broker_epoch(*id);
@@ -298,8 +304,8 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
     Ok(())
 }
 
-/// Whether a read finds rot at this position of a segment. Only the scrub finds it in a deleted batch, or in an offset that has moved
-/// within its gap.
+/// Whether a read detects a flipped bit at this position of a segment. Only the scrubber detects one in a deleted
+/// batch, or in a base offset that stays within its compaction gap.
 fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: u64) -> bool {
     let Some((bytes, batch)) = disasters::placed_batches(segment).find(|(bytes, _)| position < bytes.end) else {
         return true;
@@ -312,7 +318,8 @@ fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: u64) -
     })
 }
 
-/// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
+/// The final audit: every client gets its responses, every replica has and serves the whole log, and the nodes become
+/// idle.
 async fn finish(me: &mut Actor) -> Checked {
     heal(me).await?;
     copies::await_clone(me).await?;
@@ -378,7 +385,7 @@ async fn finish(me: &mut Actor) -> Checked {
 async fn check_idle(me: &Actor) -> Checked {
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
-    // The leader has a line from every node, its own too, and one to every voter.
+    // The quorum leader has a link from every node, including itself, and one to every voter.
     let line_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
     let point_count =
         if me.scene.plan.has(Feature::Backup) { 1_000_u64.div_ceil(me.scene.plan.backup_interval_ms()) } else { 0 };

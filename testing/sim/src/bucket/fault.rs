@@ -52,7 +52,7 @@ pub(crate) enum Trouble {
     Flaky(u64),
 }
 
-/// When a call takes effect, and what its sender learns.
+/// When a call takes effect, and the response that its sender gets.
 #[derive(Clone, Debug)]
 pub(super) struct Fate {
     pub(super) executed_at: Option<Mono>,
@@ -68,7 +68,7 @@ impl Fate {
 }
 
 impl Episode {
-    /// The fault that it gives a call.
+    /// The fault that the episode injects into a call, if any.
     pub(super) fn strike(&self, node: i32, method: Method, now: Mono, rng: &mut Rng) -> Option<Fault> {
         use Fault::*;
         if now >= self.until || self.node.is_some_and(|it| it != node) {
@@ -90,7 +90,7 @@ impl Episode {
 }
 
 impl Fault {
-    /// What becomes of a call that would have had the fate `normal`. Its episode lasts `until`.
+    /// Applies the fault to the `normal` outcome of a call. Its episode ends at `until`.
     pub(super) fn change(self, normal: Fate, until: Mono, rng: &mut Rng) -> Fate {
         let Fate { executed_at, response_at, .. } = normal;
         let unknown = |cause: &str| Some(BucketError::Unknown(cause.to_owned()));

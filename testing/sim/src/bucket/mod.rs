@@ -166,7 +166,7 @@ impl SimBucket {
         self.state.borrow().trace
     }
 
-    /// Starts a call. `effect` is told its fault, and is dropped if the call never reaches the store.
+    /// Starts a call. `effect` gets the call's fault, and is dropped if the call never reaches the store.
     fn send(&self, node: i32, method: Method, keys: Vec<String>, effect: impl FnOnce(Option<Fault>) -> Effect) -> Fate {
         let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
         let struck =

@@ -1,5 +1,5 @@
-//! Runs one process's tiering service in virtual time. It stands for the thread beside a real node's shards, and wakes a
-//! shard only when it has a result for it.
+//! Runs one process's tiering service in virtual time. It stands for the thread beside a real node's shards, and wakes
+//! a shard only when it has a result for it.
 
 use super::fault::Fault;
 use super::{Effect, Method, SimBucket};
@@ -59,8 +59,8 @@ impl ServiceHost {
     pub(crate) fn new(bucket: &Rc<SimBucket>, node: i32, mut rng: Rng) -> ServiceHost {
         let timers = Rc::new(Timers { world: bucket.world.clone(), waiting: RefCell::default(), count: Cell::new(0) });
         let upload_bytes = pick(&mut rng, &[64 << 10, 64 << 20]);
-        // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit falls ever
-        // further behind the producers.
+        // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit
+        // falls ever further behind the producers.
         let cache_bytes = pick(&mut rng, &[4 << 20, 32 << 20]);
         // Each process has a place of its own, as if every restart were a move to another machine.
         let place = rng.clone().next_u64() | 1;

@@ -1,12 +1,12 @@
-//! What must be true of topics and configurations. An acknowledged change persists, a rejected one has no effect, and one without a
-//! response applies whole or not at all.
+//! The invariants of topics and configurations. An acknowledged change persists, a rejected one has no effect, and one
+//! without a response applies atomically or not at all.
 
 use super::{Checked, Violation, ensure};
 use broker::config::Values;
 use protocol::Uuid;
 use std::collections::BTreeMap;
 
-/// The type and name of something that has a configuration.
+/// The type and name of a config resource.
 pub(crate) type Resource = (i8, String);
 
 /// What the administrator has requested.
@@ -21,7 +21,7 @@ pub(crate) struct Catalog {
 pub(crate) struct Topic {
     pub(crate) state: TopicState,
     pub(crate) id: Option<Uuid>,
-    /// It has at least so many.
+    /// A lower bound of its partition count.
     pub(crate) partition_count: usize,
 }
 
@@ -55,7 +55,7 @@ impl Alteration {
 }
 
 pub(crate) struct Config {
-    /// What a description may return. Never empty.
+    /// The configurations that DescribeConfigs may return. Never empty.
     pub(crate) possible: Vec<Values>,
     /// Alterations without a response, which may still take effect.
     pub(crate) pending: Vec<Alteration>,
@@ -88,7 +88,7 @@ impl Config {
         Ok(())
     }
 
-    /// From now on these are possible, and whatever pending alterations make of them.
+    /// Replaces the possible configurations with `states`, and all that pending alterations can derive from them.
     fn reset(&mut self, mut states: Vec<Values>) {
         self.possible.clear();
         while let Some(values) = states.pop() {

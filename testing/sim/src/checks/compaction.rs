@@ -1,4 +1,4 @@
-//! What must be true of a compacted partition: the newest record of each key stays, and a deleted key does not come back.
+//! The invariants of a compacted partition: the newest record of each key is kept, and a deleted key does not reappear.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ pub(super) struct Keys {
     pub(super) drops_tombstones: bool,
     /// The offset of each key's newest known record, and whether that is a tombstone.
     newest: BTreeMap<u8, (i64, bool)>,
-    /// Offsets that a fetch has passed over.
+    /// Offsets that a fetch has skipped.
     removed: BTreeSet<i64>,
     /// The keys and offsets of tombstones that have expired, in the order in which that was seen.
     pub(super) expired: Vec<(u8, i64)>,
@@ -32,7 +32,8 @@ impl Keys {
         }
     }
 
-    /// The keys whose newest known record is missing, with its offset. A record that no client has seen yet may explain that.
+    /// The keys whose newest known record is missing, with its offset. A record that no client has seen yet may explain
+    /// that.
     pub(super) fn lost(&self) -> impl Iterator<Item = (u8, i64)> {
         let kept = self.newest.iter().filter(|(_, (_, is_tombstone))| !(*is_tombstone && self.drops_tombstones));
         kept.map(|(key, (offset, _))| (*key, *offset)).filter(|(_, offset)| self.removed.contains(offset))

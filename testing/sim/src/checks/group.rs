@@ -1,4 +1,4 @@
-//! What must be true of a consumer group: a partition has one owner, and committed offsets persist.
+//! The invariants of a consumer group: a partition has one owner, and committed offsets persist.
 
 use super::{Checked, Violation, ensure};
 use broker::PartitionKey;
@@ -10,13 +10,14 @@ pub(crate) struct Group {
     name: String,
     /// The highest classic generation in which a member got an assignment.
     pub(crate) generation: i32,
-    /// By generation and partition.
+    /// The owner of each partition, by generation and partition.
     owners: BTreeMap<(i32, i32), String>,
-    /// In the consumer protocol, partitions change hands within an epoch. Their last holder, and until when it may use them.
+    /// The last holder of each partition, and until when it may use it. In the consumer protocol, ownership changes
+    /// within an epoch.
     holders: BTreeMap<i32, (String, Mono)>,
     /// The highest offsets that members have sent. They never commit a lower one.
     pub(crate) issued: BTreeMap<PartitionKey, i64>,
-    /// The offsets that the group has for certain.
+    /// The committed offsets that the coordinator has acknowledged.
     pub(crate) acknowledged: BTreeMap<PartitionKey, i64>,
     /// Members that have work left at the end of the run.
     pub(crate) busy: BTreeSet<String>,

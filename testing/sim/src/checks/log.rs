@@ -1,4 +1,4 @@
-//! The one log that all replicas of a partition are copies of, as producers and consumers have seen it.
+//! The model of a partition's log, as producers and consumers have observed it. Every replica must be a copy of it.
 
 use super::compaction::Keys;
 use super::{BatchKey, Checked, Place, RecordId, Violation, ensure};
@@ -16,12 +16,12 @@ use std::path::Path;
 pub(crate) struct Log {
     pub(crate) topic: String,
     index: i32,
-    /// As its directory is named.
+    /// The name of the partition's directory.
     pub(crate) name: String,
     pub(crate) compacts: bool,
-    /// Records below may be deleted.
+    /// Records below this offset may be deleted.
     pub(crate) deletable: i64,
-    /// The highest start of any replica.
+    /// The highest log start offset of any replica.
     pub(crate) start: i64,
     /// Everything below was acknowledged, read, or below a high watermark.
     pub(crate) committed: i64,
@@ -32,13 +32,13 @@ pub(crate) struct Log {
     stored: BTreeMap<i64, Stored>,
     bases: BTreeMap<BatchKey, i64>,
     keys: Keys,
-    /// By leader epoch.
+    /// The leader of each leader epoch.
     leaders: BTreeMap<i32, i32>,
     tiering: Tiering,
     /// The highest log start offset that DeleteRecords has requested, or that retention is known to explain.
     explained_start: i64,
 
-    /// It is on a single node. The remaining fields apply only then.
+    /// The log is on a single-node cluster, so no replica can repair it.
     pub(crate) is_only_copy: bool,
     /// Its files are corrupt: it may return errors and lose records, but never serve wrong ones.
     pub(crate) is_damaged: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Log {
     pub(super) recovers_from: Option<Ended>,
     /// Its durability may be weaker than `fsync` now.
     pub(crate) is_weak: bool,
-    /// It has been so, and only the records below `flushed` must survive a power cut.
+    /// Its durability has been weaker at some time, so only the records below `flushed` must survive a power cut.
     pub(crate) was_weak: bool,
     flushed: i64,
     /// The node knew everything below to be flushed when it was damaged, and must not reuse those offsets.
@@ -139,7 +139,7 @@ impl Log {
         Bounds { start: self.start, end: self.committed, expired_count: self.keys.expired.len() }
     }
 
-    /// The newest that any node has known of.
+    /// The newest leader epoch that any node has known.
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.leaders.last_key_value().map_or(-1, |(epoch, _)| *epoch)
     }
@@ -263,7 +263,7 @@ impl Log {
         stored.filter_map(|(base, stored)| Some((*base, stored.read?.1)))
     }
 
-    /// Keys whose newest known record a fetch has passed over, with its offset.
+    /// The keys whose newest known record a fetch has skipped, with that record's offset.
     pub(crate) fn lost_keys(&self) -> Vec<(u8, i64)> {
         // A tombstone without an acknowledgement may have deleted the key, and expired before any consumer read it.
         let may_be_deleted = |key| {
@@ -291,7 +291,8 @@ impl Log {
         lost.map_or(Ok(()), |(key, offset)| Err(Violation::ValueLost { at: self.place(), key, offset }.into()))
     }
 
-    /// Batches and offsets map one to one, in the order in which each producer sent. Returns the offset after the batch.
+    /// Batches and offsets map one to one, in the order in which each producer sent. Returns the offset after the
+    /// batch.
     fn has_batch(&mut self, batch: BatchKey, base: i64) -> Checked<i64> {
         let end = base + i64::from(self.sent[&batch].count);
         self.committed = self.committed.max(end);
@@ -397,8 +398,8 @@ impl Log {
         self.is_damaged || self.was_weak || !self.given_up.is_empty()
     }
 
-    /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted away.
-    /// The restore has reported the `gaps` as deleted before their upload.
+    /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted
+    /// away. The restore has reported the `gaps` as deleted before their upload.
     pub(crate) fn check_restored(&self, offsets: &Range<i64>, gaps: &[Range<i64>], batches: &[u8]) -> Checked {
         let (name, start) = (&self.name, offsets.start);
         if self.may_have_lost_records() {
@@ -497,7 +498,7 @@ impl Log {
     }
 
     pub(crate) fn damage_at_rest(&mut self, file: &Path) {
-        // After a crash, damage to the last writes cannot be told from a torn write.
+        // After a crash, damage to the last writes is indistinguishable from a torn write.
         let is_segment = file.extension().is_some_and(|kind| kind == "log");
         if is_segment && self.recovers_from == Some(Ended::Cleanly) && !self.is_damaged {
             self.kept_below = self.committed;

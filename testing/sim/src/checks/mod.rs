@@ -1,4 +1,5 @@
-//! What must be true. Clients report what they send and receive, and two observations that cannot both hold are a violation.
+//! The invariants. Clients report what they send and receive, and two observations that contradict each other are a
+//! violation.
 
 mod catalog;
 mod compaction;

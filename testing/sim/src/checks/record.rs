@@ -1,13 +1,14 @@
-//! Records that describe themselves: every byte follows from an id, which is their key or, in a compacted topic, a header.
+//! Self-describing records. Every byte is derived from an id, which is the record's key or, in a compacted topic, a
+//! header.
 
 use std::fmt;
 
-/// Names a batch: who sent it, and its number among what that producer sent.
+/// Identifies a batch by its producer and its serial number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchKey {
     /// The producer's number.
     pub producer: u32,
-    /// Counts its batches.
+    /// The batch's number among those of its producer.
     pub serial: u32,
 }
 
@@ -42,8 +43,8 @@ impl RecordId {
         value
     }
 
-    /// Its key in a compacted topic, and whether it is a tombstone. Most records share a few keys and are soon obsolete. The others
-    /// stay the newest of their key for long.
+    /// Its key in a compacted topic, and whether it is a tombstone. Most records share a few keys and are soon
+    /// obsolete. The others stay the newest of their key for long.
     pub(crate) fn keyed(self) -> (u8, bool) {
         let mut rng = engine::io::sim::Rng::new(
             u64::from(self.batch.producer) << 36 | u64::from(self.batch.serial) << 4 | u64::from(self.index),

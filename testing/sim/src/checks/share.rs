@@ -1,8 +1,8 @@
-//! What must be true of a share partition: a record is delivered until it is acknowledged or reaches the delivery limit, one member
-//! holds it at a time, and it does not return after a confirmed accept or reject.
+//! The invariants of a share partition: a record is delivered until it is acknowledged or reaches the delivery limit,
+//! one member holds it at a time, and it is not redelivered after a confirmed accept or reject.
 //!
-//! As in Kafka, locks exist only in the leader's memory and end with their session's connection, and a deposed leader may deliver
-//! from stale state.
+//! As in Kafka, locks exist only in the leader's memory and end with their session's connection, and a deposed leader
+//! may deliver from stale state.
 
 use super::{Checked, ensure};
 use engine::time::Mono;
@@ -29,8 +29,8 @@ pub(crate) struct SharePartition {
     /// The highest start offset that was described.
     pub(crate) start: i64,
     records: BTreeMap<i64, Record>,
-    /// By session: fetches without a response, each of which may be a delivery that no member has seen. Once one can have no further
-    /// effect, it has the time and the high watermark.
+    /// By session: fetches without a response, each of which may be a delivery that no member has seen. Once one can
+    /// have no further effect, it has the time and the high watermark.
     unanswered: BTreeMap<u32, Option<(Mono, i64)>>,
     /// By session: when a record that it held was delivered again. That is legal only if the session had ended.
     overlaps: BTreeMap<u32, (Mono, i64)>,
@@ -40,7 +40,7 @@ pub(crate) struct SharePartition {
 
 #[derive(Debug, Default)]
 struct Record {
-    /// With their delivery counts.
+    /// Each delivery, with its delivery count.
     deliveries: Vec<(Exchange, i16)>,
     /// What acquired or renewed the lock, until the holder sends an acknowledgement.
     lock: Option<Exchange>,
@@ -116,7 +116,7 @@ impl SharePartition {
         self.records.entry(offset).or_default().may_be_complete = true;
     }
 
-    /// That was confirmed.
+    /// An accept or reject was confirmed.
     pub(crate) fn completed(&mut self, offset: i64, exchange: Exchange) -> Checked {
         let record = self.records.entry(offset).or_default();
         // As in Kafka, a late acknowledgement below the start offset succeeds too.
@@ -124,7 +124,8 @@ impl SharePartition {
         record.check_not_redelivered(offset)
     }
 
-    /// The group will never get the records below `start` again. They are judged now, before more lost fetches excuse them.
+    /// The group will never get the records below `start` again. They are judged now, before more lost fetches excuse
+    /// them.
     pub(crate) fn starts_at(&mut self, start: i64) {
         for offset in self.start..start {
             let unseen_since = |since: Mono| {
@@ -141,7 +142,7 @@ impl SharePartition {
         self.start = self.start.max(start);
     }
 
-    /// `is_kept` tells the offsets whose records were never deleted or compacted away.
+    /// `is_kept` selects the offsets whose records were never deleted or compacted away.
     pub(crate) fn check_none_skipped(&self, is_kept: impl Fn(i64) -> bool) -> Checked {
         match self.skipped.iter().find(|offset| is_kept(**offset)) {
             Some(offset) => {

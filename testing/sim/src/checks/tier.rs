@@ -1,4 +1,4 @@
-//! What must be true of one partition's objects in the bucket, after every call that changes them.
+//! The invariants of one partition's objects in the bucket. They are checked after every call that changes them.
 
 use super::{Checked, Log, ensure};
 use crate::bucket::{Call, Event, Method};
@@ -15,11 +15,12 @@ use tiering::manifest::{Entry, Extent, Manifest, Page};
 use tiering::memory::MemoryBucket;
 use tiering::request::{RemotePartition, RemoteTopic};
 
-/// A violation shows so many of the partition's last calls.
+/// The number of the partition's last calls that a violation shows.
 const HISTORY_MAX: usize = 16;
 /// More faulty calls for one partition within a second mean that a retry has no backoff.
 const FAULTS_PER_SECOND_MAX: u64 = 400;
-/// The calls that a segment, a new log start offset, a leader epoch, a restart or a fault may cause on all replicas together.
+/// The calls that a segment, a new log start offset, a leader epoch, a restart or a fault may cause on all replicas
+/// together.
 const CALLS_PER_CAUSE_MAX: u64 = 10;
 
 #[derive(Clone, Default)]
@@ -32,9 +33,9 @@ pub(crate) struct Tier {
     /// Every log start offset and segment base offset that a replica has had.
     log_starts: BTreeSet<i64>,
     segment_bases: BTreeSet<i64>,
-    /// Unlisted objects that were there when a later leader or the topic's deletion first wrote the manifest. Their deletion is
-    /// promised, once. An upload that arrives after that waits for the next leader, if there is one. So does a delayed attempt
-    /// that stores a deleted object again.
+    /// Unlisted objects that were there when a later leader or the topic's deletion first wrote the manifest. Their
+    /// deletion is promised, once. An upload that arrives after that waits for the next leader, if there is one. So
+    /// does a delayed attempt that stores a deleted object again.
     orphans: BTreeSet<String>,
     /// All calls but the downloads.
     call_count: u64,
@@ -79,7 +80,7 @@ impl Tier {
 
     /// A replica has every record that is neither deleted nor in the manifest.
     pub(super) fn check_local_start(&self, log: &Log, id: i32, local_start: i64) -> Checked {
-        // A replica learns late that the manifest has been emptied or cut.
+        // A replica learns late that the manifest has been cleared or truncated.
         let end = if log.keeps_its_tier() { self.tiered_end() } else { self.highest_end };
         ensure!(
             local_start <= end.max(self.highest_start()),
@@ -112,7 +113,7 @@ impl Tier {
         checked.map_err(|error| format!("{error}, in {}; {self}", around.log.name).into())
     }
 
-    /// Those of the promised deletions that are outstanding.
+    /// The orphans that should have been deleted and still exist.
     pub(crate) fn orphans(&self, objects: &MemoryBucket) -> Vec<String> {
         self.orphans.iter().filter(|key| objects.object(key).is_some()).cloned().collect()
     }
@@ -126,8 +127,8 @@ impl Tier {
         Ok(())
     }
 
-    /// The calls that the partition's history explains, apart from the downloads for clients. All nodes together have started
-    /// `start_count` times.
+    /// The calls that the partition's history explains, apart from the downloads for clients. All nodes together have
+    /// started `start_count` times.
     pub(crate) fn calls_max(&self, log: &Log, start_count: u64) -> u64 {
         let (epoch_count, offset_count) = (log.leader_epoch() + 1, self.segment_bases.len() + self.log_starts.len());
         CALLS_PER_CAUSE_MAX
@@ -257,8 +258,8 @@ fn check_succession(old: Option<&Manifest>, new: &Manifest, log: &Log) -> Checke
 
 /// An extent's producer state ends with each producer's last batch in that extent.
 ///
-/// Clients seldom see a later state, because a follower truncates it and then fetches the rest. A leader that has only the bucket
-/// cannot fetch anything.
+/// Clients seldom see a later state, because a follower truncates it and then fetches the rest. A leader that has only
+/// the bucket cannot fetch anything.
 fn check_producer_state(extent: &Extent, objects: &MemoryBucket) -> Checked {
     let object = objects.object(&extent.key).unwrap_or_default();
     let part = |start: u64, end: u64| object.get(start as usize..end as usize).ok_or("an extent's object is too short");
@@ -268,7 +269,8 @@ fn check_producer_state(extent: &Extent, objects: &MemoryBucket) -> Checked {
         last_sequences.extend(BatchSequence::of(batch?.header()).map(|it| (it.producer_id, (it.epoch, it.last))));
     }
 
-    // The state lies between the batches and the footer. A marker with a new epoch leaves its producer without a sequence.
+    // The state lies between the batches and the footer. A marker with a new epoch leaves its producer without a
+    // sequence.
     let producers = snapshot::decode(part(extent.bytes.end, extent.footer.position)?)?;
     for stored in producers.active().filter(|it| it.last_sequence >= 0) {
         let last = last_sequences.get(&stored.producer_id);

@@ -1,5 +1,5 @@
-//! What must be true of a cluster. It learns from what clients are told and, to see a fault before a second one makes a loss of it,
-//! from the nodes' metadata and the offsets of their replicas.
+//! The oracle of a cluster. It learns from the responses to clients, and also from the nodes' metadata and replica
+//! offsets, so that it detects a bug before a second fault turns it into data loss.
 
 use super::tier::{Surroundings, partition_of};
 use super::{Catalog, Checked, Group, Log, SharePartition, Tier, ensure};
@@ -23,10 +23,10 @@ pub(crate) struct Truth {
     images: BTreeMap<i64, Arc<MetadataImage>>,
     /// The version that each node was last seen with.
     versions: BTreeMap<i32, i64>,
-    /// By the quorum's epoch.
+    /// The active controller of each quorum epoch.
     controllers: BTreeMap<i32, i32>,
     logs: BTreeMap<PartitionKey, Log>,
-    /// Of the logs that are tiered, or may become so.
+    /// The remote tier of each log that is tiered, or may become so.
     pub(crate) tiers: BTreeMap<PartitionKey, Tier>,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) shares: BTreeMap<PartitionKey, SharePartition>,
@@ -58,7 +58,8 @@ impl Truth {
         }
     }
 
-    /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the original's.
+    /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the
+    /// original's.
     pub(crate) fn fork(&self) -> Truth {
         Truth {
             newest: Arc::clone(&self.newest),
@@ -134,7 +135,7 @@ impl Truth {
         (!self.has_clock_faults).then(|| nodes[0].machine.wall_ms())
     }
 
-    /// A node has had a turn: an epoch has one leader, and a version of the metadata one content.
+    /// Checks after a node's turn that each epoch has one leader, and each metadata version one content.
     pub(crate) fn observe(&mut self, node: &Node) -> Checked {
         let id = node.id;
         if !self.recovering.is_empty() && node.is_serving() {
@@ -198,7 +199,8 @@ impl Truth {
         Ok(())
     }
 
-    /// A log start offset that was set since the last inspection may be lost with the process, but already be in the backup.
+    /// A log start offset that was set since the last inspection may be lost with the process, but already be in the
+    /// backup.
     pub(crate) fn observe_last_starts(&mut self, node: &Node) {
         for (key, log) in &mut self.logs {
             if let Some(replica) = node.replica(*key).filter(|it| it.is_well && it.leads) {
@@ -215,8 +217,9 @@ impl Truth {
         if log.is_tiered() {
             self.tiers.entry(key).or_default().observe_replicas(key, nodes);
         }
-        // The cluster would copy it anew, and so hide the fault.
-        // If tiering is disabled and enabled again, a leader whose metadata lags may clear a manifest that a follower relies on.
+        // A damaged replica is reported here, because the cluster would re-replicate it and so hide the bug. One case
+        // is excused: if tiering is disabled and enabled again, a leader whose metadata lags may clear a manifest that
+        // a follower relies on.
         let is_excused = |node: &Node| node.may_be_damaged || (log.may_lose_its_tier() && node.lacks_start(key));
         for node in nodes.iter().filter(|node| !is_excused(node)) {
             ensure!(

@@ -1,4 +1,4 @@
-//! What a run may find: each is a promise to a Kafka user that was broken.
+//! The violations that a run can detect. Each breaks a guarantee that Kafka gives its users.
 
 use super::BatchKey;
 use protocol::ErrorCode;
@@ -14,14 +14,14 @@ impl fmt::Display for Place {
     }
 }
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are named by the message")]
 pub enum Violation {
     /// Acknowledged records are gone.
     #[error("{at}: records up to {promised} were acknowledged or read, it ends at {end}")]
     Lost { at: Place, promised: i64, end: i64 },
-    /// Rot was taken for a tail that was never acknowledged.
+    /// Bit rot was mistaken for an unacknowledged tail.
     #[error(
         "{at}: a bit has flipped in what was flushed up to {kept_below}, and a batch was put at {base} instead of it"
     )]
@@ -29,25 +29,25 @@ pub enum Violation {
     /// A batch is in the log twice.
     #[error("{at}: {batch} is at {first} and at {second}")]
     Duplicate { at: Place, batch: BatchKey, first: i64, second: i64 },
-    /// Two batches of one producer stand in another order than they were sent.
+    /// Two batches of one producer are not in the order in which they were sent.
     #[error("{at}: {batch} is at {base}, out of the order in which its producer sent")]
     Reordered { at: Place, batch: BatchKey, base: i64 },
-    /// Records that nobody sent there.
+    /// The log has records that no producer sent to it.
     #[error("{at}: at {offset} is a batch that nobody sent: {what}")]
     Phantom { at: Place, offset: i64, what: String },
     /// One offset has two contents.
     #[error("{at}: {offset} was {first} and is {second}")]
     Conflict { at: Place, offset: i64, first: BatchKey, second: BatchKey },
-    /// A poll left records out or gave some again.
+    /// A fetch skipped or repeated records.
     #[error("{at}: a poll from {expected} went on with {got}")]
     Skipped { at: Place, expected: i64, got: i64 },
-    /// A look for the first record since a time did not find it.
+    /// A search by timestamp missed the first matching record.
     #[error("{at}: since {since_ms} a record at {known} is known, the answer is {got}, of {time_ms}")]
     TimePassed { at: Place, since_ms: i64, known: i64, got: i64, time_ms: i64 },
     /// The newest record of a key is gone from a compacted topic.
     #[error("{at}: the newest record of key {key}, at {offset}, is gone")]
     ValueLost { at: Place, key: u8, offset: i64 },
-    /// A key was deleted, its tombstone is gone by right, and an older record of it is there.
+    /// A key's tombstone has expired, and an older record of that key is still served.
     #[error("{at}: key {key} was deleted at {deleted}, and its record at {offset} is back")]
     ValueBack { at: Place, key: u8, deleted: i64, offset: i64 },
     /// The high watermark went back.
@@ -56,31 +56,31 @@ pub enum Violation {
     /// Records past the high watermark were served.
     #[error("{at}: a batch up to {last} was served, the high watermark is {high}")]
     PastWatermark { at: Place, last: i64, high: i64 },
-    /// The log start went back, or past what anybody asked for.
+    /// The log start offset decreased, or passed what any request or retention allows.
     #[error("{at}: the log start went from {from} to {to}, at most {allowed} was asked for")]
     Start { at: Place, from: i64, to: i64, allowed: i64 },
-    /// A topic that was created is not there.
+    /// A topic that was created is missing.
     #[error("topic {0} was created and is gone")]
     TopicLost(String),
-    /// A topic that was deleted is there, or its records are.
+    /// A deleted topic or its records have reappeared.
     #[error("topic {0} was deleted and is back: {1}")]
     TopicBack(String, String),
-    /// A topic is configured as nobody acknowledged.
+    /// A topic has a configuration that no request explains.
     #[error("topic {topic} is configured as {got}, known is {known}")]
     Config { topic: String, known: String, got: String },
     /// A committed offset went back.
     #[error("group {group}, {at}: {acknowledged} was committed, {got} came back (at most {issued} was asked for)")]
     OffsetWentBack { group: String, at: Place, acknowledged: i64, issued: i64, got: i64 },
-    /// A group without members has other offsets than somebody left it with.
+    /// A group without members has other offsets than were last committed.
     #[error("group {group}, {at}: {known:?} was committed, {got:?} came back")]
     Ledger { group: String, at: Place, known: Vec<Option<i64>>, got: Option<i64> },
-    /// A group that has offsets is not there.
+    /// A group with committed offsets is not listed.
     #[error("group {0} has committed offsets and is not listed")]
     GroupLost(String),
-    /// A log lies in no folder, in two, or elsewhere than where it was moved.
+    /// A log is in no log directory, in two, or not in the one that it was moved to.
     #[error("{at}: {what}")]
     Folder { at: Place, what: String },
-    /// An administrator was told something that is not so.
+    /// An admin request got a wrong response.
     #[error("{who}: {what} says {got}")]
     Told { who: String, what: &'static str, got: String },
     /// Two members of one generation own a partition.
@@ -92,25 +92,25 @@ pub enum Violation {
     /// A generation number was used again.
     #[error("group {group}: generation {got} began after generation {known}")]
     GenerationWentBack { group: String, known: i32, got: i32 },
-    /// A commit of a generation that was over was taken.
+    /// A commit of an old generation was accepted.
     #[error("group {group}: a commit of generation {old} was taken after generation {current} began")]
     Zombie { group: String, old: i32, current: i32 },
-    /// The broker does not know what an idempotent producer sent last.
+    /// The broker has lost an idempotent producer's last sequence.
     #[error("{at}: {batch} follows what was acknowledged, the answer is {code}")]
     SequenceForgotten { at: Place, batch: BatchKey, code: ErrorCode },
-    /// A producer id that somebody has already.
+    /// A producer id was allocated twice.
     #[error("producer id {0} was given out twice")]
     ProducerIdTwice(i64),
-    /// Answers on one connection are not in the order of the requests.
+    /// The responses on a connection are not in the order of the requests.
     #[error("{who}: the answer to request {expected} was due, request {got} was answered")]
     AnswersOutOfOrder { who: String, expected: i32, got: i32 },
-    /// An answer that cannot be understood.
+    /// A response is malformed.
     #[error("{who}: {what}: {error}")]
     Answer { who: String, what: &'static str, error: String },
-    /// An error code that has no reason.
+    /// No fault explains an error code.
     #[error("{who}: {what} was answered by {code}")]
     Code { who: String, what: &'static str, code: String },
-    /// No progress although nothing is broken any more.
+    /// A client makes no progress although all faults have ended.
     #[error("no progress within {seconds} s after the last fault: {who}")]
     Stuck { who: String, seconds: u64 },
     /// The node cannot start although nothing on its disk is damaged.
@@ -122,7 +122,7 @@ pub enum Violation {
     /// An assertion of the node failed.
     #[error("the node panicked: {0}")]
     Panic(String),
-    /// The same seed went another way.
+    /// Two runs of the same seed differ.
     #[error("two runs of the seed differ: traces {0:016x} and {1:016x}")]
     Nondeterministic(u64, u64),
     /// Any other invariant: its name, a colon, and the facts.
@@ -131,7 +131,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// The kind of promise, by which a shrinker knows it again.
+    /// The kind of violation, by which the shrinker recognizes the same failure.
     pub fn kind(&self) -> String {
         if let Violation::Invariant(text) = self {
             return text.split(':').next().unwrap_or_default().to_owned();
@@ -141,7 +141,7 @@ impl Violation {
     }
 }
 
-/// An error code by its name.
+/// The name of an error code.
 pub(crate) fn name_of(code: i16) -> String {
     ErrorCode::try_from(code).map_or_else(|_| code.to_string(), |code| code.name().to_owned())
 }

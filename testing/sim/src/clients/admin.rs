@@ -1,4 +1,5 @@
-//! Creates, extends and deletes topics, one request at a time, and verifies that the nodes describe what they have acknowledged.
+//! Creates, extends and deletes topics, one request at a time, and verifies that the nodes describe what they have
+//! acknowledged.
 
 use super::ledger::LEDGER_TOPIC;
 use super::router::Router;
@@ -14,7 +15,7 @@ use protocol::messages::create_partitions::{CreatePartitionsRequest, CreateParti
 use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 
-/// It is never deleted.
+/// This topic is never deleted.
 pub(crate) const LASTING_TOPIC: &str = "t0";
 /// `operator` deletes it and creates it again. Every other name is used once.
 pub(crate) const PASSING_TOPIC: &str = "t1";
@@ -80,7 +81,7 @@ pub(crate) async fn administer(mut me: Actor) -> Checked {
     Ok(())
 }
 
-/// At the end: topics are as acknowledged, nothing is left of deleted ones, and their names are free.
+/// The final audit: topics are as acknowledged, nothing is left of deleted ones, and their names can be reused.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
     let deadline = me.now().plus_millis(PATIENCE_MS);
     follow_metadata(me);
@@ -123,7 +124,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// Settings that make much happen with little data.
+/// Draws a topic whose settings exercise many code paths with little data.
 pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
     let (plan, is_plain) = (me.scene.plan.clone(), name != LEDGER_TOPIC);
     let mut configs = vec![
@@ -264,14 +265,15 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
         (me.any_node(), CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false });
     let Some(answer) = me.ask(to, 3, &request).await? else { return Ok(()) };
     let code = answer.read().results.first().ok_or("no result")?.error_code;
-    // The topic may have so many already.
+    // The topic may already have that many partitions.
     if code != ErrorCode::InvalidPartitions.code() && !lacks_brokers(me, code) && me.succeeded(code)? {
         update(me, name, |topic| topic.partition_count = count);
     }
     Ok(())
 }
 
-/// Compares a node's topics and configurations with the catalog. False if it does not respond, or its metadata is behind.
+/// Compares a node's topics and configurations with the catalog. False if it does not respond, or its metadata is
+/// behind.
 async fn verify(me: &mut Actor) -> Checked<bool> {
     let to = me.any_node();
     let answer = me.ask(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;

@@ -1,5 +1,5 @@
-//! What must be true of a backup. If all disks were wiped at any moment, a restore would find a prefix of each log, with whole
-//! transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
+//! The invariants of a backup. If all disks were wiped at any moment, a restore would find a prefix of each log, with
+//! whole transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
 //!
 //! The restore is computed from the bucket alone, by the code of `ringlog restore`. It takes no virtual time.
 //! `past` checks restores at earlier times, and `new_cluster` carries some restores out.
@@ -48,7 +48,7 @@ const SETTLE_MS: u64 = 150_000;
 
 /// What a new cluster would get.
 pub(crate) struct Restore {
-    /// That of the backup in the bucket.
+    /// The backup's directory in the bucket.
     directory: String,
     backup: Backup,
     logs: BTreeMap<PartitionKey, RestoredLog>,
@@ -116,7 +116,8 @@ pub(crate) async fn audit(me: &Actor) -> Checked {
     Ok(())
 }
 
-/// Waits until the backup of the cluster that has `image` passes `check`. `Ok(Err(_))` is a violation that time may still fix.
+/// Waits until the backup of the cluster that has `image` passes `check`. `Ok(Err(_))` is a violation that time may
+/// still fix.
 pub(crate) async fn await_restore(
     me: &Actor,
     image: &MetadataImage,
@@ -137,7 +138,8 @@ pub(crate) async fn await_restore(
 }
 
 impl Restore {
-    /// Of the cluster that has `image`; `None` before its first restore point, and while a failback has left it incomplete.
+    /// Of the cluster that has `image`; `None` before its first restore point, and while a failback has left it
+    /// incomplete.
     pub(crate) fn latest(scene: &Scene, image: &MetadataImage) -> Checked<Option<Restore>> {
         let (service, directory) = (service_of(scene), History::of(image).directory);
         let Some(backup) = complete(service.read_backup(&directory, &scene.cipher))? else { return Ok(None) };
@@ -178,12 +180,12 @@ impl Restore {
         found.map_or(&[], |(_, log)| &log.batches)
     }
 
-    /// Whether it promises whole transactions.
+    /// Whether the restore guarantees atomic transactions.
     pub(crate) fn is_consistent(&self) -> bool {
         self.cut.caveats.is_empty()
     }
 
-    /// What holds at every moment.
+    /// The invariants that hold at every moment.
     fn check(&self, scene: &Scene) -> Checked {
         let end_of = |id, index| self.logs.get(&PartitionKey { topic: Uuid(id), index }).map(|log| log.offsets.end);
         for expected in self.backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
@@ -234,7 +236,7 @@ impl Restore {
         Ok(())
     }
 
-    /// What holds once the backup has caught up.
+    /// The invariants that hold once the backup has caught up.
     fn check_complete(&self, scene: &Scene) -> Checked {
         // A partition that stays damaged is waived.
         let has_damage = scene.truth.borrow().has_damage();

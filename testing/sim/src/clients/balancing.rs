@@ -44,7 +44,7 @@ pub(crate) fn check_done(scene: &Scene) -> Checked {
     Ok(())
 }
 
-/// Changes cluster-wide configs, until a node confirms it.
+/// Alters cluster-wide configs, and retries until a node confirms it.
 pub(crate) async fn insist(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked {
     let end = me.now().plus_millis(4 * PATIENCE_MS);
     while !alter(me, values).await? {

@@ -10,7 +10,7 @@ use protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs, incremental_alter_configs as incremental,
 };
 
-/// Kinds of resources that have settings.
+/// Config resource types.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;

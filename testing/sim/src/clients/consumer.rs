@@ -1,4 +1,4 @@
-//! Reading, from leaders and followers alike. Whatever a consumer gets is committed from then on.
+//! Consumers that read from leaders and followers. Every record that a consumer gets counts as committed from then on.
 
 use super::legacy;
 use super::tiering::Source;
@@ -105,11 +105,11 @@ pub(crate) async fn read_after_restarts(mut me: Actor) -> Checked {
 
 /// Reads all that is committed from every replica.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
-    // A long run leaves more than one client reads in this time, so it counts from the last progress.
+    // Reading a long run's logs takes longer than the timeout, so the timeout restarts after any progress.
     let mut deadline = me.now().plus_millis(PATIENCE_MS);
 
-    // The ends are fixed first. If producers still run, each partition would otherwise have grown while the earlier ones were read,
-    // and from a bucket that takes longer than writing them.
+    // The ends are fixed first. If producers still run, each partition would otherwise have grown while the earlier
+    // ones were read, and from a bucket that takes longer than writing them.
     let mut ends = Vec::new();
     for key in me.scene.partitions() {
         me.scene.inspect(key)?;
@@ -219,7 +219,8 @@ impl Fetcher {
     }
 }
 
-/// A leader with current metadata never reports an end below what was committed (KIP-207), and no search by time skips a record.
+/// A leader with current metadata never reports an end below what was committed (KIP-207), and no search by time skips
+/// a record.
 async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64) -> Checked {
     let known = me.scene.log(key).bounds();
     let topic = me.scene.log(key).topic.clone();

@@ -1,4 +1,5 @@
-//! Describe and list requests, and what their responses must contain. Each check returns false if it got no usable response.
+//! Describe and list requests, and what their responses must contain. Each check returns false if it got no usable
+//! response.
 
 use super::{admin, configs, log_dirs, member};
 use crate::actor::{Actor, PATIENCE_MS};

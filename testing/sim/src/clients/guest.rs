@@ -1,5 +1,5 @@
-//! A user who logs in at a listener of its own, and whose rights come and go: nothing is served after a session's end, nor by a rule that
-//! was withdrawn.
+//! A SASL user on a listener of its own, whose ACLs are created and deleted. No request is served after its session has
+//! expired, or because of a deleted ACL.
 
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
@@ -15,24 +15,25 @@ use security::acl::{Operation, Pattern, Permission, Resource};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// For which a change of the rules is looked for in the metadata, in milliseconds.
+/// How long to wait for an ACL change to appear in the metadata, in milliseconds.
 const CHANGE_MS: u64 = 2_000;
-/// So many of the last deleted ACLs are tested by every request.
+/// The number of most recently deleted ACLs that every request tests.
 const NEWEST_COUNT: usize = 8;
 
-/// The right to see a topic, after it was taken away. As in Kafka, a node that is behind may not have heard of that yet.
+/// A deleted ACL that allowed describing a topic. As in Kafka, a node with stale metadata may still apply it.
 #[derive(Clone)]
 struct Withdrawn {
     topic: String,
-    /// The node that has acknowledged it.
+    /// The node that acknowledged the deletion.
     by: i32,
-    /// A version of the metadata that is without it.
+    /// A metadata version that no longer has the ACL.
     version: i64,
     /// How often each node had been started by then.
     starts: Vec<u64>,
 }
 
-/// Makes and withdraws rules as a super user. Each has a topic of its own, because a request without an answer may arrive at any time.
+/// Creates and deletes ACLs as a super user. Each is for a different topic, because a request without a response may
+/// arrive at any time.
 pub(crate) async fn host(mut me: Actor) -> Checked {
     let (scene, all) = (Rc::clone(&me.scene), Rc::new(RefCell::new(Vec::new())));
     let withdrawn = Rc::clone(&all);
@@ -128,7 +129,7 @@ async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked
     Ok(())
 }
 
-/// When the session ends at the latest.
+/// Authenticates with SASL/PLAIN. Returns the latest time at which the session expires.
 async fn log_in(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
     if me.ask(to, 1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await?.is_none() {
         return Ok(None);

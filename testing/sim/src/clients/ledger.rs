@@ -1,8 +1,9 @@
-//! What must be true of transactions: each is read whole or not at all, with its offset; one that nobody tried to commit is never read,
-//! and one whose commit was answered always is.
+//! The invariants of transactions. Each is read atomically with its offset. One whose commit was never sent is never
+//! read, and one whose commit was acknowledged always is.
 //!
-//! Each transactional id counts. Its transaction number n writes to every partition of the ledger and commits the offset n + 1, so
-//! that exactly once shows as every number exactly once. A record's value names its attempt.
+//! Each transactional id numbers its transactions. Transaction n writes to every partition of the ledger and commits
+//! the offset n + 1, so exactly-once semantics means that every number appears exactly once. A record's value
+//! identifies its attempt.
 
 use super::tiering::Source;
 use crate::actor::{Actor, PATIENCE_MS};
@@ -13,24 +14,24 @@ use protocol::messages::fetch::FetchRequest;
 use protocol::{ErrorCode, Reader};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The topic that transactions write to, and nobody else.
+/// The topic that only transactions write to.
 pub(crate) const LEDGER_TOPIC: &str = "ledger";
 
-/// One try at a transaction.
+/// One attempt of a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) id: &'static str,
     pub(crate) number: i64,
     /// Its commit was sent.
     pub(crate) may_count: bool,
-    /// That was answered, or a record of it was read.
+    /// Its commit was acknowledged, or one of its records was read.
     pub(crate) counts: bool,
 }
 
-/// Each attempt writes so many batches to a partition, each with one record under a key of its own.
+/// The batches that each attempt writes to a partition. Each has one record with a unique key.
 pub(crate) const BATCHES: i64 = 2;
 
-/// What a fetch of committed records has brought.
+/// The result of a `read_committed` fetch.
 struct Read {
     /// Attempt and batch of each record that has a key of its own.
     records: Vec<(usize, i64)>,
@@ -57,9 +58,9 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
     Ok(())
 }
 
-/// When all transactions have ended: every replica serves all that count, once and in order, and `offsets` says so.
+/// Once all transactions have ended: every replica serves the committed ones, once and in order, and `offsets` agrees.
 pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>) -> Checked {
-    // Reading every replica from a bucket can take longer, so it counts from the last progress.
+    // Reading every replica from a bucket can take longer than the timeout, so the timeout restarts after any progress.
     let (mut deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
     let (keys, ids) = (me.scene.partitions_of(LEDGER_TOPIC), me.scene.ids());
     for (key, id) in keys.into_iter().flat_map(|key| ids.iter().map(move |id| (key, *id))) {
@@ -100,7 +101,7 @@ pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>)
     Ok(())
 }
 
-/// Takes the committed records out of an answer, as Kafka's consumer does. `None` after an error.
+/// Fetches, and filters out aborted records as Kafka's consumer does. `None` after an error.
 async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Checked<Option<Read>> {
     let partition_max_bytes = me.pick(&[1, 2 << 10, 32 << 10]);
     let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);

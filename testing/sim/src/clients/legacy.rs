@@ -1,13 +1,13 @@
-//! Clients that Kafka 4.0 turned away (KIP-896): what they send as message sets, and what they read of them. The broker stores
-//! batches all the same, so that what an old client sent is read by new ones, and the other way round.
+//! Clients that Kafka 4.0 no longer supports (KIP-896), which produce and fetch message sets. The broker still stores
+//! record batches, so old and new clients can read each other's records.
 
 use crate::checks::{Checked, Log, ensure};
 use protocol::batch::message_set::{DownRules, First, Magic, MessageSetError, UpRules, down, messages, up};
 use protocol::batch::{Limits, iter_batches};
 
-/// Newest version of Produce that carries message sets; from 2 on they have timestamps.
+/// The newest version of Produce that carries message sets. It is the only one whose messages have timestamps.
 pub(crate) const PRODUCE_MAX: i16 = 2;
-/// Newest version of Fetch that answers with message sets.
+/// The newest version of Fetch that returns message sets.
 pub(crate) const FETCH_MAX: i16 = 3;
 /// More than any batch here.
 const BYTES_MAX: usize = 1 << 20;
@@ -40,7 +40,7 @@ pub(crate) fn read(log: &mut Log, mut next: i64, set: &[u8]) -> Checked<i64> {
             log.lacks(next..message.offset)?;
             log.has_record(message.offset, message.key, message.value)?;
         } else if !message.has_append_time() {
-            // `up` takes only what a producer may send, which a wrapper with the broker's time is not.
+            // `up` accepts only what a producer may send, which excludes a wrapper with a log append time.
             read_wrapper(log, next, bytes, message.offset)?;
         }
         next = message.offset + 1;

@@ -1,4 +1,5 @@
-//! Moves replicas between log directories. A replica is in one directory and its future copy in another, and a move completes.
+//! Moves replicas between log directories. A replica is in one directory and its future copy in another, and a move
+//! completes.
 
 use super::admin;
 use crate::actor::Actor;

@@ -1,5 +1,5 @@
-//! A member of a consumer group: it joins, reads its partitions, commits and sends heartbeats. Now and then it leaves, vanishes,
-//! outsleeps its session, or sends a request that must be fenced.
+//! A member of a consumer group: it joins, reads its partitions, commits and sends heartbeats. Now and then it leaves,
+//! disconnects without leaving, lets its session expire, or sends a request that must be fenced.
 //!
 //! In a mixed group, a member may return with the other protocol, so that the group is converted while it works.
 
@@ -214,7 +214,7 @@ impl Member {
         (self.epoch, self.revoked) = (None, None);
     }
 
-    /// The same as a new member.
+    /// As [`Member::release`], and it will join as a new member.
     fn reset(&mut self, me: &mut Actor) {
         self.release(me);
         self.id.clear();

@@ -1,4 +1,5 @@
-//! Commits and deletes the offsets of groups without members, and reads them back from whichever node coordinates them then.
+//! Commits and deletes the offsets of groups without members, and reads them back from whichever node coordinates them
+//! then.
 
 use crate::actor::{Actor, LONG_REQUEST_MS};
 use crate::checks::{Checked, Violation, ensure};

@@ -1,4 +1,4 @@
-//! Changes topics and moves replicas through any node. What has come of a request, the metadata says.
+//! Changes topics and moves replicas through random nodes. The outcome of a request is learned from the metadata.
 
 use super::admin::{self, PASSING_TOPIC};
 use super::configs::{BROKER, TOPIC};
@@ -76,7 +76,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
         }
         Feature::MinIsr => {
             let count = me.pick(&["1", "2", "3"]);
-            // Of the topic, or the default of all brokers.
+            // Alters the topic, or the default of all brokers.
             let resource = if me.rng.below(4) > 0 { (TOPIC, name) } else { (BROKER, "".into()) };
             let resources = vec![setting(resource, "min.insync.replicas".to_owned(), count)];
             me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
@@ -113,7 +113,7 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
     Ok(())
 }
 
-/// `None` cancels.
+/// A target of `None` cancels the reassignment.
 pub(crate) fn reassignment(
     topic: &str,
     partition_index: i32,

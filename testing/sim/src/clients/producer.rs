@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// The first version that addresses topics by id.
 const BY_ID: i16 = 13;
-/// A broker remembers so many batches of a producer.
+/// The number of batches that a broker retains in a producer's state.
 const WINDOW_MAX: u32 = 5;
 
 /// Batches for one partition whose order is guaranteed: those of one producer id, or else of one connection.
@@ -40,7 +40,7 @@ struct Batch {
     bytes: Vec<u8>,
 }
 
-/// One producer id after the other, each for one partition.
+/// Runs a series of idempotent producers, each for one partition.
 pub(crate) async fn idempotent(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
@@ -64,7 +64,7 @@ async fn init_producer_id(me: &mut Actor) -> Checked<Option<i64>> {
     Ok(Some(id))
 }
 
-/// Stays with a leader for as long as that takes its records.
+/// Runs producers without idempotence. Each stays with a leader for as long as that accepts its records.
 pub(crate) async fn plain(mut me: Actor, acks: &[i16]) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
@@ -158,11 +158,11 @@ impl Session {
                 }
                 continue;
             };
-            // By the time that a response is read, the node may know better than when it sent it.
+            // The node may learn of a newer epoch before its response is read, so sample the epoch now.
             let leader_epoch = me.scene.replica(to, key).map(|it| it.leader_epoch);
             self.send(me, to, &queue).await;
 
-            // Those that fail stay, in order.
+            // Failed batches stay in the queue, in order.
             for batch in std::mem::take(&mut queue) {
                 match self.receive(me, &batch).await? {
                     ErrorCode::None => {}
@@ -180,10 +180,12 @@ impl Session {
         Ok(())
     }
 
-    /// The leader does not know the batch before this one, which needs a reason.
+    /// The leader does not know the previous batch. That is a violation unless a deletion, a loss or a stale leader
+    /// explains it.
     fn check_forgotten(&self, me: &Actor, batch: BatchKey, code: ErrorCode, leader_epoch: Option<i32>) -> Checked {
         let log = me.scene.log(self.key);
-        // The batch may have been stored, and removed before this leader copied the log or rebuilt its producer state from it.
+        // The batch may have been stored, and removed before this leader copied the log or rebuilt its producer state
+        // from it.
         let previous_end = self.ends.range(..batch).next_back().map_or(0, |(_, end)| *end);
         let is_deleted = log.start > previous_end || log.given_up.iter().any(|offset| *offset >= previous_end);
         // A leader that has been replaced may lack the batches before it.

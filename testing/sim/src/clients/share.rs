@@ -1,5 +1,6 @@
-//! A share group (KIP-932) that reads the lasting topic, and the committed records of the ledger. Each member is one script that sends
-//! heartbeats, and one per node that runs its share sessions there. A monitor follows the group's start offsets.
+//! A share group (KIP-932) that reads the permanent topic, and the committed records of the ledger. Each member is one
+//! script that sends heartbeats, and one per node that runs its share sessions there. A monitor follows the group's
+//! start offsets.
 
 mod session;
 
@@ -63,7 +64,7 @@ pub(crate) fn audit(scene: &Scene) -> Checked {
     Ok(())
 }
 
-/// Runs until the faults are over and the group has completed every record of the lasting topic.
+/// Runs until the faults are over and the group has completed every record of the permanent topic.
 async fn monitor(mut me: Actor) -> Checked {
     let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: GROUP.into(), topics: None }];
     let request = DescribeShareGroupOffsetsRequest { groups };

@@ -1,4 +1,5 @@
-//! Transactional producers of both protocols that count as `ledger` says. Two of them have each id, and fence each other.
+//! Transactional producers of both protocol versions, which write the sequence that `ledger` checks. Two of them share
+//! each transactional id, and fence each other.
 
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
@@ -14,13 +15,13 @@ use protocol::messages::*;
 use requests::Transactional;
 use std::collections::BTreeMap;
 
-/// Each is the name of its group, too.
+/// The transactional ids. Each is also the id of its group.
 pub(crate) const IDS: [&str; 2] = ["left", "right"];
 const TIMEOUT_MS: i32 = 1_500;
-/// Tries of one request before the producer begins anew.
+/// The attempts of one request before the producer initializes itself again.
 const TRIES: usize = 8;
 
-/// Whom a request is for.
+/// The destination of a request.
 #[derive(Clone, Copy)]
 enum To {
     Coordinator,
@@ -31,18 +32,18 @@ enum To {
 struct Producer {
     me: Actor,
     id: &'static str,
-    /// It speaks the second protocol.
+    /// It uses transaction protocol 2, which bumps the epoch after every transaction (KIP-890).
     bumps: bool,
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<PartitionKey, i32>,
-    /// Requests may arrive long after their senders have given up.
+    /// Requests may arrive long after they have timed out.
     may_be_late: bool,
     /// An offset of its last transaction that a plain commit has replaced.
     replaced: Option<i64>,
 }
 
-/// Runs until the end of the story, and leaves no transaction open.
+/// Produces until the run ends, and leaves no transaction open.
 pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
     let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
         .into_iter()
@@ -59,7 +60,7 @@ pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
         } else if is_ending {
             return Ok(());
         }
-        // In the first protocol a marker that comes late ends the next transaction of its epoch, in Kafka too.
+        // In protocol 1, a late marker ends the next transaction of its epoch, as it does in Kafka.
         while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps || !may_be_late) {
             let gap_ms = it.me.pick(&[1, 200]);
             it.me.sleep_about(gap_ms).await;
@@ -67,7 +68,7 @@ pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
     }
 }
 
-/// The offsets of all ids, when no transaction is open.
+/// The committed offsets of all ids. No transaction may be open.
 pub(crate) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i64>> {
     let mut offsets = BTreeMap::new();
     for id in IDS {
@@ -83,10 +84,10 @@ pub(crate) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i6
     Ok(offsets)
 }
 
-/// `None` where it cannot be said now.
+/// The stable offset of the id's group; `None` if it is unavailable or may be stale.
 async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> Checked<Option<i64>> {
     let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
-    // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
+    // As in Kafka, a deposed coordinator responds from stale state until it learns of its successor.
     let is_current = me.scene.node(from).version() >= me.scene.image().version();
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, topic, 0) };
     Ok(fetch_one(me, from, &request).await?.filter(|_| is_current).map(|offset| offset.max(0)))
@@ -101,7 +102,8 @@ async fn find(me: &mut Actor, id: &'static str, to: To) -> Checked<Option<i32>> 
 }
 
 impl Producer {
-    /// Sends a request until it succeeds; false if the producer has to begin anew. `read` takes the code out of an answer.
+    /// Retries a request until it succeeds. Returns false if the producer must initialize itself again. `read` extracts
+    /// the error code from a response.
     async fn call<Q: Api>(
         &mut self,
         to: To,
@@ -111,7 +113,7 @@ impl Producer {
     ) -> Checked<bool> {
         use ErrorCode as Code;
         for tried in 0..TRIES {
-            // As if a broker that is cut off had named the coordinator of yesterday.
+            // Simulates a partitioned broker that returns a former coordinator.
             let is_misled = tried == 0 && matches!(to, To::Coordinator) && self.me.rng.coin();
             let node = if is_misled { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
             if let Some(node) = node {
@@ -129,7 +131,7 @@ impl Producer {
                     Some(Code::ProducerFenced | Code::InvalidProducerEpoch | Code::InvalidProducerIdMapping) => {
                         return Ok(false);
                     }
-                    // In the first protocol what is still under way could fall into the next transaction.
+                    // In protocol 1, a request that is still in flight could become part of the next transaction.
                     None if !self.bumps => return Ok(false),
                     Some(
                         code @ (Code::UnknownServerError
@@ -165,7 +167,7 @@ impl Producer {
         Ok(is_given)
     }
 
-    /// One transaction; false if the producer has to begin anew.
+    /// Runs one transaction. Returns false if the producer must initialize itself again.
     async fn transact(&mut self) -> Checked<bool> {
         let Some(number) = read_offset(&mut self.me, self.id, LEDGER_TOPIC).await? else {
             self.me.sleep_about(20).await;
@@ -186,7 +188,8 @@ impl Producer {
                 return Ok(false);
             }
             for batch in 0..BATCHES {
-                // Only in the first protocol and on a slow line can a marker of the same epoch overtake the coordinator's word.
+                // A marker of the same epoch can overtake the verification response only in protocol 1, and on a slow
+                // link.
                 let may_be_overtaken = !self.bumps && batch == 0 && self.me.scene.plan.has(Feature::OneWay);
                 let is_impatient = self.me.rng.below(if may_be_overtaken { 2 } else { 30 }) == 0;
                 if !self.write(key, attempt, batch, is_impatient).await? {
@@ -221,7 +224,7 @@ impl Producer {
         .await
     }
 
-    /// Who `is_impatient` hangs up without waiting for the answer.
+    /// With `skips_response`, the producer disconnects without waiting for the response.
     async fn write(&mut self, key: PartitionKey, attempt: usize, batch: i64, is_impatient: bool) -> Checked<bool> {
         let sequence = self.sequences.entry(key).or_default();
         let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
@@ -248,7 +251,8 @@ impl Producer {
         Ok(true)
     }
 
-    /// Commits an offset in the transaction, and then the next one outside of it. The later one counts, whenever the marker comes.
+    /// Commits an offset in the transaction, and then the next one outside of it. The later commit wins, whenever the
+    /// marker arrives.
     async fn replace_offset(&mut self, staged: i64) -> Checked<bool> {
         let request = requests::offset_commit(self.id, LASTING_TOPIC, 0, staged + 1);
         let is_replaced = self.commit_offset(LASTING_TOPIC, staged).await?

@@ -32,7 +32,7 @@ impl Plan {
         Plan { features: &self.features - &[feature].into(), ..*self }
     }
 
-    /// Whether the run has it.
+    /// Whether the feature is enabled.
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }

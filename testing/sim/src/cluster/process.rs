@@ -1,10 +1,11 @@
-//! The node's process in a world: all its shards in one thread, brought up, turned and stopped as `node` does with threads.
+//! A node's process in a simulated world. All its shards run in one thread, and start, run and stop as they do on the
+//! threads of `node`.
 //!
 //! ```text
 //!  Scanning ─► Opening ─► Loading ─► TakingOver ─► Serving ─► Ended
 //! ```
-//! A shard gets a turn when its driver says that there is something to do, or its time has come, and sleeps otherwise:
-//! a wake-up that gets lost here is lost as it would be on a machine.
+//! A shard gets a turn only when its driver has work for it or its deadline has passed. So a lost wake-up has the same
+//! effect here as on a real machine.
 
 use crate::bucket::service::ServiceHost;
 use crate::quic::plain::Plain;
@@ -37,62 +38,62 @@ use transport_quic::congestion::Congestion;
 use transport_quic::{QuicDialer, QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
-/// The data folders; most worlds have the first only.
+/// The log directories. Most runs use only the first.
 pub const DATA: [&str; 3] = ["/data", "/data2", "/data3"];
 
-/// Of both transports.
+/// The client port of both transports.
 pub(crate) const PORT: u16 = 9092;
 
 /// The same for every start, so that a process resets the QUIC connections of those before it.
 const SECRET: &[u8] = b"a simulated node";
 
-/// What a process is started with.
+/// The configuration of a process.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How many.
+    /// The number of shards.
     pub shards: usize,
-    /// Of each shard's logs.
+    /// The limits of each shard's logs.
     pub log_limits: LogLimits,
     /// The thresholds of their write path.
     pub policy: FlushPolicy,
-    /// How many data folders.
+    /// The number of log directories.
     pub folders: usize,
-    /// Bytes that a shard's connections may hold.
+    /// The memory budget of a shard's connections, in bytes.
     pub network_bytes: usize,
-    /// It serves QUIC too, with this controller.
+    /// If set, the process also serves QUIC, with this congestion controller.
     pub quic: Option<Congestion>,
-    /// What the broker is told; each start gets an incarnation of its own.
+    /// The broker's settings. Each start gets a new incarnation id.
     pub broker: BrokerSettings,
 }
 
-/// How far the process is.
+/// The lifecycle phase of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Shard 0 lists the data folder.
+    /// Shard 0 scans the log directories.
     Scanning,
     /// The shards recover their logs.
     Opening,
     /// The metadata is read.
     Loading,
-    /// Topics that another broker wrote become known.
+    /// Topics that another broker wrote are added to the metadata.
     TakingOver,
-    /// Clients are let in.
+    /// Client connections are accepted.
     Serving,
     /// All shards have ended, or the start failed.
     Ended,
 }
 
-/// Where the value of a task will be.
+/// Holds the result of a task once it has completed.
 pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
 type Opened = Result<Broker<EngineStore<Direct>>, recover::RecoverError>;
 
 /// One shard of the process.
 struct Member {
     io: Io,
-    /// Of its driver in the world.
+    /// The number of its driver in the world.
     number: usize,
     mailboxes: Option<Mailboxes>,
-    /// For links over QUIC. No machine says here that a port is closed, as behind some firewalls.
+    /// Opens QUIC links. No simulated machine reports a closed port, as behind some firewalls.
     dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
     shard: Option<Shard<Direct>>,
@@ -100,39 +101,39 @@ struct Member {
     has_ended: bool,
 }
 
-/// A running process. Dropping it without [`Process::request_stop`] is a process that ends without a word.
+/// A running process. Dropping it without [`Process::request_stop`] is an unclean shutdown.
 pub struct Process {
     settings: ShardSettings,
     lifecycle: Arc<Lifecycle>,
     members: Vec<Member>,
     phase: Phase,
     scanned: Slot<Result<ScanResult, recover::RecoverError>>,
-    /// What the controller has to take over, taken out when it does.
+    /// The scan result, until the controller has taken its topics over.
     found: Option<ScanResult>,
     taken_over: Vec<Uuid>,
     /// The highest producer id in any log.
     producer_id: Option<i64>,
-    /// Where clients may connect, one a shard. Bound from the start: who comes early waits.
+    /// The client listeners, one per shard. They are bound from the start, so an early client waits.
     pub listeners: Vec<ListenerId>,
-    /// The same for the broker's other listeners.
+    /// The broker's other listeners, also one per shard each.
     pub other_listeners: Vec<ListenerId>,
-    /// Where a cluster's controller listens, until shard 0 has it.
+    /// The controller listener, until shard 0 takes it.
     controller: Option<ListenerId>,
-    /// One for each shard, until clients are let in; none without QUIC.
+    /// One transport per shard, until clients are accepted; empty without QUIC.
     quic: Vec<QuicTransport>,
     failure: Option<String>,
-    /// The controller's port for links over QUIC, until shard 0 has it.
+    /// The controller's QUIC socket, until shard 0 takes it.
     controller_quic: Option<ControllerQuic>,
-    /// The name service of its shards, where nodes have host names.
+    /// The DNS resolver of its shards, if nodes have host names.
     pub(crate) resolver: Option<node::cluster::dial::Resolver>,
     /// Its tiering service, if it has a bucket.
     pub(crate) tiering: Option<ServiceHost>,
-    /// Keeps every other turn of a random shard back for a while.
+    /// Draws the order of the shards, and the turns that they skip.
     rng: Rng,
 }
 
 impl Process {
-    /// Starts one on what the world's disk holds.
+    /// Starts a process on the world's disk.
     pub fn start(world: &SimWorld, setup: &Setup, mut rng: Rng) -> Process {
         let seed = rng.next_u64();
         let settings = settings(setup, seed);
@@ -196,12 +197,12 @@ impl Process {
         }
     }
 
-    /// How far it is.
+    /// The current phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Why it gave up, if it did: the data cannot be opened, or a clean stop failed.
+    /// Why the process failed, if it did: its data cannot be opened, or a clean shutdown failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
@@ -211,7 +212,7 @@ impl Process {
         self.members.iter().all(|member| world.is_alive(member.number))
     }
 
-    /// As SIGTERM.
+    /// Requests a clean shutdown, as SIGTERM does.
     pub fn request_stop(&mut self) {
         self.lifecycle.request_stop();
     }
@@ -221,7 +222,7 @@ impl Process {
         self.lifecycle.is_stop_requested()
     }
 
-    /// Gives a turn to every shard that has something to do; false when none had.
+    /// Gives a turn to every shard that has work. Returns false if none had.
     pub fn step(&mut self, world: &SimWorld) -> bool {
         let first = self.rng.below(self.members.len() as u64) as usize;
         let mut ran = self.tiering.as_ref().is_some_and(ServiceHost::turn);
@@ -233,7 +234,7 @@ impl Process {
             }
             member.asleep = None;
             ran = true;
-            // A core that belongs to somebody else for a moment.
+            // Simulates a thread that is preempted for a moment.
             if self.members.len() > 1 && self.rng.below(16) == 0 {
                 continue;
             }
@@ -359,7 +360,7 @@ impl Process {
         self.phase = Phase::Serving;
     }
 
-    /// Of all shards that run, shard 0 first.
+    /// The brokers of all running shards, in shard order.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker<EngineStore<Direct>>> {
         self.shards().map(Shard::broker)
     }
@@ -389,7 +390,7 @@ impl Member {
         }
     }
 
-    /// One turn, and sleep if there is nothing left to do; why the shard failed, if it did.
+    /// Runs one turn, and parks the shard if it has no more work. Returns the shard's error, if it failed.
     fn turn(&mut self) -> Option<String> {
         let Some(shard) = &mut self.shard else {
             let mut dones = Vec::new();
@@ -439,7 +440,7 @@ fn bind_quic(
     transports.collect()
 }
 
-/// A datagram socket of a driver that has nothing under way; `None` if its process has ended.
+/// Binds a UDP socket on a driver without operations in flight; `None` if its process has ended.
 pub(crate) fn bind(driver: &mut SimDriver, address: SocketAddr) -> Option<UdpId> {
     driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });
     let mut dones = Vec::new();

@@ -7,7 +7,7 @@ use crate::plan::Feature;
 use crate::scene::Scene;
 use std::rc::Rc;
 
-/// Starts those of the plan.
+/// Starts a script for each bucket fault in the plan.
 pub(crate) fn spawn(scene: &Rc<Scene>) {
     for fault in [Feature::FlakyBucket, Feature::BucketOutage].into_iter().filter(|it| scene.plan.has(*it)) {
         Actor::spawn(scene, &fault.to_string(), |me| strike(me, fault));

@@ -1,4 +1,5 @@
-//! One node's clock is wrong by more than any retention. Nothing may expire: not records, not offsets and not producers.
+//! One node's clock is wrong by more than any retention. Nothing may expire: not records, not offsets and not
+//! producers.
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::Checked;
@@ -32,7 +33,7 @@ pub(crate) async fn set_one_wrong(me: &mut Actor, mut ids: Vec<i32>) -> Checked 
     Ok(())
 }
 
-/// The operator sets all clocks by that of node 1.
+/// The operator synchronizes all clocks with that of node 1.
 pub(crate) fn synchronize(scene: &Scene) {
     scene.nodes.borrow().iter().for_each(|node| node.machine.drift_wall(0));
     scene.set_clocks(scene.world.wall_ms());

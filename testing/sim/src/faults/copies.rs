@@ -1,7 +1,9 @@
-//! A second cluster starts from copies of all disks, with the same bucket. It must change nothing there, serve none of the records that
-//! the original has taken since, delete nothing on the bucket's word, and report the conflict. The original's checks stay in force.
+//! A second cluster starts from copies of all disks, with the same bucket. It must change nothing there, serve none of
+//! the records that the original has appended since, delete nothing because the bucket has it, and report the conflict.
+//! The original's checks stay in force.
 //!
-//! The copy is a scene of its own. It has the truth as it was when the disks were copied, so the usual checks apply to it.
+//! The copy has a scene of its own, with the oracle as it was when the disks were copied, so the usual checks apply to
+//! it.
 
 use super::disasters::blackout;
 use crate::actor::{Actor, PATIENCE_MS};
@@ -27,15 +29,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 const CLONE: &str = "the clone";
-/// The copy runs at most so far behind its original.
+/// The most that the copy's clock lags behind its original's.
 const LAG_MS: u64 = 5;
-/// The copy's metadata log may have one more token than any node has acted on, and the copy also knows the one after that.
+/// The copy's metadata log may have one more token than any node has acted on, and the copy also knows the one after
+/// that.
 const RENEWAL_COUNT: usize = 3;
 /// Longer than those renewals take after a call that hangs, and the copy's run after them.
 const SETTLE_MS: u64 = 300_000;
-/// They fill several segments.
+/// Enough writes to fill several segments.
 const WRITE_COUNT: usize = 60;
-/// For so long after its report the copy is watched: longer than a retention check and a backup interval.
+/// How long the copy is watched after it has reported the conflict: longer than a retention check and a backup
+/// interval.
 const WATCH_MS: u64 = 3_000;
 
 /// When a copy starts.
@@ -56,8 +60,8 @@ pub(crate) struct DiskCopy {
     tokens: Vec<Token>,
 }
 
-/// Copies the disks of a healthy cluster, or of the first region, if the seed says so. Returns the copy that is kept for
-/// [`DiskCopy::roll_back`].
+/// Copies the disks of a healthy cluster, or of the first region, if the seed says so. Returns the copy that is kept
+/// for [`DiskCopy::roll_back`].
 pub(crate) async fn strike(me: &mut Actor) -> Checked<Option<DiskCopy>> {
     let rng = &mut me.scene.plan.rng("copies");
     let start = pick(rng, &[None, None, None, Some(Start::Twin), Some(Start::Clone), Some(Start::Rollback)]);
@@ -107,7 +111,8 @@ pub(crate) async fn await_clone(me: &Actor) -> Checked {
 }
 
 impl DiskCopy {
-    /// Copies stopped nodes, or else takes snapshots of running ones at one moment. `None` if the cluster has no history yet.
+    /// Copies stopped nodes, or else takes snapshots of running ones at one moment. `None` if the cluster has no
+    /// history yet.
     pub(crate) async fn take(me: &Actor, is_cold: bool) -> Checked<Option<DiskCopy>> {
         let (old, image) = (&me.scene, newest_image(&me.scene));
         let Some(token) = History::of(&image).written else { return Ok(None) };
@@ -143,7 +148,7 @@ impl DiskCopy {
         self.run(me, Start::Rollback).await
     }
 
-    /// Plays the copy to its end, in step with the scene of `me`.
+    /// Runs the copy to its end, in step with the scene of `me`.
     pub(crate) async fn run(self, me: &Actor, start: Start) -> Checked {
         tracing::info!("the copy starts as a {start:?}");
         let scene = self.scene;
@@ -155,7 +160,7 @@ impl DiskCopy {
         while !copy.has_ended() {
             me.sleep(LAG_MS).await;
             let played = copy.play_until(&scene, me.now(), &mut |_| ());
-            // This is the more telling violation, so it is reported first.
+            // This is the more specific violation, so it is reported first.
             let write = me.scene.bucket.foreign_write();
             ensure!(write.is_none(), "overwritten: a {start:?} has changed its original's directory with {write:?}");
             played.map_err(|error| format!("{start:?}: {error}"))?;
@@ -190,7 +195,7 @@ fn copy_scene(old: &Scene, ids: &[i32]) -> Scene {
     scene.is_held.set(true);
     scene.attempts.replace(old.attempts.borrow().clone());
     scene.truth.replace(old.truth.borrow().fork());
-    // No truth knows the logs of a region.
+    // The oracle does not model the logs of a region.
     scene.truth.borrow_mut().has_foreign_logs = old.plan.far_nodes > 0;
     for id in ids {
         let (original, mut node) = (old.node(*id), scene.node(*id));
@@ -270,7 +275,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
         }
     }
 
-    // The truth has the manifests of the old directory.
+    // The oracle has the manifests of the old directory.
     me.scene.truth.borrow_mut().has_foreign_logs = true;
     send_step(me, &BucketStep::Continue(directory.clone())).await?;
     me.wait_for(SETTLE_MS, "the new history does not begin", |scene| {
@@ -293,7 +298,7 @@ pub(crate) async fn send_step(me: &mut Actor, step: &BucketStep) -> Checked {
     backup::send_steps(me, &request).await
 }
 
-/// Of the first region. The truth does not follow regions.
+/// The newest metadata of the first region. It comes from the nodes, because the oracle does not model regions.
 fn newest_image(scene: &Scene) -> Arc<MetadataImage> {
     let nodes = scene.nodes.borrow();
     let images = nodes.iter().filter(|node| scene.plan.region_of(node.id) == 0).filter_map(|node| node.image());

@@ -1,4 +1,5 @@
-//! Faults that destroy committed records on some replicas while at least one good copy remains. The cluster must keep that copy.
+//! Faults that destroy committed records on some replicas while at least one good copy remains. The cluster must keep
+//! that copy.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
@@ -19,7 +20,8 @@ use std::path::{Path, PathBuf};
 /// Milliseconds until every node has checkpointed a committed offset and its high watermark.
 pub(crate) const CHECKPOINTED_MS: u64 = 6_500;
 
-/// All machines lose power. On one of them, a recent batch of every partition is corrupt, which recovery takes for a torn write.
+/// All machines lose power. On one of them, a recent batch of every partition is corrupt, which recovery treats as a
+/// torn write.
 pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
     let victim = me.any_node();
     blackout(me).await?;
@@ -63,7 +65,7 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
         Ok(())
     })
     .await?;
-    // New records make any committed ones that the leaders lack a conflict.
+    // If the new leaders lack committed records, new writes reuse those offsets, which the checks detect.
     let image = me.scene.image();
     let waiting = Vec::from_iter(image.partitions().filter(|it| lacks_second_copy(&me.scene, it, absent)).map(key_of));
     write_where(me, absent, |key| !waiting.contains(&key), PATIENCE_MS, 1_000, "the absence").await?;
@@ -71,10 +73,11 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// Whether the partition may stay offline until node `absent` returns, because no second log confirms the most complete one.
+/// Whether the partition may stay offline until node `absent` returns, because no second log confirms the most complete
+/// one.
 ///
-/// After a crash, any log may have lost its tail. An empty log confirms no other, because it may have replaced a lost one. So a
-/// partition also waits if the power failed during its first write, which only one of the survivors has kept.
+/// After a crash, any log may have lost its tail. An empty log confirms no other, because it may have replaced a lost
+/// one. So a partition also waits if the power failed during its first write, which only one of the survivors has kept.
 fn lacks_second_copy(scene: &Scene, state: &PartitionImage, absent: i32) -> bool {
     let survivors = Vec::from_iter(state.replicas.iter().copied().filter(|id| *id != absent));
     let logs = Vec::from_iter(survivors.iter().filter_map(|id| scene.replica(*id, key_of(state))));
@@ -105,7 +108,7 @@ pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
 
 /// Damages the segments of all nodes, after a clean shutdown or a power cut. No offset is damaged twice.
 pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
-    // Above its last checkpoint, recovery takes damage for a torn write. `corrupt_tails` covers that.
+    // Above its last checkpoint, recovery treats damage as a torn write. `corrupt_tails` covers that.
     let mut checkpointed = Vec::new();
     for key in me.scene.partitions() {
         let replicas = me.scene.ids().into_iter().filter_map(|id| me.scene.replica(id, key)).count();
@@ -159,7 +162,7 @@ fn damage_segment(
     let deletes = may_delete && bounds[count].0 == bytes.len() && me.rng.below(3) == 0;
     let first = if deletes { 0 } else { me.rng.below(count as u64) as usize };
     let last = if deletes { count } else { count.min(first + me.pick(&[1, 1, 4])) };
-    // A hole takes in the gaps around it, and a neighbour whose header it contradicts.
+    // The unreadable range includes the gaps around the damage, and a neighbouring batch whose header contradicts it.
     let offsets = bounds[first.saturating_sub(1)].1..bounds[count.min(last + 1)].1;
     if avoided.iter().any(|other| other.start < offsets.end && offsets.start < other.end) {
         return Ok(None);
@@ -181,7 +184,8 @@ fn damage_segment(
     Ok(Some(offsets))
 }
 
-/// All machines lose power, and up to two disks come back empty. The first keeps its directory ids, which restores a lost quorum.
+/// All machines lose power, and up to two disks come back empty. The first keeps its directory ids, which restores a
+/// lost quorum.
 pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     let (image, mut others, mut victims) = (me.scene.image(), me.scene.ids(), Vec::new());
     while victims.len() < 2 && !others.is_empty() {
@@ -199,7 +203,8 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     }
     me.start_within(me.scene.ids().into_iter().filter(|id| victims.get(1) != Some(id)), 3_000);
 
-    // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has joined.
+    // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has
+    // joined.
     if let [first, second] = victims[..] {
         let is_back = |scene: &Scene| scene.image().broker_epoch(first) != image.broker_epoch(first);
         me.wait_for(PATIENCE_MS, &format!("node {first} does not register"), is_back).await?;

@@ -52,7 +52,8 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
     reassign(me, key, &replicas).await
 }
 
-/// Only two replicas are in sync when all machines lose power. The first to return has lost the segment that it had just begun.
+/// Only two replicas are in sync when all machines lose power. The first to return has lost the segment that it had
+/// just begun.
 pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     let Some((key, mut stale)) = plain_partition(&me.scene) else { return Ok(()) };
     let [victim, witness] = [(); 2].map(|()| me.take_any(&mut stale));
@@ -72,7 +73,8 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     }
     await_registration(me, &me.scene.ids(), &before).await?;
 
-    // If the victim had the only whole copy of a batch, and the witness a torn one, no node can tell that it was never committed.
+    // If the victim had the only whole copy of a batch, and the witness a torn one, no node can tell that it was never
+    // committed.
     let end = |id: i32| me.scene.replica(id, key).map(|replica| replica.offsets.end);
     let is_offline = me.until(ABSENCE_MS, |scene| check_led(scene, key)).await.is_err();
     if is_offline && end(victim) > end(witness) {
@@ -84,8 +86,8 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// Startup finds the same batch corrupt on every replica that still has its segments. The operator runs an unclean election.
-/// Sometimes an intact replica is down until after that.
+/// Startup finds the same batch corrupt on every replica that still has its segments. The operator runs an unclean
+/// election. Sometimes an intact replica is down until after that.
 pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
     let Some((key, replicas)) = plain_partition(&me.scene) else { return Ok(()) };
     let mut router = Router::new(me.any_node());
@@ -96,7 +98,7 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
     let survivor = me.rng.coin().then(|| me.pick(&replicas));
     me.stop(&me.scene.ids()).await?;
 
-    // No idempotent producer depends on a batch of the router's.
+    // No idempotent producer depends on a batch that the router wrote.
     let is_routers =
         |it: &BatchView<'_>| it.header().producer_id < 0 && it.record_count() == 1 && it.base_offset() < committed;
     let found = find_batches(&me.scene, replicas[0], key, is_routers)?;
@@ -211,7 +213,7 @@ fn check_led(scene: &Scene, key: PartitionKey) -> Checked {
     Ok(())
 }
 
-/// Asks for an unclean election until the partition has a leader. The checks of committed records stay in force.
+/// Requests an unclean election until the partition has a leader. The checks of committed records stay in force.
 pub(crate) async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
     let topic = topic_name(&me.scene, key)?;
     let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);

@@ -1,5 +1,6 @@
 //! Faults that destroy copies of the metadata log: one node's, which it fetches again, or all, which needs
-//! `ringlog cluster recover --merge`. Committed metadata and records must survive each. The loss of a majority is in `recovery`.
+//! `ringlog cluster recover --merge`. Committed metadata and records must survive each. The loss of a majority is in
+//! `recovery`.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
@@ -24,7 +25,8 @@ enum Damage {
 
 /// A minority of the voters falls behind, all machines lose power, and one up-to-date metadata log is damaged.
 ///
-/// The damaged node and those that are behind return first. Together they can be a majority, which must not elect a leader.
+/// The damaged node and those that are behind return first. Together they can be a majority, which must not elect a
+/// leader.
 pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     let victim = me.any_node();
     let behind = pick_voters(me, me.scene.plan.voters / 2, victim);
@@ -45,7 +47,8 @@ pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
-/// All machines lose power, and each voter has another corrupt batch. The operator merges their logs, perhaps after a failed start.
+/// All machines lose power, and each voter has another corrupt batch. The operator merges their logs, perhaps after a
+/// failed start.
 pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
     blackout(me).await?;
     let voters: Vec<SimWorld> = (1..=me.scene.plan.voters as i32).map(|id| me.scene.node(id).machine.clone()).collect();
@@ -95,7 +98,8 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
-/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before a power cut.
+/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before
+/// a power cut.
 pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
     let takes_all = me.rng.coin();
     let machines: Vec<SimWorld> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
@@ -141,7 +145,7 @@ pub(crate) async fn leave_behind(me: &Actor, id: i32) -> Checked {
     me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
 }
 
-/// Runs a command as a process of a machine whose node is stopped; false if that was ended meanwhile.
+/// Runs a command as a process on a machine whose node is stopped. Returns false if a crash interrupted it.
 pub(super) async fn run_command(
     me: &Actor,
     machine: &SimWorld,
@@ -184,7 +188,7 @@ fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
     Ok(())
 }
 
-/// In some of so many short rounds, ends the machine's process in the middle of its work. Its supervisor starts it again.
+/// Crashes the machine's process in some of `rounds` short rounds. Its supervisor restarts it.
 pub(super) async fn interrupt(me: &mut Actor, machine: &SimWorld, rounds: u32) {
     for _ in 0..rounds {
         let end = me.pick(&[End::Kill, End::PowerCut]);

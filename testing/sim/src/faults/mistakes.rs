@@ -1,5 +1,6 @@
-//! An operator's mistakes with log directories and node ids. None destroys the last copy of a record, and the operator consents to
-//! no loss. So no replica may lead that lacks a committed record, and every record must be served once the mistake is undone.
+//! An operator's mistakes with log directories and node ids. None destroys the last copy of a record, and the operator
+//! consents to no loss. So no replica may lead that lacks a committed record, and every record must be served once the
+//! mistake is undone.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
@@ -142,7 +143,7 @@ async fn restore_snapshot(me: &mut Actor, key: PartitionKey, victim: i32, other:
     restart(me, other.as_slice()).await
 }
 
-/// The voters that have all metadata boot last, if a broker without a vote can speak for them.
+/// The voters that have all metadata boot last, if an observer can report the committed offset in their place.
 async fn restore_voter(me: &mut Actor) -> Checked {
     let mut intact = Vec::from_iter(1..=me.scene.plan.voters as i32);
     let victim = me.take_any(&mut intact);
@@ -173,7 +174,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
         me.start(&intact);
     }
     me.start(&stale);
-    // A searching node calls one voter at a time, and waits for each whose machine is silent.
+    // A node that looks for the leader connects to one voter at a time, and waits for each one that is unreachable.
     let has_heard = |scene: &Scene, id: i32| {
         let node = scene.node(id);
         let mut quorums = node.process.iter().flat_map(Process::brokers).filter_map(|it| it.quorum());
@@ -191,7 +192,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
         ensure!(leader.is_none(), "hidden: node {leader:?} is elected without the metadata up to offset {committed}");
         me.sleep(50).await;
     }
-    // A wrong election is the more telling violation, so it is reported first.
+    // A wrong election is the more specific violation, so it is reported first.
     learned?;
     me.start(&intact);
     me.wait_for(PATIENCE_MS, "no voter registers again", |scene| scene.image().version() > committed).await?;

@@ -1,5 +1,5 @@
-//! Faults. Those of the `nemesis` overlap, and destroy nothing that was flushed. `single_node` damages the only copy of a log.
-//! `story` injects the others one at a time into a healthy cluster.
+//! Faults. Those of the `nemesis` overlap, and destroy nothing that was flushed. `single_node` damages the only copy of
+//! a log. `story` injects the others one at a time into a healthy cluster.
 
 pub(crate) mod bucket;
 pub(crate) mod clocks;

@@ -1,5 +1,5 @@
-//! Faults that destroy nothing which was flushed. They come in any number and overlap, since several of these scripts run at once.
-//! Those that destroy a copy are in `story`.
+//! Faults that destroy no flushed data. Several of these scripts run at once, so their faults overlap. The faults that
+//! destroy a copy are in `story`.
 
 use super::single_node;
 use crate::actor::Actor;
@@ -49,7 +49,8 @@ pub(crate) async fn strike(mut me: Actor) -> Checked {
     Ok(())
 }
 
-/// Waits a while for a node that has just become a leader, a replica or a member of an ISR: that is when a fault finds most.
+/// Waits up to a second for a node that has just become a leader, a replica or a member of an ISR. A fault is most
+/// likely to expose a bug then.
 async fn ambush(me: &mut Actor) -> Option<i32> {
     let old = me.scene.image();
     for _ in 0..100 {
@@ -149,7 +150,8 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     me.scene.node(id).disk_faults -= u32::from(fails);
 }
 
-/// A disk fails for a moment while its node's words take a second to another: they tell of a log that has been replaced by then.
+/// A disk fails briefly while its node's messages to another node take a second. When they arrive, they describe a log
+/// that has been replaced.
 async fn fail_unheard(me: &mut Actor, id: i32) {
     let other = me.any_node();
     let [from, to] = [id, other].map(|id| me.scene.node(id).machine.clone());
@@ -171,7 +173,7 @@ pub(super) fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: 
     chances.iter().for_each(|chance| faults.set_odds(*chance, per_million));
 }
 
-/// Parts the node `id`, perhaps with a second one, from all others or from one. Clients reach both sides.
+/// Partitions node `id`, perhaps with a second node, from all others or from one. Clients can reach both sides.
 async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let mut near = vec![id, if me.rng.coin() { id } else { me.any_node() }];
     let mut far: Vec<i32> = me.scene.ids().into_iter().filter(|other| !near.contains(other)).collect();

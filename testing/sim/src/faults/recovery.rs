@@ -1,5 +1,5 @@
-//! A majority of the voters lose their disks, and the operator runs `ringlog cluster recover` on any survivor: a voter or a broker, with
-//! the newest metadata or not. Committed metadata and records must survive.
+//! A majority of the voters lose their disks, and the operator runs `ringlog cluster recover` on any survivor: a voter
+//! or a broker, with the newest metadata or not. Committed metadata and records must survive.
 //!
 //! `story` calls this while all replicas are in sync and no other fault is active.
 
@@ -63,8 +63,8 @@ pub(crate) async fn await_metadata(me: &Actor, absent: i32) -> Checked {
     .await
 }
 
-/// All machines lose power, and the voters `lost` their disks. The operator recovers the quorum, finishes the recovery, and gives
-/// every node its former role.
+/// All machines lose power, and the voters `lost` their disks. The operator recovers the quorum, finishes the recovery,
+/// and gives every node its former role.
 pub(crate) async fn recover_on(me: &mut Actor, survivor: i32, lost: &[i32]) -> Checked {
     blackout(me).await?;
     tracing::info!("the disks of {lost:?} are lost, and the quorum is recovered on node {survivor}");
@@ -184,7 +184,7 @@ async fn remove_voter(me: &mut Actor, id: i32) -> Checked {
     repeat(me, 0, &request, "the survivor cannot leave the voters", |scene| !votes(scene, id)).await
 }
 
-/// Sends a request to any node until it has had its effect. `failure` says what is wrong if it has none.
+/// Sends a request to random nodes until it has taken effect. `failure` is the error message if it times out.
 async fn repeat<Q: Api>(
     me: &mut Actor,
     version: i16,

@@ -1,4 +1,4 @@
-//! The progress check: while one node is sick and all others are healthy, `acks=all` writes resume within a deadline.
+//! The liveness check for one faulty node: while all others are healthy, `acks=all` writes resume within a deadline.
 //!
 //! `story` calls this while all replicas are in sync and no other fault is active.
 
@@ -33,13 +33,14 @@ impl Sickness {
     }
 }
 
-/// Within this time a node with a network fault says so and has handed its partitions over, and no other node says so.
+/// Within this time a node with a network fault reports it and has moved its leaderships away, and no other node
+/// reports one.
 const DIAGNOSIS_MS: u64 = 15_000;
 
-/// A hanging disk stays so for this many milliseconds, which is longer than any deadline.
+/// How long a disk hangs, in milliseconds. It is longer than any deadline.
 const HANG_MS: u64 = 12_000;
 
-/// Makes one node sick, writes to every partition that can do without it, and cures the node.
+/// Injects a fault into one node, writes to every partition that can do without it, and ends the fault.
 pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
     use Sickness::*;
     let (sickness, image) = (me.pick(&[DeadDisk, FullDisk, HangingDisk, Isolated, Unreachable]), me.scene.image());
@@ -77,7 +78,7 @@ pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
         me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
     }
     switch(me, id, sickness, false);
-    // Operations that are still in flight fail after the cure, and the cluster looks whole until then.
+    // Operations that are in flight still fail after the fault has ended, and the cluster looks healthy until then.
     me.sleep(1_000).await;
     Ok(())
 }
@@ -87,7 +88,7 @@ pub(crate) async fn write_everywhere(me: &mut Actor, id: i32, within_ms: u64, ti
     write_where(me, id, |_| true, within_ms, timeout_ms, fault).await
 }
 
-/// The same, only for the partitions that `is_chosen` accepts.
+/// As [`write_everywhere`], only for the partitions that `is_chosen` accepts.
 pub(crate) async fn write_where(
     me: &mut Actor,
     id: i32,
@@ -137,8 +138,9 @@ pub(crate) async fn write_where(
     Ok(())
 }
 
-/// Whether the flushes that a new record waits for take `replica.lag.time.max.ms` or longer, so that the leader must remove healthy
-/// followers from the ISR. Each sealed segment ahead of it needs at least two: one for its directory entry, and one for its records.
+/// Whether the flushes that a new record waits for take `replica.lag.time.max.ms` or longer, so that the leader must
+/// remove healthy followers from the ISR. Each sealed segment ahead of it needs at least two: one for its directory
+/// entry, and one for its records.
 fn do_flushes_outlast_lag(me: &Actor, id: i32, key: PartitionKey) -> Checked<bool> {
     let mut flush_ms = 0;
     me.scene.node(id).machine.faults(|faults| flush_ms = faults.flush_delay_ms);

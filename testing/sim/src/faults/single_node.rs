@@ -1,4 +1,5 @@
-//! Faults of a single node. No replica can repair them, so the checks learn which logs may refuse requests or lose records.
+//! Faults of a single node. No replica can repair them, so the checks learn which logs may refuse requests or lose
+//! records.
 
 use super::disasters::{blackout, segments};
 use crate::actor::Actor;
@@ -13,10 +14,10 @@ use std::path::Path;
 
 /// How long a start may take on a disk that works.
 const START_MS: u64 = 120_000;
-/// Half of the bit flips hit so many bytes at the end of a file, which recovery examines.
+/// Half of the bit flips hit this many bytes at the end of a file, which recovery examines.
 const TAIL_BYTES: u64 = 2_000;
 
-/// Sets the odds of the faults that strike by chance throughout the run.
+/// Sets the probabilities of the faults that occur at random throughout the run.
 pub(crate) fn begin_faults(scene: &Scene) {
     use Chance::*;
     let (rng, mut node) = (&mut scene.plan.rng("chances"), scene.node(1));
@@ -39,7 +40,8 @@ pub(crate) fn begin_faults(scene: &Scene) {
     scene.world.faults(|faults| faults.net_latency_ns = pick(rng, &[1_000..50_000, 100_000..3_000_000]));
 }
 
-/// Ends all faults. If the disk has had any, restarts the node as an operator would. From then on only damage explains an error.
+/// Ends all faults. If the disk has had any, restarts the node as an operator would. From then on only damage explains
+/// an error.
 pub(crate) async fn end_faults(me: &Actor) -> Checked {
     let scene = &me.scene;
     scene.world.end_not();
@@ -98,7 +100,7 @@ pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     Ok(())
 }
 
-/// One time in three, ends the process within so many I/O completions.
+/// One time in three, crashes the process within `completions` I/O completions.
 pub(crate) fn crash_soon(scene: &Scene, rng: &mut Rng, completions: u64) {
     let mut ends = vec![(Feature::Kill, End::Kill), (Feature::PowerCut, End::PowerCut)];
     ends.retain(|(feature, _)| scene.plan.has(*feature));
@@ -142,14 +144,14 @@ pub(crate) async fn wipe(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// In any file of a client's topic.
+/// Flips a bit in a random file of a client's topic.
 fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
     let mut files = scene.world.fs_list();
     files.retain(|(path, size)| {
         *size > 0 && DATA.iter().any(|dir| path.to_string_lossy().starts_with(&format!("{dir}/t")))
     });
     if rng.coin() {
-        // Only in a newest segment can recovery take rot for a torn write.
+        // Recovery can mistake bit rot for a torn write only in a log's newest segment.
         let logs = segments(&scene.world);
         files.retain(|(path, _)| logs.values().any(|segments| segments.last() == Some(path)));
     }

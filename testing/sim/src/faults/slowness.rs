@@ -1,4 +1,5 @@
-//! The progress check for faults that all nodes share. Slow flushes or slow DNS fence no broker, and do not stop a failover.
+//! The liveness check for faults that all nodes share. Slow flushes or slow DNS fence no broker, and do not stop a
+//! failover.
 //!
 //! `story` calls this while all replicas are in sync and no other fault is active.
 
@@ -16,8 +17,8 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     let flush_ms = if fault == Feature::SlowFlushes { me.pick(&[300, 700, 2_000]) } else { 0 };
     let (lookup_ms, is_down) =
         if fault == Feature::SlowDns { me.pick(&[(5_000, false), (10_000, true), (0, true)]) } else { (0, false) };
-    // Each of the tiny segments takes several flushes, so with `acks=1` the backlog grows without end. No broker may be fenced
-    // even then, but writes have a deadline only without that load.
+    // Each of the tiny segments takes several flushes, so with `acks=1` the backlog grows without end. No broker may be
+    // fenced even then, but writes have a deadline only without that load.
     let is_overloaded = flush_ms > 0 && me.rng.coin();
     me.scene.is_load_bounded.set(flush_ms > 0 && !is_overloaded);
     tracing::info!(flush_ms, lookup_ms, is_down, is_overloaded, "all nodes are slow");

@@ -1,5 +1,5 @@
-//! Deletes the active segment files of a running node. Its replicas must not stay in service with records that only an open
-//! descriptor holds.
+//! Deletes the active segment files of a running node. Its replicas must not stay in service with records that only an
+//! open descriptor holds.
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
@@ -14,8 +14,9 @@ pub(crate) async fn delete_active_segments(me: &mut Actor) -> Checked {
     for key in me.scene.partitions() {
         let name = me.scene.log(key).name.clone();
         let Some(path) = files_of(&machine, &name).pop() else { continue };
-        // Only a read or the scrubber finds a segment missing once sealing has checked its file. That check comes before the
-        // preallocated space is removed, and may come before the next file exists, so only the node knows the active segment.
+        // Only a read or the scrubber finds a segment missing once sealing has checked its file. That check comes
+        // before the preallocated space is removed, and may come before the next file exists, so only the node knows
+        // the active segment.
         let is_active = me.scene.node(victim).segments(key).last().is_some_and(|it| it.base == base_of(&path));
         let (size, last_offset) = valid_part(&machine, &path)?;
         let is_preallocated = size < machine.read_file(&path)?.len();
@@ -26,7 +27,8 @@ pub(crate) async fn delete_active_segments(me: &mut Actor) -> Checked {
         }
     }
     me.scene.node(victim).note_data_loss();
-    // A replica is copied again once per run. After that it stays fenced, and the process exits with an error when it is stopped.
+    // A replica is copied again once per run. After that it stays fenced, and the process exits with an error when it
+    // is stopped.
     me.scene.node(victim).is_troubled = true;
 
     me.until(PATIENCE_MS, |scene| {

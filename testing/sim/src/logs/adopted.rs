@@ -1,7 +1,7 @@
-//! A log that a Kafka left behind: transactions that were committed and aborted, messages of old formats before, between
-//! and behind them, over several segments. It is taken over, appended to and compacted, and killed at any moment, also while it is
-//! taken over. Whoever reads committed records, by the rule that clients follow, gets each of them as it was written and no other;
-//! after compaction at least the newest of each key.
+//! A log that Kafka has written: committed and aborted transactions, mixed with messages in the old formats, over
+//! several segments. It is taken over, appended to and compacted, and its process is killed at any moment, including
+//! during the takeover. A `read_committed` consumer must get exactly the committed records; after compaction, at least
+//! the newest of each key.
 
 use super::limits::TURNS_MAX;
 use super::run::{Finding, Summary};
@@ -23,9 +23,9 @@ use std::time::Duration;
 
 const FOLDER: &str = "/data/left-0";
 const NAME: &str = "left-0";
-/// Lives of the log here.
+/// How often the process starts and crashes in a run.
 const LIVES: u64 = 4;
-/// Turns that a start gets before it is cut off, at most.
+/// The most turns that a start gets before a crash interrupts it.
 const START_TURNS_MAX: u64 = 200;
 
 type Record = (Vec<u8>, Vec<u8>);
@@ -48,7 +48,7 @@ pub(crate) fn crashes_around_compaction() -> Checked {
     Ok((0..100).try_for_each(|life| run.live(life))?)
 }
 
-/// The log as Kafka wrote it, and what of it counts.
+/// The log as Kafka wrote it, and its committed records.
 #[derive(Default)]
 struct Kafka {
     segments: Vec<(i64, Vec<u8>)>,
@@ -86,7 +86,7 @@ impl Kafka {
         kafka
     }
 
-    /// Adds a few records, of a producer's transaction or in an old format if asked.
+    /// Appends a few records. They belong to a transaction if `producer` is set, and have an old format if `magic` is.
     fn batch(&mut self, rng: &mut Rng, producer: Option<i64>, magic: Option<Magic>) {
         let codecs = if magic.is_some() { 4 } else { 5 };
         let codec = if rng.coin() { Codec::None } else { Codec::ALL[rng.below(codecs) as usize] };
@@ -114,7 +114,7 @@ impl Kafka {
         }
     }
 
-    /// Ends the transaction of a producer, or of one that has none.
+    /// Writes a marker for a producer, whether or not it has an open transaction.
     fn end(&mut self, rng: &mut Rng, producer: i64) {
         let marker = if rng.coin() { ControlRecord::Commit } else { ControlRecord::Abort };
         let builder = BatchBuilder::new().producer(producer, 0, -1).position(self.next, 3);
@@ -153,9 +153,9 @@ struct Run {
     rng: Rng,
     limits: LogLimits,
     config: LogConfig,
-    /// Every record that counts, by offset.
+    /// Every committed record, by offset.
     committed: BTreeMap<i64, Record>,
-    /// What the log's owner knows of them.
+    /// The producer state, as the partition would keep it.
     producers: Producers,
     /// Crashes follow the start of a compaction, and some keys are unique, so that old segments keep records.
     targets_compaction: bool,
@@ -181,7 +181,7 @@ impl Run {
             delete_retention_ms: 3,
             ..LogConfig::default()
         };
-        // Where a checkpoint knows the log, a start believes its snapshots; where none does, it reads all of it again.
+        // Startup trusts the snapshots of a log that a checkpoint covers, and otherwise reads the whole log again.
         let checkpoint_ms = 1 + rng.below(50);
         let limits =
             LogLimits { clean_backoff_ms: Some(2), scrub_interval_ms: 20, checkpoint_ms, ..LogLimits::default() };
@@ -197,7 +197,7 @@ impl Run {
         }
     }
 
-    /// From a start, before which others may be cut off, to a crash.
+    /// Runs one process from its start to a crash. Crashes may interrupt some starts before that.
     fn live(&mut self, life: u64) -> Result<(), Violation> {
         while self.rng.below(3) == 0 {
             let turns = 1 + self.rng.below(START_TURNS_MAX) as usize;
@@ -278,7 +278,7 @@ impl Run {
         Err(Violation::Stuck("an append".to_owned()))
     }
 
-    /// Holds what a reader of committed records gets against what there is.
+    /// Compares what a `read_committed` consumer gets with the committed records.
     fn check(&mut self, shard: &mut Shard, id: LogId) -> Result<(), Violation> {
         let mut at = self.rng.below(20) as i64;
         let from = at;
@@ -311,7 +311,7 @@ impl Run {
     }
 }
 
-/// Takes the committed records from `from` on out of an answer, as Kafka's consumer does.
+/// Adds the committed records at or above `from` to `read`, filtering as Kafka's consumer does.
 fn as_client(transactions: &Transactions, batches: &[BatchView<'_>], from: i64, read: &mut BTreeMap<i64, Record>) {
     let end = batches.last().map_or(from, BatchView::next_offset);
     let mut told = transactions.aborted_in_range(from, end).into_iter().peekable();
@@ -351,7 +351,7 @@ fn fetch(
     Err(Violation::Stuck("a read".to_owned()))
 }
 
-/// One turn; whatever is due for compaction is compacted.
+/// Runs one turn, and starts any compaction that is due.
 fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) -> Result<(), Violation> {
     shard.turn();
     while let Some(event) = shard.set().poll_storage_event() {

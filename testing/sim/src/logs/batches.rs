@@ -1,4 +1,4 @@
-//! Batches to append: real ones, different from each other in every record.
+//! Valid record batches to append. No two records are equal.
 
 use engine::internal::AppendError;
 use engine::io::sim::Rng;
@@ -6,9 +6,9 @@ use engine::log::{Append, LogId, LogSet};
 use protocol::batch::{BatchBuilder, BatchView, patch};
 use protocol::compress::Codec;
 
-/// A batch as it must lie in the log.
+/// A batch as the log must store it.
 pub(crate) struct Batch {
-    /// Where the log ended before it: below `base` if it leaves a gap.
+    /// The log end offset before the batch. It is below `base` if the batch leaves a gap.
     pub(crate) follows: i64,
     pub(crate) epoch: i32,
     pub(crate) base: i64,
@@ -38,7 +38,7 @@ impl Batch {
 
 /// A batch for offset `base`; `serial` is in every record, so no two batches of a run are equal.
 ///
-/// `fill` is the wanted size in bytes where it matters (batches that end on a block's border), `None` for any.
+/// `fill` is the size of the value in bytes, for a batch that should end near a block boundary; `None` draws it.
 pub(crate) fn batch(rng: &mut Rng, base: i64, epoch: i32, serial: u64, now_ms: i64, fill: Option<u64>) -> Batch {
     let has_producer = rng.below(3) > 0;
     let codec = if rng.below(6) == 0 && fill.is_none() { Codec::Lz4 } else { Codec::None };

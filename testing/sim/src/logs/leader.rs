@@ -1,4 +1,4 @@
-//! Batches as a compacted leader sends them, and the worst that their records may hold.
+//! Batches as the leader of a compacted partition sends them, with adversarial record contents.
 
 use super::batches::Batch;
 use engine::io::sim::Rng;
@@ -6,21 +6,21 @@ use protocol::batch::layout::{ATTRIBUTES, HEADER_LEN};
 use protocol::batch::{BatchBuilder, BatchHeader, ControlRecord};
 use protocol::crc::crc32c;
 
-/// What a power cut does not tear, in bytes.
+/// The unit that a power cut cannot tear, in bytes.
 const SECTOR: u64 = 512;
 
-/// Where a follower's log stands, and what makes the next batch unlike any other.
+/// The end of a follower's log, and the values that make the next batch unique.
 #[derive(Clone, Copy)]
 pub(crate) struct Next {
     pub(crate) end: i64,
-    /// Bytes of the active segment.
+    /// The size of the active segment in bytes.
     pub(crate) position: u64,
     pub(crate) epoch: i32,
     pub(crate) serial: u64,
     pub(crate) now_ms: i64,
 }
 
-/// Offsets that are left out before a batch: mostly a few, now and then more than an index can count.
+/// The number of offsets to skip before a batch: usually a few, and sometimes more than an index entry can represent.
 pub(crate) fn gap(rng: &mut Rng) -> i64 {
     match rng.below(100) {
         0..20 => 0,
@@ -31,7 +31,7 @@ pub(crate) fn gap(rng: &mut Rng) -> i64 {
 }
 
 impl Next {
-    /// A batch of any kind behind `gap`: a marker, one without records, one of a transaction, or one of decoys.
+    /// A random batch after `gap` skipped offsets: a marker, an empty batch, a transactional one, or one with decoys.
     pub(crate) fn any(self, rng: &mut Rng, gap: i64) -> Batch {
         let of_transaction = BatchBuilder::new().producer(9, 0, self.serial as i32).transactional();
         let (header, body) = match rng.below(8) {
@@ -49,8 +49,8 @@ impl Next {
         self.place(gap, header, &body)
     }
 
-    /// A batch that ends `short` bytes before the border of a sector. So many sectors in it begin with a valid batch of a very high
-    /// offset, as a value may: in a recycled file these follow whatever a power cut leaves.
+    /// A batch that ends `short` bytes before a sector boundary. `decoys` of its sectors begin with a valid batch at a
+    /// very high offset, as any record value may. In a recycled file, these follow whatever a power cut leaves.
     pub(crate) fn of_decoys(self, gap: i64, decoys: u64, short: u64) -> Batch {
         let (header, mut body) = self.one_record(BatchBuilder::new(), &self.serial.to_be_bytes());
         let decoy = seal(BatchHeader { base_offset: 1 << 61, ..header }, &body);
@@ -77,7 +77,7 @@ impl Next {
             epoch: self.epoch,
             base: header.base_offset,
             last: header.last_offset(),
-            // A search by time finds records.
+            // A search by timestamp does not find an empty batch.
             max_timestamp: if header.record_count > 0 { header.max_timestamp } else { -1 },
             has_producer: header.producer_id >= 0,
             bytes: seal(header, body),

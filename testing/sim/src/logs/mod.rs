@@ -1,19 +1,20 @@
-//! One shard's logs by themselves: a [`LogSet`](engine::log::LogSet) in a world, without a broker or clients above it.
+//! Model-based tests of one shard's logs: a [`LogSet`](engine::log::LogSet) in a simulated world, without a broker or
+//! clients.
 //!
-//! Appends, reads, cuts at both ends, retention, deletion, clean restarts, kills and power cuts, also in the middle of a
-//! recovery. Beside it runs a model that remembers every batch; after each step, and after each start, the log is held
-//! against it:
+//! A run has appends, reads, truncation at both ends, retention, deletion, clean restarts, kills and power cuts,
+//! including during a recovery. A model remembers every batch. After each step and each start, the log is compared with
+//! it:
 //!
-//! - what was reported durable is there, byte for byte, at its offset;
-//! - what is there is a prefix of what was appended, without holes, and nothing that was taken back;
-//! - a clean stop loses nothing; snapshots and producers' batches come back as they were.
+//! - every batch that was reported durable is at its offset, byte for byte;
+//! - the log is a prefix of what was appended, without holes or truncated batches;
+//! - a clean shutdown loses nothing, and snapshots and producers' batches are recovered unchanged.
 //!
-//! In runs of a follower (`run/follower.rs`) batches come with gaps, and logs are cut by epoch and emptied.
-//! Runs of `shortages` have disks that are short of something for a while, or fail a flush.
-//! Logs that a Kafka left behind have a run of their own, `adopted`.
+//! In a follower's run (`run/follower.rs`), batches have gaps, and logs are truncated by epoch or fully. In
+//! `shortages`, the system runs out of a resource for a while, or a flush fails. `adopted` tests logs that Kafka has
+//! written.
 //!
-//! It reaches what no client can ask for, such as a cut at the log's end. Reading order: `model` is what must be true,
-//! `shard` the loop, `step` what may happen, `run` puts them together.
+//! These runs reach cases that no client can request, such as a truncation of the log's end. Reading order: `model` has
+//! the invariants, `shard` the event loop and `step` the operations; `run` combines them.
 
 mod adopted;
 mod batches;

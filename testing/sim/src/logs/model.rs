@@ -1,4 +1,4 @@
-//! What one log must be: every batch that was appended and not taken back, and what was promised of it.
+//! The model of one log: every batch that was appended and not truncated, and which of them are durable.
 
 use super::batches::Batch;
 use super::violation::Violation;
@@ -10,38 +10,38 @@ use protocol::crc::crc32c;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// See the module. Batches below the start stay until a restart shows what is left of them.
+/// Batches below the log start offset are kept until a restart shows which of them remain.
 #[derive(Default)]
 pub(crate) struct Model {
     name: String,
     pub(crate) uid: [u8; 16],
     pub(crate) config: LogConfig,
     batches: Vec<Batch>,
-    /// Highest first offset that was reported.
+    /// The highest log start offset that was reported.
     pub(crate) start: i64,
     /// Everything below was reported durable.
     pub(crate) durable: i64,
     pub(crate) end: i64,
-    /// A truncation that is not yet reported done.
+    /// The target of a truncation that has not completed yet.
     pub(crate) cutting: Option<i64>,
-    /// That truncation takes everything, and the log then begins here.
+    /// If that truncation is a full one, the offset at which the log then starts.
     emptying: Option<i64>,
     pub(crate) deleting: bool,
-    /// Snapshots that recovery may hand back.
+    /// The snapshots that recovery may return.
     snapshots: BTreeMap<i64, Vec<u8>>,
 }
 
-/// What recovery said of one log, besides its offsets.
+/// The result of one log's recovery, apart from its offsets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovered {
     pub(crate) snapshot: Option<(i64, Vec<u8>)>,
-    /// Base offsets of the batches of idempotent producers behind the snapshot.
+    /// The base offsets of idempotent producers' batches after the snapshot.
     pub(crate) producers: Vec<i64>,
     pub(crate) read_only: bool,
     pub(crate) report: Vec<String>,
 }
 
-/// How the last life of the log ended.
+/// How the last process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     Cleanly,
@@ -62,15 +62,15 @@ impl Model {
         self.batches.push(batch);
     }
 
-    /// The state that belongs to `upto`, remembered as put: other batches below it make another state. `None` where the
-    /// last batch below is not known any more.
+    /// Records and returns a snapshot for `upto`. Its content depends on the last batch below, so a stale snapshot is
+    /// detected. `None` if the model no longer has that batch.
     pub(crate) fn snapshot(&mut self, upto: i64) -> Option<Vec<u8>> {
         let state = crc32c(&self.batch_of(upto - 1)?.bytes).to_be_bytes().to_vec();
         self.snapshots.insert(upto, state.clone());
         Some(state)
     }
 
-    /// The set was stopped: what was under way is done, and everything is durable.
+    /// The log set was shut down cleanly: pending truncations are complete, and everything is durable.
     pub(crate) fn was_stopped(&mut self) {
         self.finish_emptying();
         let end = self.end_after_stop();
@@ -78,7 +78,7 @@ impl Model {
         (self.cutting, self.durable) = (None, end);
     }
 
-    /// Holds what a log in service says of itself against what was done to it, once all its events are known.
+    /// Compares the offsets of a log in service with the model. All its events must have been handled.
     pub(crate) fn check_offsets(&self, got: LogOffsets) -> Result<(), Violation> {
         let log = self.name.clone();
         match (self.deleting || self.cutting.is_some(), got.end == self.end) {
@@ -94,7 +94,7 @@ impl Model {
         }
     }
 
-    /// Durable was reported.
+    /// The log has reported a new durable offset.
     pub(crate) fn became_durable(&mut self, upto: i64) -> Result<(), Violation> {
         if upto < self.durable.min(self.cutting.map_or(i64::MAX, |to| self.end_when_cut(to))) || upto > self.end {
             let log = self.name.clone();
@@ -104,7 +104,7 @@ impl Model {
         Ok(())
     }
 
-    /// A truncation was reported done.
+    /// The log has reported a completed truncation.
     pub(crate) fn was_cut(&mut self, end: i64) -> Result<(), Violation> {
         self.finish_emptying();
         let expected = self.cutting.take().map_or(self.end, |to| self.end_when_cut(to));
@@ -120,12 +120,12 @@ impl Model {
         self.batches.iter().find(|batch| batch.last >= to).map_or(self.end, |batch| batch.follows)
     }
 
-    /// The log was told to begin anew at `offset`. Until it has, it may be cut as far as its start.
+    /// A full truncation to `offset` was requested. Until it completes, the log may be truncated as far as its start.
     pub(crate) fn begin_emptying(&mut self, offset: i64) {
         (self.cutting, self.emptying) = (Some(self.start), Some(offset));
     }
 
-    /// A crash came while the log may have been emptied: either that is done, or it counts as a cut.
+    /// After a crash, a pending full truncation has either completed, or counts as an ordinary truncation.
     pub(crate) fn settle_emptying(&mut self, offsets: LogOffsets, found: &Recovered) {
         self.emptying.take_if(|at| (offsets.start, offsets.end) != (*at, *at) || found.snapshot.is_some());
         self.finish_emptying();
@@ -138,7 +138,8 @@ impl Model {
         (self.start, self.durable, self.end, self.cutting) = (at, at, at, None);
     }
 
-    /// An offset in a batch that can be read or in the gap before it, and that batch's epoch. Every batch is as likely as any other.
+    /// A random offset in a readable batch or in the gap before it, and that batch's epoch. All batches are equally
+    /// likely.
     pub(crate) fn somewhere(&self, rng: &mut Rng) -> Option<(i64, i32)> {
         let readable = &self.batches[self.batches.partition_point(|batch| batch.last < self.start)..];
         let batch = readable.get(rng.below(readable.len().max(1) as u64) as usize)?;
@@ -151,7 +152,7 @@ impl Model {
         self.batches.iter().find(|batch| batch.epoch > epoch).map_or(self.end, |batch| batch.base)
     }
 
-    /// Holds the epochs that a start found against those of the batches, at both ends of each, and behind the last.
+    /// Compares the recovered leader epochs with those of the batches, at both ends of each and after the last.
     pub(crate) fn check_epochs(&self, epochs: &Epochs) -> Result<(), Violation> {
         let ends = self.batches.iter().flat_map(|batch| [(batch.base.max(self.start), batch), (batch.last, batch)]);
         for (offset, batch) in ends.chain(self.batches.last().map(|last| (i64::MAX, last))) {
@@ -163,7 +164,7 @@ impl Model {
         Ok(())
     }
 
-    /// The system was short of something: everything from `end` on was refused after all.
+    /// The log has dropped all records from `end` on, because a resource ran out.
     pub(crate) fn was_rejected(&mut self, end: i64) -> Result<(), Violation> {
         if end < self.durable {
             return Err(Violation::Lost { log: self.name.clone(), promised: self.durable, end });
@@ -179,12 +180,12 @@ impl Model {
         (self.end, self.durable, self.start) = (end, self.durable.min(end), self.start.min(end));
     }
 
-    /// What has to be there after a crash.
+    /// The offset below which all records must survive a crash.
     pub(crate) fn promised(&self) -> i64 {
         self.cutting.map_or(self.durable, |to| self.durable.min(self.end_when_cut(to)))
     }
 
-    /// Holds what recovery found against the promises; the batches are read and compared after it.
+    /// Compares the result of recovery with the model. The caller reads and compares the batches afterwards.
     pub(crate) fn check_recovered(
         &self,
         offsets: LogOffsets,
@@ -227,12 +228,12 @@ impl Model {
         let from = found.snapshot.as_ref().map_or(offsets.start, |(upto, _)| offsets.start.max(*upto));
         let behind = self.batches.iter().filter(|batch| batch.base >= from && batch.last < offsets.end);
         let expected: Vec<i64> = behind.filter(|batch| batch.has_producer).map(|batch| batch.base).collect();
-        // The batch that holds `from` in its middle may be told or not.
+        // A batch that straddles `from` may or may not be reported.
         let got: Vec<i64> = found.producers.iter().copied().filter(|&base| base >= from).collect();
         if got == expected { Ok(()) } else { Err(Violation::Producers { log, from, got, expected }) }
     }
 
-    /// Takes what survived for the truth from here on.
+    /// Adopts the recovered offsets as the model's new state.
     pub(crate) fn settle(&mut self, offsets: LogOffsets) {
         self.cutting = None;
         self.deleting = false;
@@ -241,7 +242,7 @@ impl Model {
         (self.start, self.durable) = (offsets.start, offsets.end);
     }
 
-    /// Compares what a read from `from` gave; returns the offset behind it.
+    /// Checks the result of a read from `from`, and returns the offset after it.
     pub(crate) fn check_read(&self, from: i64, slices: &[Slice]) -> Result<i64, Violation> {
         let mut next = None;
         for view in slices.iter().flat_map(|slice| iter_batches(slice)) {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What a run without a violation did.
+/// The statistics of a run without a violation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Virtual time that passed.
@@ -27,49 +27,49 @@ pub struct Summary {
     pub crashes: u64,
     /// Clean restarts.
     pub stops: u64,
-    /// Logs that arrived in another data folder.
+    /// Completed moves to another log directory.
     pub moves: u64,
-    /// Appends, reads, cuts and whatever else was asked of the logs.
+    /// Appends, reads, truncations and all other operations.
     pub ops: u64,
-    /// Hash over everything that happened; equal for equal seeds and steps.
+    /// The hash of all events. It is equal for equal seeds and step counts.
     pub trace: u64,
 }
 
-/// A violation and how to see it again: `sim --seed SEED --steps STEP`.
+/// A violation, with the seed and the step that reproduce it.
 #[derive(Debug, thiserror::Error)]
 #[error("seed {seed}, step {step}: {violation}")]
 pub struct Finding {
     /// The run's seed.
     pub seed: u64,
-    /// Steps that were carried out.
+    /// The number of steps that were executed.
     pub step: u64,
-    /// What was wrong after the last of them.
+    /// The invariant that the last of them violated.
     pub violation: Violation,
 }
 
-/// Runs `steps` steps from `seed`, then cuts the power and checks once more. Says each step before it is carried out,
-/// with `name start..durable..end` of every log.
+/// Runs `steps` steps from `seed`, then cuts the power and checks once more. Before each step, `report` gets a line
+/// with the step and `name start..durable..end` of every log.
 pub fn run(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     run_in(seed, steps, 1, Role::Leader, &mut tell)
 }
 
-/// As [`run`], with three data folders, between which logs are moved all the time.
+/// As [`run`], with three log directories between which the logs keep moving.
 pub fn run_moving(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     run_in(seed, steps, DATA.len(), Role::Leader, &mut tell)
 }
 
-/// As [`run`], for a follower of compacted leaders; every third seed moves logs between folders, too.
+/// As [`run`], for a follower of compacted leaders. Every third seed also moves logs between directories.
 pub fn run_following(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     run_in(seed, steps, folders_of(seed), Role::Follower, &mut tell)
 }
 
-/// Runs lives in which the system is short of something for a while, or a flush fails.
+/// Runs a seed in which the system runs out of a resource for a while, or a flush fails.
 pub fn run_short(seed: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     super::shortages::run(seed, &mut tell)
 }
 
-/// As a campaign runs a seed: every third moves logs between folders, and of the others every fourth is about shortages.
-/// Another fourth of all are a follower's.
+/// Runs a seed as a campaign does. Every third seed moves logs between directories, and a quarter of the others test
+/// shortages. A quarter of all seeds run a follower.
 pub fn run_drawn(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     if !seed.is_multiple_of(3) && seed % 4 == 1 {
         return run_short(seed, tell);
@@ -109,24 +109,24 @@ fn run_in(
     Ok(Summary { time: Duration::from_nanos(run.world.now().0), trace: run.world.trace(), ..run.summary })
 }
 
-/// The topic id of a folder that has none.
+/// The topic id that recovery reports for a directory without one.
 const NAMELESS: [u8; 16] = [0; 16];
 
 struct Run {
     world: SimWorld,
     rng: Rng,
-    /// Draws what concerns the folders, so that runs with one folder stay as they are.
+    /// A separate random stream for moves, so that they do not change runs with one log directory.
     moves: Rng,
     folders: usize,
     limits: LogLimits,
     policy: FlushPolicy,
-    /// `None` only between two lives.
+    /// `None` only while the process is down.
     shard: Option<Shard>,
     logs: BTreeMap<String, Model>,
     ids: BTreeMap<String, LogId>,
-    /// Names of folders that do not say whose they are, and where they lie.
+    /// The partition directories without a topic id, and the log directory of each.
     nameless: BTreeMap<String, PathBuf>,
-    /// Rises with each life and each new leader, and is the leader epoch of what is appended.
+    /// The leader epoch of appended batches. It rises with each start and each new leader.
     epoch: i32,
     serial: u64,
     summary: Summary,
@@ -136,7 +136,7 @@ impl Run {
     fn new(seed: u64, folders: usize, role: Role) -> Result<Run, Violation> {
         let world = SimWorld::new(seed);
         for folder in &DATA[..folders] {
-            // A Kafka that was here before left them, and had logs of the same names.
+            // Kafka has left these checkpoints behind, for logs with the same names.
             let lines: String = (0..LOGS_MAX).map(|partition| format!("t {partition} 5\n")).collect();
             let text = format!("0\n{LOGS_MAX}\n{lines}");
             for name in ["log-start-offset-checkpoint", "cleaner-offset-checkpoint"] {
@@ -151,7 +151,7 @@ impl Run {
         }
         let mut limits = log_limits(&mut rng);
         if role == Role::Follower && rng.below(4) > 0 {
-            // Files are recycled, and wait long enough to be taken.
+            // Segment files are recycled, and are kept long enough to be reused.
             (limits.spare_rate_min, limits.idle_ms) = (0, 10_000);
         }
         if folders > 1 && moves.coin() {
@@ -198,7 +198,7 @@ impl Run {
         self.listen()
     }
 
-    /// Learns what happened, and holds where each log stands against it.
+    /// Applies all pending events to the models, and compares each log's offsets with its model.
     fn listen(&mut self) -> Result<(), Violation> {
         while let Some(event) = self.shard().set().poll_storage_event() {
             self.learn(event)?;
@@ -210,7 +210,7 @@ impl Run {
         Ok(())
     }
 
-    /// Turns until the slot is filled.
+    /// Runs turns until the slot is filled.
     fn until<T>(&mut self, what: &str, slot: &Slot<T>) -> Result<T, Violation> {
         for _ in 0..TURNS_MAX {
             if let Some(value) = slot.take() {
@@ -239,7 +239,7 @@ impl Run {
                 self.ids.remove(&name);
                 Ok(())
             }
-            // No bit is flipped here: what the scrub calls damaged was only busy.
+            // These runs inject no disk fault, so each of these events is a bug.
             StorageEvent::NonDurableDropped { .. }
             | StorageEvent::Unwritable { .. }
             | StorageEvent::CorruptionFound { .. }
@@ -254,7 +254,7 @@ impl Run {
         }
     }
 
-    /// One of the logs in service; with `settled`, one that is not being cut either.
+    /// Picks a log in service. With `settled`, it must have no pending truncation.
     fn pick(&mut self, settled: bool) -> Option<(String, LogId)> {
         let usable = |model: &Model| !(model.deleting || settled && model.cutting.is_some());
         let names: Vec<&String> = self.logs.iter().filter(|(_, model)| usable(model)).map(|(name, _)| name).collect();
@@ -278,13 +278,13 @@ impl Run {
         self.ids.insert(name, id);
     }
 
-    /// One of the data folders.
+    /// Picks a log directory.
     fn folder(&mut self) -> &'static Path {
         let at = if self.folders > 1 { self.moves.below(self.folders as u64) as usize } else { 0 };
         Path::new(DATA[at])
     }
 
-    /// Now and then begins to move a log, perhaps to where it is.
+    /// Sometimes begins to move a log, perhaps to its current directory.
     fn relocate(&mut self) -> Result<(), Violation> {
         if self.folders == 1 || self.moves.below(12) > 0 {
             return Ok(());
@@ -295,7 +295,7 @@ impl Run {
         let (to, id) = (self.folder(), self.ids[&name]);
         let moved = self.shard().set().relocate(id, to);
         moved.map_err(|error| Violation::OutOfService { log: name, reason: error.to_string() })?;
-        // Most are overtaken by something else; some are let come to their end, or near it.
+        // Later steps interrupt most moves. Some get the time to finish, or nearly.
         for _ in 0..if self.moves.coin() { self.moves.below(400) } else { 0 } {
             if self.shard().set().future_log(id).is_none() {
                 break;
@@ -312,7 +312,7 @@ impl Run {
             self.serial += 1;
             let wall = self.shard().io.wall().0;
             let written = self.shard().set().segments(id).last().map_or(0, |&(_, _, bytes)| bytes);
-            // Ends near a block's border are where old bytes could join on to new ones.
+            // If a batch ends near a block boundary, stale bytes could pass for the next batch.
             let fill = (self.rng.below(6) == 0).then(|| 8100 - written % 4096 - self.rng.below(120));
             let base = self.logs[&name].end;
             let batch = batch(&mut self.rng, base, self.epoch, self.serial, wall, fill);
@@ -341,7 +341,7 @@ impl Run {
         Ok(())
     }
 
-    /// Reads and compares; returns the offset behind it, `None` when the log's start went past `from` meanwhile.
+    /// Reads and compares. Returns the next offset, or `None` if the log start offset has passed `from` meanwhile.
     fn read(&mut self, name: &str, id: LogId, from: i64, max_bytes: usize) -> Result<Option<i64>, Violation> {
         let slot = self.shard().read(id, from, max_bytes);
         let slices = match self.until("a read", &slot)? {
@@ -450,19 +450,21 @@ impl Run {
         self.adopt(booted, ended)
     }
 
-    /// Holds everything that came back against the models, and goes on with it.
+    /// Compares all recovered logs with their models, and puts them into service.
     fn adopt(&mut self, (mut shard, found): (Shard, Vec<Found>), ended: Ended) -> Result<(), Violation> {
         self.epoch += 1;
         self.ids.clear();
         for Found { name, recovered, log } in found {
             if log.uid == NAMELESS {
-                // A crash while the folder was made. Nobody removes what does not say whose it is; a new log of that name takes it.
+                // A crash interrupted the creation of the directory. Without a topic id it is not removed, and a new
+                // log of that name reuses it.
                 self.nameless.insert(name, log.name.data_dir().to_owned());
                 continue;
             }
             let Some(model) = self.logs.get_mut(&name) else { return Err(Violation::Resurrected { log: name }) };
             if log.uid != model.uid && model.durable == 0 {
-                // Another log had the name before, and its deletion was undone: its owner removes it again.
+                // The crash has undone the deletion of an earlier log with this name, so delete it again, as the broker
+                // would.
                 model.deleting = true;
                 let id = shard.set().add_recovered(log, model.config.clone());
                 shard.set().delete(id);

@@ -16,23 +16,23 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 
-/// A running shard. Dropping it is a process that ends without a word.
+/// A running shard. Dropping it is an unclean shutdown.
 pub(crate) struct Shard {
     pub(crate) io: Io,
     /// `None` once it was stopped.
     set: Option<LogSet>,
 }
 
-/// A log that recovery brought back, not yet in service.
+/// A recovered log that is not yet in service.
 pub(crate) struct Found {
-    /// The folder's name.
+    /// The name of its directory.
     pub(crate) name: String,
     pub(crate) recovered: Recovered,
     pub(crate) log: RecoveredLog,
 }
 
 impl Shard {
-    /// Opens everything in the first `folders` data folders, within so many turns; `None` when they did not suffice.
+    /// Recovers all logs in the first `dir_count` log directories. `None` if that takes more than `turns` turns.
     pub(crate) fn boot(
         world: &SimWorld,
         (limits, policy): (LogLimits, FlushPolicy),
@@ -52,7 +52,7 @@ impl Shard {
         Ok(Some((Shard { io, set: Some(set) }, logs.into_iter().map(Found::new).collect())))
     }
 
-    /// As [`Shard::boot`], for a start that is not cut off.
+    /// As [`Shard::boot`], for a start that no crash interrupts.
     pub(crate) fn boot_fully(
         world: &SimWorld,
         (limits, policy): (&LogLimits, FlushPolicy),
@@ -67,7 +67,7 @@ impl Shard {
         self.set.as_mut().expect("a shard that runs has its set")
     }
 
-    /// One turn of the loop; its events wait in the set.
+    /// Runs one turn of the loop. The caller polls the events from the log set.
     pub(crate) fn turn(&mut self) {
         let mut dones = Vec::new();
         self.io.turn(&mut dones);

@@ -1,5 +1,6 @@
-//! Errors that pass, and flushes that fail. While the system is short of something, logs may refuse; once it is not, each of them
-//! takes records again without a restart. A log whose flush failed takes none until there was one, whatever the reason was.
+//! Transient errors and failed flushes. While a resource is exhausted, logs may refuse appends; afterwards each must
+//! accept them again without a restart. A log whose flush has failed accepts none until a restart, whatever the error
+//! was.
 
 use super::batches::batch;
 use super::limits::TURNS_MAX;
@@ -22,22 +23,22 @@ const PASSING: [i32; 4] = [12, 23, 24, 28];
 /// What a flush may fail with: EIO, ENOSPC, EDQUOT.
 const FLUSH_ERRORS: [i32; 3] = [5, 28, 122];
 
-/// Logs side by side.
+/// The number of logs.
 const LOGS: usize = 4;
-/// Lives of the shard.
+/// How often the process starts and crashes in a run.
 const LIVES: u64 = 2;
-/// Shortages a life.
+/// The number of shortages between two restarts.
 const SHORTAGES: u64 = 3;
 
-/// How long after the end of a shortage everything must be answered again, in milliseconds.
+/// How soon after a shortage every log must work again, in milliseconds.
 const HEALED_MS: u64 = 10_000;
 
 /// What a failed flush was to make durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Flush {
-    /// An index or a snapshot: the log may go out of service for it.
+    /// An index or a snapshot. The log may go out of service.
     Derived,
-    /// Records: the log must.
+    /// Records. The log must go out of service.
     Records,
 }
 
@@ -48,14 +49,14 @@ struct World {
     policy: FlushPolicy,
     shard: Shard,
     logs: BTreeMap<LogId, Model>,
-    /// Logs of which a flush failed in this life: one of records, or of what follows from them.
+    /// The logs with a failed flush since the last restart, and the worst kind for each.
     unflushed: BTreeMap<LogId, Flush>,
     epoch: i32,
     serial: u64,
     summary: Summary,
 }
 
-/// Runs lives with shortages and failed flushes from `seed`.
+/// Runs shortages, failed flushes and restarts from `seed`.
 pub(super) fn run(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let mut step = 0;
     let ended = live(seed, &mut |text| {
@@ -69,7 +70,7 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(DATA[0]).join(".keep"), b"").map_err(|error| Violation::Boot(error.to_string()))?;
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
-    // A few bytes of the tails' memory at a time, and segments that end often.
+    // A small tail cache and small segments make the logs allocate and roll often.
     let limits = LogLimits { idle_ms: 50 + rng.below(2_000), ..log_limits(&mut rng) };
     let policy = crate::plan::flush_policy(seed);
     let (shard, _) = Shard::boot_fully(&world, (&limits, policy), 1)?;
@@ -114,7 +115,7 @@ impl World {
     fn work(&mut self, rounds: u64) -> Result<(), Violation> {
         for _ in 0..rounds {
             for id in self.logs.keys().copied().collect::<Vec<_>>() {
-                // Refusals are allowed meanwhile; that they end is asked afterwards.
+                // Errors are allowed here. `check_all_writable` checks later that they end.
                 let _ = self.append(id)?;
             }
             let ms = self.rng.below(40);
@@ -141,7 +142,7 @@ impl World {
         Ok(taken)
     }
 
-    /// Lets `ms` pass, and learns what happens meanwhile.
+    /// Advances time by `ms`, and applies the events to the models.
     fn pass(&mut self, ms: u64) -> Result<(), Violation> {
         let slot = self.shard.timer(ms);
         for _ in 0..TURNS_MAX {
@@ -199,8 +200,8 @@ impl World {
         }
     }
 
-    /// Nothing is missing any more: within a bound each log takes a record and makes it durable, but for those whose flush failed,
-    /// which never do.
+    /// After a shortage, each log must accept a record and make it durable within a deadline, unless one of its flushes
+    /// has failed.
     fn everything_answers(&mut self) -> Result<(), Violation> {
         let until = self.shard.io.now().plus_millis(HEALED_MS);
         for id in self.logs.keys().copied().collect::<Vec<_>>() {
@@ -216,7 +217,7 @@ impl World {
                 self.pass(100)?;
             }
         }
-        // Appending has taken a while, too.
+        // The appends have taken time, so the deadline restarts.
         let until = self.shard.io.now().plus_millis(HEALED_MS);
         let answering: Vec<LogId> = self.logs.keys().copied().filter(|id| !self.unflushed.contains_key(id)).collect();
         while !answering.iter().all(|id| self.is_durable(*id)) {
@@ -233,7 +234,7 @@ impl World {
         offsets.durable == offsets.end
     }
 
-    /// Longer than a shortage needs to heal.
+    /// A log with a failed flush of records must still refuse appends after a shortage would have healed.
     fn failed_flushes_stay(&mut self) -> Result<(), Violation> {
         self.pass(HEALED_MS / 2)?;
         let records = self.unflushed.iter().filter(|(_, flush)| **flush == Flush::Records).map(|(id, _)| *id);
@@ -246,7 +247,7 @@ impl World {
         Ok(())
     }
 
-    /// The process is killed or the power fails; everything that was promised is there afterwards, and every log takes records.
+    /// Kills the process or cuts the power. All durable records must survive, and every log must be in service again.
     fn restart(&mut self) -> Result<(), Violation> {
         self.world.faults(|faults| faults.end_all());
         // What a failed flush covered is gone already.
@@ -286,7 +287,7 @@ impl World {
                 self.turn()?;
             }
             let read = slot.take().unwrap_or(Err(ReadError::STALE_PLAN));
-            // Retention took it meanwhile.
+            // Retention has deleted the segment meanwhile.
             if matches!(read, Err(ReadError::STALE_PLAN)) {
                 at = at.max(self.shard.set().offsets(id).start);
                 continue;

@@ -1,10 +1,10 @@
-//! What may happen next, drawn from the seed.
+//! The operations of a run, and how the seed draws them.
 
 use crate::plan::pick;
 use engine::io::sim::Rng;
 use engine::log::{LogConfig, LogLimits};
 
-/// One thing that is done to the shard. Which log it is about is drawn when it is carried out.
+/// One operation on the shard. Its log is drawn when it is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Create,
@@ -22,7 +22,7 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    /// The next step; appends are the most frequent, ends of a life happen about every fortieth step.
+    /// Draws the next step. Appends are the most frequent, and about 3% of the steps end the process.
     pub(crate) fn choose(rng: &mut Rng) -> Step {
         match rng.below(1000) {
             0..500 => Step::Append { batches: 1 + rng.below(6) },
@@ -56,18 +56,18 @@ pub(crate) enum FollowerStep {
     Aim(Moment),
 }
 
-/// A moment for a crash that steps drawn one by one hardly ever meet.
+/// A crash point that independently drawn steps hardly ever hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     /// A base offset is written across two sectors, and still ascends without its leading bytes.
     TornOffset,
     /// A batch is written up to the end of a block, in a segment that was begun while files waited to be recycled.
     OldBlockFollows,
-    /// A log that had files to recycle was emptied, and makes its first segment.
+    /// A log that had files to recycle was truncated fully, and creates its first segment.
     AfterEmptying,
-    /// A checkpoint is written while a cut looks for its end.
+    /// A checkpoint is written while a truncation searches for its position.
     CheckpointInCut,
-    /// Records are durable in a segment that a killed process was making.
+    /// Records are durable in a segment that a killed process was creating.
     AfterKill,
 }
 
@@ -90,7 +90,7 @@ impl FollowerStep {
         }
     }
 
-    /// Whether the life ends while the step is under way, and after how many turns.
+    /// Whether the process crashes during the step, and after how many turns.
     pub(crate) fn turns_to_crash(self, rng: &mut Rng) -> Option<u64> {
         let (one_in, turns) = match self {
             FollowerStep::Fetch { .. } | FollowerStep::FetchWithoutGaps { .. } => (20, 30),
@@ -104,7 +104,7 @@ impl FollowerStep {
     }
 }
 
-/// Settings of a log that make much happen with little data.
+/// Draws log settings that exercise many code paths with little data.
 pub(crate) fn log_config(rng: &mut Rng) -> LogConfig {
     LogConfig {
         segment_bytes: pick(rng, &[4 << 10, 16 << 10, 64 << 10]),
@@ -119,7 +119,7 @@ pub(crate) fn log_config(rng: &mut Rng) -> LogConfig {
     }
 }
 
-/// Bounds of the shard, tight ones among them.
+/// Draws the shard's limits, including very tight ones.
 pub(crate) fn log_limits(rng: &mut Rng) -> LogLimits {
     LogLimits {
         tail_cache_bytes: pick(rng, &[16 << 10, 64 << 10, 64 << 20]),

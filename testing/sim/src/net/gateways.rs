@@ -1,5 +1,6 @@
-//! The clients' way over QUIC: each gateway has one connection to the node at a time, whose streams are the wires of several clients.
-//! They are the simulator's own and pass bytes as they are; the `gateway` crate is not run here.
+//! The clients' QUIC transport. Each gateway has one connection to the node at a time, and each stream of it carries
+//! one client's Kafka connection. These gateways belong to the simulator and forward bytes unchanged; the `gateway`
+//! crate is not run here.
 
 mod socket;
 
@@ -17,29 +18,31 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-/// The first number of a wire: the world's own connections stay below.
+/// The first stream id. The ids of the world's own connections stay below it.
 const FIRST_WIRE: u32 = 1 << 31;
 
-/// Well below a client's patience: it hears of a connection that died in silence before it blames the node.
+/// The idle timeout. It is well below a client's request timeout, so the client learns of a dead connection before it
+/// blames the node.
 const SILENCE_MS: u32 = 10_000;
 
-/// How long a wire stays open after its client has left, in milliseconds.
+/// How long a stream stays open after its client has left, in milliseconds.
 const LINGER_MS: u64 = 3_000;
 
-/// All gateways of a run; none where it has no QUIC.
+/// All gateways of a run; none if it has no QUIC.
 ///
-/// Calling order: [`Gateways::turn`] whenever a client has acted or time has passed, and at [`Gateways::due`] at the latest.
+/// Calling order: [`Gateways::turn`] whenever a client has acted or time has passed, and at [`Gateways::due`] at the
+/// latest.
 pub(crate) struct Gateways {
     all: Vec<Rc<RefCell<Gateway>>>,
-    /// How many of four wires go this way.
+    /// How many of every four client connections use QUIC.
     quarters: u64,
     next_wire: Cell<u32>,
 }
 
-/// A client's end of its wire.
+/// A client's end of its stream.
 pub(crate) struct Stream {
     gateway: Rc<RefCell<Gateway>>,
-    /// What has arrived can be read after the gateway has gone on to another.
+    /// Data that has arrived stays readable after the gateway has opened another connection.
     connection: Rc<RefCell<Client>>,
     wire: u32,
 }
@@ -50,16 +53,16 @@ struct Gateway {
     tuning: Tuning,
     rng: Rng,
     connection: Option<Rc<RefCell<Client>>>,
-    /// Wires without a client, and when they are reset.
+    /// The streams without a client, and when they are reset.
     left: VecDeque<(Mono, u32)>,
     moves_at: Mono,
     closes_at: Mono,
-    /// What happened to it, by name.
+    /// Event counts by name.
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Gateways {
-    /// On machines of their own beside the node's.
+    /// Creates the gateways, each on machines of its own.
     pub(crate) fn new(plan: &Plan, node: &SimWorld) -> Gateways {
         let mut rng = plan.rng("gateways");
         let count = if plan.has(Feature::Quic) { 1 + rng.below(3) } else { 0 };
@@ -67,12 +70,13 @@ impl Gateways {
         Gateways { all, quarters: pick(&mut rng, &[1, 2, 4]), next_wire: Cell::new(FIRST_WIRE) }
     }
 
-    /// The gateway that a client's next wire goes by; `None` for TCP. Draws nothing in a run without QUIC.
+    /// The gateway for a client's next connection; `None` for TCP. Draws no random number in a run without QUIC.
     pub(crate) fn choose(&self, rng: &mut Rng) -> Option<usize> {
         (!self.all.is_empty() && rng.below(4) < self.quarters).then(|| rng.below(self.all.len() as u64) as usize)
     }
 
-    /// A new wire. `None` while that gateway connects: no request waits for a later life of the node.
+    /// Opens a stream. Returns `None` during the gateway's handshake, so that no request waits for a later process of
+    /// the node.
     pub(crate) fn open(&self, gateway: usize) -> Option<Stream> {
         let gateway = Rc::clone(&self.all[gateway]);
         let connection = gateway.borrow_mut().connect();
@@ -85,12 +89,12 @@ impl Gateways {
         self.all.iter().map(|gateway| gateway.borrow().due()).min().unwrap_or(NEVER)
     }
 
-    /// Receives and sends; adds the wires that look different to their clients to `touched`.
+    /// Receives and sends datagrams. Adds the streams that have new data or have closed to `touched`.
     pub(crate) fn turn(&self, touched: &mut Vec<ConnId>) -> Result<(), Violation> {
         self.all.iter().try_for_each(|gateway| gateway.borrow_mut().turn(touched))
     }
 
-    /// No more faults.
+    /// Ends all faults.
     pub(crate) fn calm(&self) {
         for mut gateway in self.all.iter().map(|gateway| gateway.borrow_mut()) {
             (gateway.moves_at, gateway.closes_at) = (NEVER, NEVER);
@@ -98,7 +102,7 @@ impl Gateways {
         }
     }
 
-    /// Adds what happened to them to a run's faults.
+    /// Adds the gateways' event counts to a run's faults.
     pub(crate) fn count(&self, faults: &mut BTreeMap<String, u64>) {
         for gateway in self.all.iter().map(|gateway| gateway.borrow()) {
             for (name, count) in gateway.counts.iter().chain(&gateway.socket.counts) {
@@ -166,7 +170,7 @@ impl Gateway {
         if self.moves_at <= now {
             self.moves_at = now.plus_millis(1 + self.rng.below(5_000));
             self.socket.change_address();
-            // Otherwise a NAT did it, and the client does not know.
+            // Otherwise a NAT has changed the address, and the client does not know.
             if self.rng.coin() {
                 connection.moved();
             }
@@ -178,9 +182,9 @@ impl Gateway {
     }
 }
 
-/// How a connection ended. No fault of the network excuses a breach of the protocol, by either side.
+/// Names the reason for which a connection ended. No network fault excuses a protocol violation by either side.
 fn name_of(loss: &ConnectionError) -> Result<&'static str, Violation> {
-    // What a node that stops says during a handshake.
+    // A node that is stopping sends these during a handshake.
     let refusals = [TransportErrorCode::CONNECTION_REFUSED, TransportErrorCode::APPLICATION_ERROR];
     match loss {
         ConnectionError::Reset => Ok("QuicReset"),
@@ -216,7 +220,7 @@ impl Stream {
         self.connection.borrow_mut().reset(self.wire);
     }
 
-    /// All datagrams of its gateway are lost before these moments, towards the node and from it.
+    /// Drops all datagrams of its gateway until these times, towards the node and from it.
     pub(crate) fn hold(&self, to_node: Mono, to_peer: Mono) {
         self.gateway.borrow_mut().socket.held = (to_node, to_peer);
     }

@@ -1,4 +1,4 @@
-//! A client's end of its wire, whichever transport carries it.
+//! A client's end of its connection, over either transport.
 
 use crate::net::gateways::Stream;
 use engine::io::ConnId;
@@ -19,7 +19,7 @@ impl Peer {
         }
     }
 
-    /// True once nothing more can come.
+    /// Whether no more bytes can arrive.
     pub(crate) fn is_closed(&self) -> bool {
         match self {
             Peer::Tcp(peer) => peer.is_closed(),

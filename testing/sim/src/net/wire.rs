@@ -1,4 +1,4 @@
-//! A client's connection: Kafka frames over a simulated peer, answers in the order of the requests.
+//! A client's connection: Kafka frames over a simulated peer, with responses in the order of the requests.
 
 use crate::checks::Violation;
 use crate::net::peer::Peer;
@@ -6,7 +6,7 @@ use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
 use protocol::{ApiKey, Reader};
 use std::collections::VecDeque;
 
-/// Checks the response to `asked`. Unlike a real client, the simulator allows no bytes behind it.
+/// Decodes the response to `in_flight`. Unlike a real client, the simulator allows no trailing bytes.
 pub(crate) fn decode<Q: Api>(asked: &InFlight, frame: Vec<u8>) -> Result<Answer<Q>, AnswerError> {
     let mut reader = Reader::new(asked.body(&frame)?);
     Q::decode_response(&mut reader, asked.version)?;
@@ -19,10 +19,10 @@ pub(crate) struct Link {
     peer: Peer,
     client_id: &'static str,
     incoming: Incoming,
-    /// Answers that have come and were not looked at.
+    /// Responses that have arrived and were not polled yet.
     frames: VecDeque<Vec<u8>>,
     next: i32,
-    /// Requests without an answer.
+    /// Requests that await their responses.
     pending: VecDeque<InFlight>,
 }
 
@@ -42,18 +42,18 @@ impl Link {
         &self.peer
     }
 
-    /// What the oldest unanswered request is.
+    /// The API of the oldest pending request.
     pub(crate) fn waits_for(&self) -> Option<ApiKey> {
         self.pending.front().map(|asked| asked.key)
     }
 
-    /// Sends a request that is to be answered.
+    /// Sends a request that expects a response.
     pub(crate) fn ask<Q: Api>(&mut self, version: i16, request: &Q) {
         let asked = self.tell(version, request);
         self.pending.push_back(asked);
     }
 
-    /// Sends a request that gets no answer.
+    /// Sends a request without waiting for a response, as for `acks=0`.
     pub(crate) fn tell<Q: Api>(&mut self, version: i16, request: &Q) -> InFlight {
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
         self.next += 1;
@@ -64,7 +64,7 @@ impl Link {
         asked
     }
 
-    /// The next response's request and frame, if all of it is there.
+    /// The next response's request and frame, once the frame is complete.
     pub(crate) fn poll(&mut self, who: &str) -> Result<Option<(InFlight, Vec<u8>)>, Violation> {
         let bad = |what: &'static str, error: String| Violation::Answer { who: who.to_owned(), what, error };
         let new = self.peer.read();
@@ -73,7 +73,7 @@ impl Link {
             self.frames.push_back(frame);
         }
         let Some(frame) = self.frames.pop_front() else { return Ok(None) };
-        // An answer that nobody waits for has a number, too.
+        // An unsolicited response matches no correlation id, and so is reported as out of order.
         let nothing = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: -2 };
         let asked = self.pending.pop_front().unwrap_or(nothing);
         match asked.body(&frame) {

@@ -1,4 +1,4 @@
-//! What a run may have, and how often a seed selects it.
+//! The workloads and faults that a run may enable, and how often a seed selects each.
 
 use super::stream;
 use clap::ValueEnum;
@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// A part of the workload, or a fault. The order matters: ranges of it select the operator's changes and the kinds of faults.
+/// A part of the workload, or a fault. The order matters: ranges of it select the operator's changes and the kinds of
+/// faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Feature {
     /// Producers that send each batch once, with any `acks`.
@@ -144,7 +145,8 @@ pub enum Feature {
     DamagedTarget,
     /// All machines lose power, and the first to return has lost a segment that is newer than its checkpoint.
     LostTail,
-    /// A batch is corrupt on every replica, or on the only one that has any records. An unclean election must give up no more than it.
+    /// A batch is corrupt on every replica, or on the only one that has any records. An unclean election must give up
+    /// no more than it.
     DamagedLastCopy,
     /// The active segment files of a running node are deleted.
     UnlinkedSegments,
@@ -156,7 +158,8 @@ pub enum Feature {
     DamagedVoters,
     /// Files of the metadata log are deleted under all running nodes, which later lose power.
     UnlinkedMetadata,
-    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on any survivor, which may have been down.
+    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on any survivor, which may have
+    /// been down.
     LostQuorum,
     /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.
     SlowFlushes,
@@ -167,7 +170,8 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// The features of single-node seeds, apart from `transactions`, `rules`, `resharding`, `share-groups` and those of tiered storage.
+    /// The features of single-node seeds, apart from `transactions`, `rules`, `resharding`, `share-groups` and those of
+    /// tiered storage.
     pub const ALL: [Feature; 36] = [
         Feature::Plain,
         Feature::Idempotent,
@@ -207,7 +211,7 @@ impl Feature {
         Feature::AddressChanges,
     ];
 
-    /// Whether the checks hold with this feature on so many nodes.
+    /// Whether the invariants hold with this feature on a cluster of this size.
     pub fn applies_to(self, nodes: usize) -> bool {
         use Feature::*;
         match self {

@@ -1,4 +1,4 @@
-//! The settings that a seed gives each node. Limits are small, so that much happens with little data.
+//! The settings that a seed gives each node. Limits are small, so that little data exercises many code paths.
 
 use super::{Feature, Plan, pick, stream};
 use crate::checks::{DELIVERY_LIMIT, LOCK_MS};
@@ -19,13 +19,13 @@ use transport_quic::congestion::Congestion;
 const CONTROLLER_PORT: u16 = 9093;
 const GUESTS_PORT: u16 = 9094;
 const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
-/// The name and the password of the one who logs in there.
+/// The user name and password of the SASL client.
 pub(crate) const GUEST: &str = "guest";
-/// Of a login, in milliseconds.
+/// The lifetime of a SASL session, in milliseconds.
 pub(crate) const SESSION_MS: u64 = 1_000;
 
 impl Plan {
-    /// With the shortest, records move from the journal to extents every 72 s.
+    /// With the shortest interval, records move from the journal to extents every 72 s.
     pub(crate) fn backup_interval_ms(&self) -> u64 {
         pick(&mut self.rng("backup settings"), &[100, 500, 2_000])
     }
@@ -35,12 +35,12 @@ impl Plan {
         pick(&mut self.rng("backup window"), &[2_000, 15_000, 3_600_000])
     }
 
-    /// How the node `id` is started, but for its directory id and its shards.
+    /// The configuration of node `id`. The caller sets its directory ids and its shard count.
     pub(crate) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
         let rng = &mut self.rng("settings");
         let voters = if self.region_of(id) == 0 { 0..self.voters } else { self.voters..self.nodes };
-        // Restore points keep changing the metadata. Also in the smallest fetches, a snapshot must outlast its download, and a
-        // node must read the log several times faster than it grows.
+        // Restore points keep changing the metadata. Also in the smallest fetches, a snapshot must outlast its
+        // download, and a node must read the log several times faster than it grows.
         let (snapshot_bytes_min, fetch_bytes_min) = if self.has(Feature::Backup) { (4 << 10, 900) } else { (500, 300) };
         let numbers = [
             ("offsets.topic.num.partitions", pick(rng, if self.is_single() { &[1, 3, 8] } else { &[1, 2] })),
@@ -127,7 +127,8 @@ impl Plan {
         if self.far_nodes > 0 || self.is_single() {
             statics.extend(values([("transaction.state.log.replication.factor", voters.len())]));
         }
-        // All nodes are anonymous. Several would have to be super users to form a quorum, and then nothing could be denied.
+        // All nodes are anonymous. Several would have to be super users to form a quorum, and then nothing could be
+        // denied.
         if self.far_nodes > 0 && voters.len() == 1 {
             statics.extend(values([AUTHORIZER, ("allow.everyone.if.no.acl.found", "true")]));
         }
@@ -192,7 +193,7 @@ fn values<V: ToString>(entries: impl IntoIterator<Item = (&'static str, V)>) -> 
     entries.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect()
 }
 
-/// A second listener, which asks for a login.
+/// Adds a second listener, which requires SASL authentication.
 fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
     let users = format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{GUEST}={GUEST};");
     let settings = [
@@ -231,7 +232,7 @@ pub(crate) fn flush_policy(seed: u64) -> FlushPolicy {
     policy
 }
 
-/// The limits of a node's logs, and the bytes that a shard's connections may hold.
+/// The limits of a node's logs, and the memory budget of a shard's connections in bytes.
 fn limits(seed: u64) -> (LogLimits, usize) {
     let [rng, journal, passes] = &mut ["setup", "journal", "passes"].map(|part| stream(seed, part));
     let segment_bytes_max = pick(rng, &[8 << 10, 64 << 10, 1 << 20, 1 << 30]);

@@ -1,4 +1,4 @@
-//! A client's connection with its wires, without sockets and without a clock. What happens to its datagrams is up to its owner.
+//! A client's QUIC connection and its streams, without sockets or a clock. The owner delivers its datagrams.
 
 use super::plain::Plain;
 use super::random_bytes;
@@ -18,28 +18,28 @@ use transport_quic::congestion::Congestion;
 
 const ID_BYTES: usize = 8;
 
-/// Pings in the time for which a connection may be silent.
+/// The keep-alive pings per idle timeout.
 const PINGS: u64 = 5;
 
-/// In what clients differ.
+/// The transport settings of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Tuning {
-    /// How fast it sends.
+    /// The congestion controller.
     pub congestion: Congestion,
-    /// What the server may send on a wire before the client has read it.
+    /// The receive window of each stream.
     pub window_bytes: u32,
-    /// After so long without a packet the connection is lost.
+    /// The idle timeout.
     pub silence_ms: u32,
 }
 
-/// One connection; the owner gives each wire a number.
+/// One connection. The owner identifies each stream by a number of its choice.
 ///
 /// Calling order: [`Client::receive`] and commands at any time, [`Client::turn`] when [`Client::due`] has come.
 pub struct Client {
     endpoint: Endpoint,
     handle: ConnectionHandle,
     quic: Connection,
-    /// Stands for the start of the simulated clock; only differences count.
+    /// Represents the start of the simulated clock. Only differences from it matter.
     zero: Instant,
     due: Option<Mono>,
     wires: BTreeMap<u32, Wire>,
@@ -50,7 +50,7 @@ pub struct Client {
 struct Wire {
     on: StreamId,
     unsent: BytesMut,
-    /// Its end is to follow what is unsent.
+    /// The stream is finished once `unsent` is empty.
     is_finishing: bool,
     arrived: Vec<u8>,
     /// Nothing more will arrive.
@@ -84,17 +84,18 @@ impl Client {
         self.due
     }
 
-    /// Why the connection is over, if it is.
+    /// Why the connection has ended, if it has.
     pub fn loss(&self) -> Option<&ConnectionError> {
         self.loss.as_ref()
     }
 
-    /// True once nothing more will arrive on a wire.
+    /// Whether no more bytes will arrive on a stream.
     pub fn is_closed(&self, wire: u32) -> bool {
         self.loss.is_some() || self.wires.get(&wire).is_none_or(|wire| wire.is_closed)
     }
 
-    /// Opens the wire of this number unless it is there; false without a connection, or while the server allows no further one.
+    /// Opens the stream with this number unless it exists. Returns false without an established connection, or at the
+    /// server's stream limit.
     pub fn open(&mut self, wire: u32) -> bool {
         if !self.wires.contains_key(&wire)
             && !self.quic.is_handshaking()
@@ -106,40 +107,40 @@ impl Client {
         self.wires.contains_key(&wire)
     }
 
-    /// Sends bytes, as soon as the server has room.
+    /// Queues bytes, which are sent as flow control allows.
     pub fn write(&mut self, wire: u32, bytes: &[u8]) {
         self.wires.entry(wire).and_modify(|wire| wire.unsent.extend_from_slice(bytes));
         self.wake();
     }
 
-    /// Takes all that has arrived on a wire.
+    /// Takes all bytes that have arrived on a stream.
     pub fn read(&mut self, wire: u32) -> Vec<u8> {
         self.wires.get_mut(&wire).map(|wire| std::mem::take(&mut wire.arrived)).unwrap_or_default()
     }
 
-    /// Sends no more than what was written.
+    /// Finishes a stream after the bytes that were written.
     pub fn finish(&mut self, wire: u32) {
         self.wires.entry(wire).and_modify(|wire| wire.is_finishing = true);
         self.wake();
     }
 
-    /// Breaks a wire in both directions, and forgets it.
+    /// Resets a stream in both directions, and forgets it.
     pub fn reset(&mut self, wire: u32) {
         let Some(wire) = self.wires.remove(&wire) else { return };
-        // Either fails where that half has ended already.
+        // Each call fails if its direction has already ended.
         let _ = self.quic.send_stream(wire.on).reset(CloseCode::NoError.into());
         let _ = self.quic.recv_stream(wire.on).stop(CloseCode::NoError.into());
         self.wake();
     }
 
-    /// Ends the connection with all its wires; the next turn tells the server.
+    /// Closes the connection with all its streams. The next turn notifies the server.
     pub fn close(&mut self, now: Mono) {
         self.quic.close(self.instant(now), CloseCode::NoError.into(), Bytes::new());
         self.lose(ConnectionError::LocallyClosed);
         self.wake();
     }
 
-    /// It knows that it has another address: it takes another id, and sends something.
+    /// Reports a change of the local address. The connection switches to a new connection id and sends a packet.
     pub fn moved(&mut self) {
         // The endpoint has forgotten a drained connection, and would panic at its new id.
         if !self.quic.is_handshaking() && !self.quic.is_drained() {
@@ -148,7 +149,7 @@ impl Client {
         }
     }
 
-    /// Takes a datagram of the server.
+    /// Handles a datagram from the server.
     pub fn receive(&mut self, datagram: &[u8], now: Mono) {
         let (now, server) = (self.instant(now), self.quic.remote_address());
         let event = self.endpoint.handle(now, server, None, None, datagram.into(), &mut Vec::new());
@@ -188,7 +189,7 @@ impl Client {
         datagrams
     }
 
-    /// Wires that got bytes or their end since the last call.
+    /// The streams that have received bytes or closed since the last call.
     pub fn take_touched(&mut self) -> Vec<u32> {
         std::mem::take(&mut self.touched)
     }
@@ -225,12 +226,12 @@ impl Wire {
             match quic.send_stream(self.on).write(&self.unsent) {
                 Ok(count) => self.unsent.advance(count),
                 Err(WriteError::Blocked) => return,
-                // The last answers may still come.
+                // The last responses may still arrive.
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => self.unsent.clear(),
             }
         }
         if std::mem::take(&mut self.is_finishing) {
-            // It fails where the server reads no more.
+            // This fails if the server has stopped the stream.
             let _ = quic.send_stream(self.on).finish();
         }
     }

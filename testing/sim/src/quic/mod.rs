@@ -1,5 +1,5 @@
-//! QUIC that a seed repeats: a [`Client`] without I/O, and a [`plain`] stand-in for TLS on both sides. The simulated cluster and the
-//! fuzzer share them. Real TLS is left to the tests of `transport-quic`.
+//! Deterministic QUIC: a [`Client`] without I/O, and a [`plain`] replacement for TLS on both sides. The simulated
+//! cluster and the fuzzer share them. The tests of `transport-quic` cover real TLS.
 
 mod client;
 pub mod plain;

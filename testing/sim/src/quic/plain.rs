@@ -1,5 +1,5 @@
-//! A stand-in for TLS that hides nothing and draws no random number. Its handshake has the flights of the real one, and carries the
-//! transport parameters and nothing else; each message has its length in two bytes before it.
+//! A replacement for TLS that encrypts nothing and draws no random numbers. Its handshake has the same flights as the
+//! real one, and carries only the transport parameters. Each message has a two-byte length prefix.
 //!
 //! ```text
 //!              client            server
@@ -8,7 +8,7 @@
 //!  Handshake               ◄─    parameters
 //!              (empty)     ─►
 //! ```
-//! A packet's tag refuses what was cut or changed on the way, and says enough to take a datagram apart from its end:
+//! A packet's tag detects truncation and corruption, and has the lengths needed to split a datagram from its end:
 //! ```text
 //!  header | payload | header's length (2) | payload's length (2) | packet number (8) | checksum (4)
 //! ```
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// As in TLS, so that packets have their real sizes.
 const TAG_BYTES: usize = 16;
 
-/// Messages of each side in a handshake.
+/// The number of messages that each side sends in a handshake.
 const MESSAGES: usize = 2;
 
 /// The configuration of either side, and every key.
@@ -37,14 +37,14 @@ pub struct Plain;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     number: u64,
-    /// Up to the end of the packet number.
+    /// The header, up to and including the packet number.
     pub header: Vec<u8>,
     /// Its frames.
     pub payload: Vec<u8>,
 }
 
 impl Packet {
-    /// The packets of a datagram as it was sent; `None` if its tags do not fit.
+    /// Splits a datagram into its packets; `None` if the lengths in its tags do not fit.
     pub fn all_of(mut datagram: &[u8]) -> Option<Vec<Packet>> {
         let mut packets = Vec::new();
         while !datagram.is_empty() {
@@ -59,7 +59,7 @@ impl Packet {
         Some(packets)
     }
 
-    /// With a tag that the other side accepts.
+    /// Encodes the packet with a valid tag.
     pub fn sealed(&self) -> Vec<u8> {
         [&self.header[..], &self.payload, &tag(self.number, &self.header, &self.payload)].concat()
     }
@@ -146,11 +146,11 @@ struct Session {
     side: Side,
     ours: Vec<u8>,
     theirs: Option<TransportParameters>,
-    /// The front of the peer's next message.
+    /// The received part of the peer's next message.
     begun: Vec<u8>,
-    /// Whole messages of the peer.
+    /// The number of complete messages from the peer.
     heard: usize,
-    /// Steps of our own: each gives a message, keys, or both.
+    /// The number of our own steps. Each yields a message, keys, or both.
     steps: usize,
 }
 

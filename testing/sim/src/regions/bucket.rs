@@ -1,4 +1,5 @@
-//! Regions with tiered storage and a backup. Each has its own directory in the bucket, and only the primary is backed up.
+//! Regions with tiered storage and a backup. Each has its own directory in the bucket, and only the primary is backed
+//! up.
 
 use super::{Log, PARTITIONS, TOPIC, image, pipeline};
 use crate::actor::Actor;
@@ -30,7 +31,7 @@ pub(super) fn waiting<'a>(scene: &Scene, request: FetchRequest<'a>) -> FetchRequ
     if scene.plan.has(Feature::Tiered) { FetchRequest { max_wait_ms: 200, min_bytes: 1, ..request } } else { request }
 }
 
-/// The backup of a primary at rest comes to have its `log`, and nothing of a tail that a failback has truncated.
+/// The backup of an idle primary eventually has its `log`, and nothing of a tail that a failback has truncated.
 pub(super) async fn audit_backup(me: &Actor, side: usize, log: &Log) -> Checked {
     if !me.scene.plan.has(Feature::Backup) {
         return Ok(());
@@ -39,7 +40,8 @@ pub(super) async fn audit_backup(me: &Actor, side: usize, log: &Log) -> Checked 
     await_restore(me, &image, |restore| Ok(check_has(restore, side, log))).await.map(drop)
 }
 
-/// Sometimes restores the primary into a new cluster while its jobs run. They must have their results exactly once there.
+/// Sometimes restores the primary into a new cluster while its jobs run. They must have their results exactly once
+/// there.
 pub(super) fn restore_running(me: &mut Actor, side: usize) -> Checked {
     if !me.scene.plan.has(Feature::Backup) || me.rng.coin() {
         return Ok(());

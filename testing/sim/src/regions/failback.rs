@@ -17,7 +17,7 @@ use std::rc::Rc;
 const PRIMARY: i32 = 1;
 const FOLLOWER: i32 = 2;
 const ID: &str = "writer";
-/// Of each stage of a run. Each record has a segment of its own.
+/// The records in each stage of a run. Each has a segment of its own.
 const RECORDS: usize = 4;
 /// Longer than a primary holds its uploads back for a silent follower.
 const LONG_SPLIT_MS: u64 = 3_700_000;

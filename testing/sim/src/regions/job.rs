@@ -1,5 +1,6 @@
-//! An exactly-once job in the primary, and an auditor of its follower. The job commits the position of its output as the metadata of
-//! a group offset, in the same transaction. Whenever the follower has that offset, it must have the output and its commit marker.
+//! An exactly-once job in the primary, and an auditor of its follower. The job commits the position of its output as
+//! the metadata of a group offset, in the same transaction. Whenever the follower has that offset, it must have the
+//! output and its commit marker.
 
 use super::{PARTITIONS, Shared, TOPIC, find_coordinator, leader, send};
 use crate::actor::Actor;

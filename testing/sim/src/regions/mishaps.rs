@@ -1,4 +1,5 @@
-//! A lost disk or a wrong clock in a region of three nodes, while the other faults are held and the clients go on.
+//! A lost disk or a wrong clock in a region of three nodes, while the other faults are paused and the clients keep
+//! running.
 
 use super::{check_whole, ids, image};
 use crate::actor::{Actor, PATIENCE_MS};
@@ -7,7 +8,7 @@ use crate::faults::clocks;
 use crate::plan::Feature;
 use crate::scene::Scene;
 
-/// Strikes with those of the plan, each in either region.
+/// Injects those of the two faults that the plan has, each into a random region.
 pub(super) async fn strike(me: &mut Actor) -> Checked {
     let sides = Vec::from_iter([0, 1].into_iter().filter(|side| ids(&me.scene, *side).len() > 1));
     for fault in [Feature::Wipe, Feature::WrongClock] {
@@ -18,7 +19,7 @@ pub(super) async fn strike(me: &mut Actor) -> Checked {
         while me.scene.deeds.get() > 0 {
             me.sleep(100).await;
         }
-        // What the faults have delayed still has its effects.
+        // Messages that the faults have delayed may still take effect.
         me.sleep(2_000).await;
         me.until(PATIENCE_MS, |scene| check_in_sync(scene, side)).await?;
 

@@ -1,5 +1,5 @@
-//! Three exactly-once jobs that never pause, and the check of a failover's cut. Two jobs share their output partitions, and the third
-//! consumes one of those. Each also writes its input offset to a compacted topic.
+//! Three exactly-once jobs that never pause, and the check of a failover's cut. Two jobs share their output partitions,
+//! and the third consumes one of those. Each also writes its input offset to a compacted topic.
 //!
 //! ```text
 //! 0 ─ a ─► 2 and 3        1 ─ b ─► 2 and 3        2 ─ c ─► 4 and 5
@@ -26,7 +26,7 @@ pub(super) const JOBS: [Job; 3] = [
 ];
 /// The state is padded, so that its segments roll and are compacted.
 const STATE_BYTES: usize = 3_000;
-/// For so long a fetch may find nothing because its records are being downloaded.
+/// How long a fetch may return nothing because its records are being downloaded.
 const DOWNLOAD_MS: u64 = 500;
 
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ pub(super) struct Record {
 struct Session {
     job: Job,
     side: usize,
-    /// Of its transactions and of its group.
+    /// The transaction coordinator and the group coordinator.
     coordinators: (i32, i32),
     producer: (i64, i16),
     sequence: i32,
@@ -100,7 +100,8 @@ pub(super) async fn check(me: &mut Actor, side: usize) -> Checked<Checked> {
     Ok(Ok(()))
 }
 
-/// As the manual says after a failback: a group that exists only in the old region may point into a truncated tail, and is reset.
+/// As the manual says after a failback: a group that exists only in the old region may point into a truncated tail, and
+/// is reset.
 pub(super) async fn reset_orphans(me: &mut Actor, old: usize) -> Checked {
     for job in JOBS {
         if position(me, 1 - old, job).await? == Some(0)
@@ -192,7 +193,8 @@ impl Session {
         Ok((ended.error_code == 0).then_some(self))
     }
 
-    /// False unless all were added. A write could otherwise join the last transaction, where its marker is still to come.
+    /// False unless all were added. A write could otherwise join the last transaction, where its marker is still to
+    /// come.
     async fn add_partitions(&self, me: &mut Actor) -> Checked<bool> {
         let producer = Transactional(self.job.id, self.producer);
         let add = producer.add_partitions(&[(STREAM, &self.job.outputs[..]), (STATE, &[0])]);
@@ -251,7 +253,8 @@ pub(super) async fn read_all(me: &mut Actor, side: usize, at: (&str, i32)) -> Ch
     Ok(None)
 }
 
-/// One read_committed fetch, filtered as the Java consumer does: the records, the next offset, and the leader's log end.
+/// One read_committed fetch, filtered as the Java consumer does: the records, the next offset, and the leader's log
+/// end.
 async fn read(
     me: &mut Actor,
     side: usize,

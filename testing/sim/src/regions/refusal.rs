@@ -9,7 +9,7 @@ use protocol::messages::delete_acls::DeleteAclsFilter;
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use security::acl::{CLUSTER, Operation, Pattern, Permission, Resource};
 
-/// Returns once the follower reports it.
+/// Returns once the follower reports the denial.
 pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
     let hosts = ids(&me.scene, 1 - primary).into_iter().map(|id| me.scene.node(id).machine.address().to_string());
     let acls = [("*".to_owned(), Permission::Allow)].into_iter().chain(hosts.map(|host| (host, Permission::Deny)));

@@ -1,5 +1,5 @@
-//! Failovers in which one partition of an exactly-once job was replicated less far than its others, or further. Seeds seldom give
-//! such a partition a node of its own.
+//! Failovers in which one partition of an exactly-once job was replicated less far than its others, or further. Seeds
+//! seldom give such a partition a node of its own.
 
 use super::pipeline::{self, JOBS, STATE, STREAM, STREAM_PARTITIONS};
 use super::{Shared, addresses, await_baseline, check_whole, fail_over, find_coordinator, line, set};
@@ -33,7 +33,8 @@ pub(crate) fn compacted_state_overtakes_its_output() -> Checked {
     })
 }
 
-/// Runs a job, the `outage` and a failover. The `outage` gets the node that has partition 0 of `topic`, and nothing else of the job.
+/// Runs a job, the `outage` and a failover. The `outage` gets the node that has partition 0 of `topic`, and nothing
+/// else of the job.
 fn run(topic: &'static str, outage: impl AsyncFnOnce(&Actor, i32) + 'static) -> Checked {
     let plan = Plan { features: [].into(), nodes: 4, voters: 3, far_nodes: 1, links: Links::Tcp, ..Plan::draw(1) };
     let scene = Rc::new(Scene::new(&plan));

@@ -1,4 +1,5 @@
-//! A consumer group's only partition passes from its owner to a successor, or the group from one coordinator to another.
+//! A consumer group's only partition passes from its owner to a successor, or the group from one coordinator to
+//! another.
 
 use super::steps::{await_coordinator, create, rejoin, run};
 use crate::actor::Actor;

@@ -1,4 +1,5 @@
-//! The bucket keeps what it was given: a copy of the cluster's disks leaves it alone, and the backup does not follow a loss.
+//! The bucket keeps what it was given: a copy of the cluster's disks leaves it alone, and the backup does not follow a
+//! loss.
 
 use super::steps::{create, replica, run_plan, until_exactly};
 use super::tiered_loss::{Batches, FIRST, SECOND, permit_loss, plan_of, write};
@@ -167,7 +168,8 @@ pub(crate) fn compaction_waits_for_the_backup() -> Checked {
     run_plan(&backup_plan(SEED, LONG_WINDOW_MS), |_| {}, script)
 }
 
-/// A purge moves the journal's records to an extent, and DeleteRecords removes most of them while that reads a slow disk.
+/// A purge moves the journal's records to an extent, and DeleteRecords removes most of them while that reads a slow
+/// disk.
 pub(super) fn run_purge(seed: u64) -> Checked {
     let script = async |mut me: Actor| {
         create(&mut me, &[FIRST], &[("file.delete.delay.ms", "100")]).await?;

@@ -1,4 +1,5 @@
-//! Partitions without traffic, which fetches and replica checks skip, and the shards that own partitions. Seeds keep their few partitions busy.
+//! Partitions without traffic, which fetches and replica checks skip, and the shards that own partitions. Seeds keep
+//! their few partitions busy.
 
 use super::steps::{create, play, produce, rejoin, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};

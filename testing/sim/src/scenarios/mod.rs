@@ -1,4 +1,5 @@
-//! Scripted runs for cases that seeds seldom draw. Hunts for planted bugs and tiered seeds use some of them; the others are only tests.
+//! Scripted runs for cases that seeds seldom draw. Hunts for planted bugs and tiered seeds use some of them; the others
+//! are only tests.
 
 #[cfg(test)]
 mod balancing;

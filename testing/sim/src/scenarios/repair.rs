@@ -1,5 +1,6 @@
-//! Scripted repairs of a compacted partition whose replicas have compacted differently: node 1 leads and compacts, node 2 never
-//! compacts. Without these rules a deleted key would come back, or the only intact copy of a record would leave service.
+//! Scripted repairs of a compacted partition whose replicas have compacted differently: node 1 leads and compacts, node
+//! 2 never compacts. Without these rules a deleted key would come back, or the only intact copy of a record would leave
+//! service.
 
 use super::steps::{COMPACTED, create, play, produce};
 use crate::actor::{Actor, PATIENCE_MS};

@@ -1,4 +1,5 @@
-//! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
+//! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition
+//! `t0-0`.
 
 use super::steps::{create, play, play_with, produce, rejoin, replica, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
@@ -237,7 +238,8 @@ fn the_active_controller_gives_up_its_partitions_when_it_cannot_connect_to_its_p
     });
 }
 
-/// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
+/// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node
+/// 1 damaged.
 async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
     me.stop(&[2]).await?;

@@ -1,5 +1,6 @@
-//! Tiered partitions that really lose records, which the faults of a story never do. What the bucket has, or what the new leader has,
-//! must be served at its offsets. A tiered seed of several nodes may end with one of these, on a cluster of its own.
+//! Tiered partitions that really lose records, which the faults of `story` never cause. What the bucket or the new
+//! leader has must be served at its offsets. A tiered seed of several nodes may end with one of these scripts, on a
+//! cluster of its own.
 
 use super::histories::{LOSSES, run_loss, run_purge};
 use super::steps::{create, replica, run_plan, state, until_exactly};
@@ -15,7 +16,7 @@ use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::messages::{DeleteRecordsRequest, FetchRequest};
 use std::collections::BTreeMap;
 
-/// Brokers without a vote.
+/// This node and `SECOND` are brokers, but not voters.
 pub(super) const FIRST: i32 = 2;
 pub(super) const SECOND: i32 = 3;
 /// Longer than a script takes to write its backlog and restart its node.
@@ -89,8 +90,8 @@ pub(super) fn plan_of(seed: u64) -> Plan {
     Plan { features: [Feature::Tiered].into(), nodes: 3, voters: 1, links: Links::Tcp, ..Plan::draw(seed) }
 }
 
-/// A replica that has missed uploaded records is elected. It continues after them, or replaces them if it cannot reach the bucket.
-/// The old leader returns, and has only later ones on its disk.
+/// A replica that has missed uploaded records is elected. It continues after them, or replaces them if it cannot reach
+/// the bucket. The old leader returns, and has only later ones on its disk.
 async fn elect_stale_leader(me: &mut Actor, reaches_bucket: bool) -> Checked {
     let unclean = ("unclean.leader.election.enable", me.pick(&["true", "true", "false"]));
     create(me, &[FIRST, SECOND], &[&TIERED[..], &[unclean]].concat()).await?;

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 /// Long enough for one retention check to read the manifest, and for the next to delete.
 const RETENTION_CHECKS_MS: u64 = 11_000;
 
-/// Node 1 has an uncommitted tail, and its truncation deletes both producer snapshots. With `local.retention.ms` the tail is
-/// the whole local log.
+/// Node 1 has an uncommitted tail, and its truncation deletes both producer snapshots. With `local.retention.ms` the
+/// tail is the whole local log.
 #[test]
 fn a_kill_during_a_truncation_keeps_the_producers_of_uploaded_records() {
     for (retention, uploaded_end) in [("local.retention.ms", 5), ("local.retention.bytes", 4)] {
@@ -107,8 +107,9 @@ fn a_kill_after_a_restart_at_the_leaders_log_start_does_not_look_like_missing_se
     outcome.unwrap();
 }
 
-/// Node 4 gives up a corrupt record while node 5, which has it intact, is down. The segment is uploaded without it. Node 5 then
-/// finds its own segment due for deletion before it can fetch, or finds that its whole log has moved to the bucket.
+/// Node 4 gives up a corrupt record while node 5, which has it intact, is down. The segment is uploaded without it.
+/// Node 5 then finds its own segment due for deletion before it can fetch, or finds that its whole log has moved to the
+/// bucket.
 #[test]
 fn the_last_copy_of_a_record_is_set_aside_although_its_segment_is_uploaded() {
     for is_overtaken in [false, true] {

@@ -20,7 +20,8 @@ pub(super) const OUTAGE_MS: u64 = 20_000;
 /// Much longer than a leader needs to trim its manifest.
 const ISOLATION_MS: u64 = 2_000;
 
-/// A partition moves to a node that copies only its local log. A producer then retries a batch that only the bucket has.
+/// A partition moves to a node that copies only its local log. A producer then retries a batch that only the bucket
+/// has.
 pub(crate) fn new_replica_knows_uploaded_producers() -> Checked {
     run(&[Feature::Tiered], async |mut me| {
         create(&mut me, &[1], &TIERED).await?;
@@ -31,8 +32,8 @@ pub(crate) fn new_replica_knows_uploaded_producers() -> Checked {
     })
 }
 
-/// One producer fills three segments, so it is ahead of each extent that is uploaded. After a move, the new replica has some of
-/// its five retained batches from the bucket, and the rest from its local log.
+/// One producer fills three segments, so it is ahead of each extent that is uploaded. After a move, the new replica has
+/// some of its five retained batches from the bucket, and the rest from its local log.
 pub(crate) fn producer_state_spans_both_tiers() -> Checked {
     run(&[Feature::Tiered], async |mut me| {
         create(&mut me, &[1], &TIERED).await?;
@@ -48,7 +49,8 @@ pub(crate) fn producer_state_spans_both_tiers() -> Checked {
     })
 }
 
-/// An in-sync follower misses a DeleteRecords request. It would offer the records if it were elected, so the bucket keeps them.
+/// An in-sync follower misses a DeleteRecords request. It would offer the records if it were elected, so the bucket
+/// keeps them.
 pub(crate) fn trim_waits_for_in_sync_followers() -> Checked {
     run(&[Feature::Tiered], async |mut me| {
         create(&mut me, &[1, 2, 3], &TIERED).await?;
@@ -75,7 +77,8 @@ pub(crate) fn trim_waits_for_in_sync_followers() -> Checked {
     })
 }
 
-/// A leader reaches neither the bucket nor its peers. When the bucket returns, its successor has uploaded more than it has.
+/// A leader reaches neither the bucket nor its peers. When the bucket returns, its successor has uploaded more than it
+/// has.
 pub(crate) fn deposed_leader_leaves_the_manifest_alone() -> Checked {
     run(&[Feature::Tiered], async |mut me| {
         create(&mut me, &[1, 2, 3], &TIERED).await?;

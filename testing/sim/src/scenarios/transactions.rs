@@ -1,4 +1,5 @@
-//! Races of a transaction in the first protocol. Its coordinator, the leader of `t0-0` and its follower are three different nodes.
+//! Races of a transaction in the first protocol. Its coordinator, the leader of `t0-0` and its follower are three
+//! different nodes.
 
 use super::steps::{await_coordinator, create, replica, run, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};

@@ -1,5 +1,5 @@
-//! A follower region behind a saturated link with a round-trip time of 100 ms. A quiet partition must stay current, the link full,
-//! and the busy partitions level.
+//! A follower region behind a saturated link with a round-trip time of 100 ms. A quiet partition must stay current, the
+//! link must stay full, and the busy partitions must get fair shares.
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
@@ -129,7 +129,7 @@ async fn set_up(me: &mut Actor, case: Case) -> Checked {
     Ok(())
 }
 
-/// Writes the same bytes to every busy partition, together half as much again as the link carries.
+/// Writes the same number of bytes to every busy partition, in total 1.5 times the link's bandwidth.
 async fn overload(mut me: Actor, case: Case) -> Checked {
     me.sleep(IDLE_MS).await;
     let (start, mut written) = (me.now(), vec![0; case.busy]);

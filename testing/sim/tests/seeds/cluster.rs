@@ -1,5 +1,5 @@
-//! A few seeds of the whole node. What would break without it: what clients were promised, under faults that nobody chose;
-//! and the simulator's own promise, that a seed says everything.
+//! A few seeds of a whole node. They test the guarantees to clients under random faults, and that a seed determines its
+//! run.
 
 use sim::campaign::caught_nodes;
 use sim::{Feature, Plan, simulate};
@@ -53,7 +53,7 @@ fn a_run_without_faults_does_work() {
     assert_eq!((done.kills, done.power_cuts), (0, 0));
 }
 
-/// Few clients, of which all come over QUIC to several shards, and no other faults than `faults`.
+/// A plan with a few QUIC clients, several shards, and only these `faults`.
 fn over_quic(faults: &[Feature]) -> Plan {
     let load = [Feature::Idempotent, Feature::Consumers, Feature::Quic];
     Plan {

@@ -1,5 +1,5 @@
-//! Fetches that ask for more from disk than a shard has memory for, in virtual time. If this breaks, a fetch waits for memory
-//! that it holds itself, and a lagging consumer gets one response per timeout.
+//! Fetches that ask for more from disk than a shard has memory for, in virtual time. If this breaks, a fetch waits for
+//! memory that it holds itself, and a lagging consumer gets one response per timeout.
 
 use crate::single_node::{Node, send};
 use node::internal::MAX_WAIT_MS;

@@ -13,7 +13,8 @@ struct Counting;
 static GLOBAL: Counting = Counting;
 
 // The provided `alloc_zeroed` and `realloc` each call `alloc` once.
-// SAFETY: every call goes to the system allocator unchanged. The counter has no destructor, so it neither allocates nor unwinds.
+// SAFETY: every call goes to the system allocator unchanged. The counter has no destructor, so it neither allocates nor
+// unwinds.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(allocations() + 1);

@@ -1,5 +1,5 @@
-//! A node with QUIC links asks a peer over TCP whether it serves QUIC. If that request could wait forever, every later link to the
-//! peer would wait with it, and a follower would never fetch again.
+//! A node with QUIC links asks a peer over TCP whether it serves QUIC. If that request could wait forever, every later
+//! link to the peer would wait with it, and a follower would never fetch again.
 #![expect(deprecated, reason = "only the released interface opens a link outside a shard")]
 
 use broker::Input;

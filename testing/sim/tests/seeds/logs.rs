@@ -1,11 +1,11 @@
-//! Seeds in short. What would break without it: the log's promises under crashes that nobody thought of, and the simulator's
-//! own, that a seed says everything.
+//! Short runs of the log level. They test the log's guarantees under random crashes, and that a seed determines its
+//! run.
 
 use sim::logs::{run, run_adopted, run_following, run_moving, run_short};
 
 const STEPS: u64 = 150;
 
-/// Runs the first so many seeds, and fails with the findings of all of them.
+/// Runs the first `seeds` seeds, and fails with the findings of all of them.
 fn check_all<T, E: ToString>(seeds: u64, run_seed: impl Fn(u64) -> Result<T, E>) -> Vec<T> {
     let outcomes: Vec<_> = (1..=seeds).map(run_seed).collect();
     let lines: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).map(E::to_string).collect();
@@ -43,7 +43,7 @@ fn followers_keep_offsets_and_epochs_as_given() {
     check_all(4, |seed| run_following(seed, STEPS, |_| ()));
 }
 
-/// What passes must pass without a restart, and a failed flush must not.
+/// A log must recover from a transient error without a restart, and must not recover from a failed flush.
 #[test]
 fn shortages_pass_and_failed_flushes_do_not() {
     check_all(15, |seed| run_short(seed, |_| ()));
@@ -75,9 +75,10 @@ fn check_seeds(seeds: u64) {
     check_all(seeds, |seed| run(seed, STEPS, |_| ()));
 }
 
-/// Seeds that found something once: a torn tail that came back in a file of the right length (1134), a clean stop that met
-/// retention (141, 300), a deleted log that was judged by an old checkpoint (2063), an index that came back beside a half-done cut (7246), and a
-/// search by time that began behind what was written and took that for damage (65).
+/// Regression seeds: a torn tail that reappeared in a file of the right length (1134), a clean shutdown during
+/// retention (141, 300), a deleted log that was checked against an old checkpoint (2063), an index that reappeared
+/// beside an incomplete truncation (7246), and a search by timestamp that began after the written data and reported
+/// that as corruption (65).
 #[test]
 fn what_was_found_stays_mended() {
     for (seed, steps) in [(1134, 250), (141, 300), (300, 300), (2063, 250), (7246, 200), (65, 300)] {

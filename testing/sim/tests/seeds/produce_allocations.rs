@@ -1,5 +1,5 @@
-//! Heap allocations per produce request, from the socket to the disk and back. If this breaks, something on the produce path
-//! allocates for each request instead of once per receive, send or flush.
+//! Heap allocations per produce request, from the socket to the disk and back. If this breaks, something on the produce
+//! path allocates for each request instead of once per receive, send or flush.
 
 #![allow(clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 

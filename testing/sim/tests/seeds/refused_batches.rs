@@ -1,5 +1,5 @@
-//! An unknown producer may start at any sequence. If a full disk refuses its first batch and then takes the second, the two are
-//! reordered, and the first can never be appended.
+//! An unknown producer may start at any sequence. If a full disk refuses its first batch and then takes the second, the
+//! two are reordered, and the first can never be appended.
 
 use crate::single_node::{Node, send};
 use protocol::ErrorCode;

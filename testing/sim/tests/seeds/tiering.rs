@@ -1,5 +1,5 @@
-//! Tiered runs. What would break without them: the bucket and the tiering service must follow from the seed alone, and the seeds
-//! that are recorded as regression tests must stay untiered.
+//! Tiered runs. What would break without them: the bucket and the tiering service must follow from the seed alone, and
+//! the seeds that are recorded as regression tests must stay untiered.
 
 use sim::{Feature, Plan, simulate};
 

@@ -1,7 +1,7 @@
 //! Carries a restore out, with the requests of `ringlog restore`, and reads the new cluster back.
 //!
-//! The new cluster is a scene of its own, with a copy of the bucket. So it sees an old cluster that has vanished in the middle of its
-//! work, and the old one's run goes on.
+//! The new cluster is a scene of its own, with a copy of the bucket. So it sees an old cluster that has vanished in the
+//! middle of its work, and the old one's run goes on.
 
 use super::{Restore, RestoredLog, await_restore, complete, service_of};
 use crate::actor::{Actor, PATIENCE_MS};
@@ -43,8 +43,8 @@ struct Committed<'a> {
 }
 
 impl Restore {
-    /// Restores the bucket of `old`, which must not have changed since `self` was computed. `audit` checks the transactions of the
-    /// new cluster, if they are promised to be whole.
+    /// Restores the bucket of `old`, which must not have changed since `self` was computed. `audit` checks the
+    /// transactions of the new cluster, if they are promised to be whole.
     pub(crate) fn carry_out(self, old: &Scene, audit: impl AsyncFnOnce(&mut Actor) -> Checked + 'static) -> Checked {
         tracing::info!("the backup is restored into a new cluster");
         old.count_fault("Restore".to_owned());
@@ -170,7 +170,7 @@ impl Restore {
         Ok(())
     }
 
-    /// The new cluster takes writes, and its own backup comes to have the old records, the inherited ones too.
+    /// The new cluster accepts writes, and its own backup eventually has the old records, including the inherited ones.
     async fn continue_and_back_up(&self, me: &mut Actor) -> Checked {
         let (deadline, mut router) = (me.now().plus_millis(PATIENCE_MS), Router::new(1));
         for (key, log) in self.user_logs() {
@@ -199,7 +199,7 @@ impl Restore {
         logs.map(|(key, log)| (*key, log))
     }
 
-    /// Those of all groups but the share groups.
+    /// The committed offsets of all groups except share groups.
     fn offsets(&self) -> impl Iterator<Item = Committed<'_>> {
         self.cut.groups.iter().filter(|group| !group.is_share_group).flat_map(move |group| {
             group.offsets.iter().filter_map(move |it| {
@@ -296,7 +296,8 @@ pub(crate) async fn send_steps(me: &mut Actor, request: &IncrementalAlterConfigs
     }
 }
 
-/// Appends what `next` returns for the log's end and leader epoch until that is nothing, and waits until all of it is committed.
+/// Appends what `next` returns for the log's end and leader epoch until that is nothing, and waits until all of it is
+/// committed.
 async fn append_all(
     me: &mut Actor,
     key: PartitionKey,

@@ -1,5 +1,5 @@
-//! What must be true of a restore at an earlier time in the window. It has the topics of that time, and every record that was committed
-//! and not yet deleted then, whatever has left the logs since.
+//! The invariants of a point-in-time restore within the window. It has the topics of that time, and every record that
+//! was committed and not yet deleted then, whatever has been deleted since.
 
 use super::{Restore, RestoredLog, complete, partitions_of, service_of};
 use crate::checks::{Checked, ensure, key_of};
@@ -45,7 +45,7 @@ impl Timeline {
 
     /// Computes and checks a restore at a random time in the window. `None` if that has no restore point.
     pub(super) fn restore_any(&self, scene: &Scene, rng: &mut Rng) -> Checked<Option<Restore>> {
-        // No time names one state of a cluster whose clocks all jump.
+        // If all clocks may jump, a timestamp does not identify one state of the cluster.
         if [Feature::Clocks, Feature::ClockJumps, Feature::ClockDrift].iter().any(|it| scene.plan.has(*it)) {
             return Ok(None);
         }

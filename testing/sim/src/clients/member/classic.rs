@@ -34,7 +34,7 @@ impl Member {
         ensure!(got >= known || self.sent_at.is_none(), Violation::GenerationWentBack { group, known, got });
         self.id = response.member_id.to_string();
 
-        // Only the leader is told the members.
+        // Only the group leader gets the list of members.
         let count = self.partition_count(me);
         self.assigned_count = (response.leader == response.member_id).then_some(count);
         let assignments = response.members.iter().zip(0..).map(|(member, first)| {

@@ -51,7 +51,8 @@ impl Member {
         self.positions.iter().filter_map(|(index, position)| Some((*index, (*position)?))).filter(advances).collect()
     }
 
-    /// Commits in the previous generation, or a partition that has another owner now, as if the request had been delayed.
+    /// Commits in the previous generation, or a partition that has another owner now, as if the request had been
+    /// delayed.
     pub(super) async fn commit_as_zombie(&mut self, me: &mut Actor, epoch: i32) -> Checked {
         let stale = if self.is_modern {
             self.revoked.filter(|(index, _)| {

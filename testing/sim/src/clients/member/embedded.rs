@@ -1,18 +1,19 @@
-//! What consumers of the classic protocol say to each other through the broker, which reads it when a group changes its protocol.
+//! The embedded protocol of classic consumers: subscriptions and assignments. The broker decodes them when it converts
+//! a group.
 
 use protocol::messages::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition};
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
-/// Version 1 has everything that a member here has to say.
+/// Version 1 has all fields that these members need.
 const VERSION: i16 = 1;
 
-/// A member that reads one topic, and owns nothing while it joins.
+/// The subscription of a member that reads one topic, and owns no partitions while it joins.
 pub(super) fn subscription(topic: &str) -> Vec<u8> {
     let subscription = ConsumerProtocolSubscription { topics: vec![topic.into()], ..Default::default() };
     written(|writer| subscription.encode(writer, VERSION))
 }
 
-/// Some partitions of one topic.
+/// An assignment of partitions of one topic.
 pub(super) fn assignment(topic: &str, partitions: Vec<i32>) -> Vec<u8> {
     let assigned_partitions = vec![TopicPartition { topic: topic.into(), partitions }];
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
@@ -27,7 +28,7 @@ fn written(body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8>
     [&VERSION.to_be_bytes()[..], &bytes].concat()
 }
 
-/// The partitions of an assignment; nothing where there are no bytes.
+/// The partitions of an assignment; none if it is empty.
 pub(crate) fn assigned(bytes: &[u8]) -> Result<Vec<i32>, DecodeError> {
     if bytes.is_empty() {
         return Ok(Vec::new());

@@ -6,8 +6,8 @@ use crate::checks::{Checked, Violation, ensure};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 
-/// Longer than any run. A member that is fenced for a slow revocation uses its partitions until it hears of that, which the check for
-/// two holders could not tell from a bug.
+/// Longer than any run. A member that is fenced for a slow revocation uses its partitions until it learns of that,
+/// which the check for two holders could not distinguish from a bug.
 const REBALANCE_MS: i32 = 3_600_000;
 
 impl Member {

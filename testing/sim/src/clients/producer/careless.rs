@@ -1,8 +1,9 @@
-//! A producer that retries as KafkaJS does: after an error for any partition of a request, it takes back the sequence numbers of all,
-//! and partitions the records anew. Another record may then be taken for a duplicate, and be lost.
+//! A producer that retries as KafkaJS does: after an error for any partition of a request, it rolls back the sequence
+//! numbers of all of them, and partitions the records again. Another record may then be mistaken for a duplicate, and
+//! be lost.
 //!
-//! No broker can prevent that once a leader changes or a response is lost. But this producer never skips a sequence, so a broker must
-//! not cause it by objecting to the order of its batches.
+//! No broker can prevent that once a leader changes or a response is lost. But this producer never skips a sequence, so
+//! a broker must not cause it by objecting to the order of its batches.
 
 use super::{BY_ID, Batch, Session, init_producer_id, is_sequence_error};
 use crate::actor::Actor;
@@ -19,7 +20,7 @@ struct Cursor {
     previous_offset: i64,
 }
 
-/// One producer id after the other, each for all partitions of one topic.
+/// Runs a series of producer ids, each for all partitions of one topic.
 pub(crate) async fn produce(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(200).await;
@@ -27,7 +28,7 @@ pub(crate) async fn produce(mut me: Actor) -> Checked {
         let key = me.any_partition();
         let mut cursors = Vec::new();
         for key in me.scene.partitions().into_iter().filter(|it| it.topic == key.topic) {
-            // A later sequence is that of a producer which the partition has forgotten, as after a quiet day.
+            // A nonzero sequence simulates a producer whose state has expired in the partition, as after an idle day.
             let sequence = me.pick(&[0, 40]);
             let session = Session { producer_id: Some(id), sequence, ..Session::new(&me, key) };
             cursors.push(Cursor { session, is_reused: false, previous_offset: -1 });

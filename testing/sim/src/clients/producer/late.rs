@@ -1,5 +1,6 @@
-//! A producer that retries a batch long after it was acknowledged, when only the bucket may still have it. A replica that has started
-//! at a tiered offset knows the batch from the producer state in the bucket, and must not append it again.
+//! A producer that retries a batch long after it was acknowledged, when only the bucket may still have it. A replica
+//! that has started at a tiered offset knows the batch from the producer state in the bucket, and must not append it
+//! again.
 
 use super::{Batch, Session, init_producer_id, is_sequence_error};
 use crate::actor::Actor;

@@ -1,5 +1,5 @@
-//! A member's share sessions at one node. It accepts most records, and releases, rejects, renews or forgets the others. Now and then it
-//! closes its session, drops its connection, or outsleeps its locks.
+//! A member's share sessions at one node. It accepts most records, and releases, rejects, renews or forgets the others.
+//! Now and then it closes its session, drops its connection, or lets its locks expire.
 
 use super::{GROUP, LEDGER_TOPIC, Member, check, is_reliable, is_running};
 use crate::actor::{Actor, LONG_REQUEST_MS};
@@ -21,7 +21,7 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 const FINAL_EPOCH: i32 = -1;
-/// One offset in so many is always released, and so reaches the delivery limit.
+/// One offset in this many is always released, and so reaches the delivery limit.
 const POISON_EVERY: i64 = 41;
 
 /// Acknowledgement types by offset.
@@ -31,7 +31,7 @@ struct Session {
     member: Rc<Member>,
     node: i32,
     number: u32,
-    /// Of the next request.
+    /// The share session epoch of the next request.
     epoch: i32,
     version: i16,
     acquire_mode: i8,
@@ -61,7 +61,7 @@ pub(super) async fn run(mut me: Actor, member: Rc<Member>, node: i32) -> Checked
     Ok(())
 }
 
-/// The assigned partitions that the node believes it leads, so that members also fetch from deposed leaders.
+/// The assigned partitions that the node leads in its own view, so that members also fetch from deposed leaders.
 fn led_partitions(me: &Actor, member: &Member, node: i32) -> Vec<PartitionKey> {
     let leads = |key: &PartitionKey| me.scene.replica(node, *key).is_some_and(|it| it.leads);
     member.assignment.borrow().iter().copied().filter(leads).collect()

@@ -1,5 +1,5 @@
-//! After the faults: uploads catch up, both tiers shrink to their retention, unused objects disappear, and then no node calls the
-//! bucket any more.
+//! After the faults: uploads catch up, both tiers shrink to their retention, unused objects disappear, and then no node
+//! calls the bucket any more.
 
 use super::ENABLE;
 use crate::actor::Actor;
@@ -14,8 +14,8 @@ use tiering::summary::Summary;
 
 /// Longer than the deadline of a listing that hangs, and the longest backoff after it.
 const SETTLE_MS: u64 = 150_000;
-/// A partition's last extent follows within 720 backup intervals. Each shard then collects the journal once more, which reads the
-/// manifests, within 30 intervals per stream.
+/// A partition's last extent follows within 720 backup intervals. Each shard then collects the journal once more, which
+/// reads the manifests, within 30 intervals per stream.
 const BACKUP_SETTLE_INTERVALS: u64 = 2 * 720;
 /// Longer than the longest backoff, which could hide a poll. A short run is idle only for as long as it had faults.
 const IDLE_MS_MAX: u64 = 32_000;
@@ -38,8 +38,8 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     check_call_counts(&me.scene)
 }
 
-/// With a backup the controller keeps writing the head, and each partition moves its last records from the journal to an extent at a
-/// time of its own. So each must fall silent, but not all at once.
+/// With a backup the controller keeps writing the head, and each partition moves its last records from the journal to
+/// an extent at a time of its own. So each must fall silent, but not all at once.
 pub(crate) async fn audit_idle_partitions(me: &Actor) -> Checked {
     let count_of = |tier: &Tier| tier.call_count() + tier.download_count();
     let mut busy = Vec::from_iter(me.scene.truth.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
@@ -125,8 +125,8 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let segments = scene.node(id).segments(key);
     let Some((oldest, newer)) = segments.split_first() else { return Ok(()) };
 
-    // A follower's segment may end above the leader's last sealed one. The leader then has nothing to upload, so neither of them
-    // learns of a predecessor's late write.
+    // A follower's segment may end above the leader's last sealed one. The leader then has nothing to upload, so
+    // neither of them learns of a predecessor's late write.
     let leader = topic.partitions[key.index as usize].leader;
     let sealed_end = scene.node(leader).segments(key).last().map_or(i64::MAX, |active| active.base);
     let is_uploaded = oldest.end <= scene.tier(key).tiered_end().min(sealed_end);

@@ -1,5 +1,5 @@
-//! The use of tiered storage: the settings of tiered topics, a consumer that reads their history, and an administrator who
-//! enables and disables it. `audit` checks the bucket at the end.
+//! The use of tiered storage: the settings of tiered topics, a consumer that reads their history, and an administrator
+//! who enables and disables it. `audit` checks the bucket at the end.
 
 mod audit;
 
@@ -24,7 +24,7 @@ pub(crate) const ENABLE: &str = "remote.storage.enable";
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The values of `local.retention.bytes`. None is above a topic's `retention.bytes`.
 pub(super) const LOCAL_BYTES: &[&str] = &["1", "8000", "20000"];
-/// The faults begin after so many milliseconds, so that they meet records that are only in the bucket.
+/// The faults begin after this many milliseconds, so that some records are only in the bucket by then.
 pub(crate) const HEAD_START_MS: u64 = 3_000;
 
 /// The settings that make a topic tiered, now or later; none for some topics. They override the usual ones.
@@ -90,7 +90,8 @@ pub(crate) async fn read_history(mut me: Actor) -> Checked {
     Ok(())
 }
 
-/// As a consumer does after a change of leader. The leader must know the epochs of both tiers.
+/// Validates a position with OffsetForLeaderEpoch, as a consumer does after a leader change. The leader must know the
+/// epochs of both tiers.
 async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Checked {
     let known = me.scene.log(key).epoch_from(from).filter(|(_, epoch, _)| *epoch >= 0);
     let Some((to, (offset, leader_epoch, ends))) = me.leader_of(key).zip(known) else { return Ok(()) };
@@ -106,7 +107,7 @@ async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Chec
     let result = &answer.read().topics[0].partitions[0];
 
     me.scene.inspect(key)?;
-    // The truth does not follow the log start offsets of a new history, whose bucket may lack all tiered records.
+    // The oracle does not follow the log start offsets of a new history, whose bucket may lack all tiered records.
     let start = if me.scene.truth.borrow().has_foreign_logs {
         me.scene.node(to).local_start(key).unwrap_or(0)
     } else {
@@ -139,7 +140,8 @@ impl Source {
         Source { id, key, starts: node.starts, before: node.replica(key) }
     }
 
-    /// The response says that `offset` is out of range. That is wrong if it was in the replica's log throughout, in either tier.
+    /// The response says that `offset` is out of range. That is wrong if it was in the replica's log throughout, in
+    /// either tier.
     pub(super) fn check_out_of_range(&self, me: &Actor, offset: i64) -> Checked {
         let Source { id, key, starts, before } = *self;
         let after = Source::observe(me, id, key);

@@ -1,4 +1,4 @@
-//! What only a follower does to its logs. These steps come between the ordinary ones, as for a replica that leads now and then.
+//! The steps that only a follower takes. They alternate with the ordinary ones, as on a replica that sometimes leads.
 
 use super::Run;
 use crate::logs::batches::Batch;
@@ -97,7 +97,8 @@ impl Run {
     }
 }
 
-/// A log that changes its folder is busy; no other refusal has a reason here.
+/// Whether the log accepted the operation. It may be busy while it switches directories; any other error is a
+/// violation.
 fn is_taken(name: &str, answer: Result<(), AppendError>) -> Result<bool, Violation> {
     match answer {
         Ok(()) => Ok(true),

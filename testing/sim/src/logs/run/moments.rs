@@ -1,11 +1,11 @@
-//! Leads a follower's log up to a [`Moment`]. The crash follows in `follower`.
+//! Drives a follower's log to a [`Moment`]. `follower` then crashes it.
 
 use super::Run;
 use crate::logs::step::Moment;
 use crate::logs::violation::Violation;
 use engine::log::LogId;
 
-/// Time in which a slow disk mostly finishes what was begun, in milliseconds.
+/// The time in which a slow disk usually completes its pending operations, in milliseconds.
 const SETTLE_MS: u64 = 600;
 
 impl Run {
@@ -13,7 +13,7 @@ impl Run {
         match moment {
             Moment::TornOffset => {
                 let bytes = u64::from((self.logs[name].end + 20).ilog(256) + 1).min(5);
-                // The first may begin a segment, and then does not end where it was meant to.
+                // The first batch may roll the segment, and then does not end at the intended position.
                 (0..2).try_for_each(|_| self.take(name, id, |next, _| next.of_decoys(1, 0, 8 - bytes)))?;
                 self.wait(SETTLE_MS)?;
                 self.take(name, id, |next, rng| next.any(rng, 1 << (8 * bytes)))
@@ -53,7 +53,7 @@ impl Run {
         }
     }
 
-    /// Empties the log, and gives it a first batch at `offset`.
+    /// Truncates the log fully, and appends a first batch at `offset`.
     fn begin_anew(&mut self, name: &str, id: LogId, offset: i64) -> Result<(), Violation> {
         self.empty(name, id, 0)?;
         self.wait(2 * SETTLE_MS)?;

@@ -1,4 +1,5 @@
-//! Crashes of one log that need a combination of limits and steps which seeds seldom draw. The model checks each recovery.
+//! Crashes of one log that need a combination of limits and steps which seeds seldom draw. The model checks each
+//! recovery.
 
 use super::{Role, Run};
 use crate::checks::Checked;
@@ -32,7 +33,7 @@ pub(crate) fn power_cuts_before_a_new_segment_has_its_name() -> Checked {
     let limits = LogLimits { journal_bytes: 128 << 10, journal_flushes_min: 1, spares_max: 0, ..LogLimits::default() };
     let mut run = start(1, limits, LogConfig { segment_bytes: 4 << 10, ..LogConfig::default() })?;
     for _ in 0..8 {
-        // These bring a journal about.
+        // These appends make the shard create a journal.
         append_slowly(&mut run, 10)?;
 
         let id = run.ids[NAME];

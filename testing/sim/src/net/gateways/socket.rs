@@ -1,5 +1,6 @@
-//! A gateway's datagram socket and its way to the node. The world's links lose, repeat and reorder; cutting is done here. The world
-//! picks the node's socket by the sender's port, as a kernel without steering does, so most datagrams reach the wrong shard first.
+//! A gateway's UDP socket and its path to the node. The world's links lose, duplicate and reorder datagrams; this
+//! module truncates them. The world picks the node's socket by the sender's port, as a kernel without steering does, so
+//! most datagrams reach the wrong shard first.
 
 use crate::cluster::process::{PORT, bind};
 use crate::plan::{Feature, Plan};
@@ -12,16 +13,16 @@ use std::net::SocketAddr;
 
 pub(super) struct Socket {
     node: SimWorld,
-    /// It is on one of these at a time.
+    /// The socket is on one of these machines at a time.
     machines: [SimWorld; 2],
     driver: SimDriver,
     id: UdpId,
     rng: Rng,
-    /// How many datagrams lose their end, per million.
+    /// How many datagrams per million are truncated.
     cut_ppm: u64,
-    /// Nothing passes before these moments, towards the node and from it.
+    /// All datagrams are dropped until these times, towards the node and from it.
     pub(super) held: (Mono, Mono),
-    /// What happened to it, by name.
+    /// Event counts by name.
     pub(super) counts: BTreeMap<&'static str, u64>,
 }
 
@@ -49,7 +50,7 @@ impl Socket {
         });
     }
 
-    /// Another port, and maybe another host. What is on its way to the old ones is lost.
+    /// Moves to another port, and perhaps another host. Datagrams in flight to the old address are lost.
     pub(super) fn change_address(&mut self) {
         self.driver.world().kill();
         (self.driver, self.id) = open(&self.machines[self.rng.below(2) as usize]);
@@ -67,7 +68,7 @@ impl Socket {
         self.driver.submit(Token::new(Owner::Node, 0), op);
     }
 
-    /// All datagrams that have come.
+    /// Returns all datagrams that have arrived.
     pub(super) fn receive(&mut self) -> Vec<Vec<u8>> {
         let (mut arrived, mut dones) = (Vec::new(), Vec::new());
         while self.driver.reap(&mut dones) > 0 {
@@ -84,7 +85,7 @@ impl Socket {
         arrived
     }
 
-    /// Of a datagram of `len` bytes.
+    /// How many bytes arrive of a datagram of `len` bytes.
     fn what_arrives(&mut self, len: usize) -> usize {
         if self.rng.below(1_000_000) >= self.cut_ppm {
             return len;

@@ -20,13 +20,13 @@ use std::rc::Rc;
 use std::task::Poll;
 
 /// The request timeout in milliseconds, after which a client closes its connection.
-const REQUEST_MS: u64 = 3_000;
+const REQUEST_TIMEOUT_MS: u64 = 3_000;
 /// The timeout of a client whose checks assume that no request takes effect after it has timed out. It is longer than
 /// any stall.
-pub(crate) const LONG_REQUEST_MS: u64 = 30_000;
+pub(crate) const LONG_REQUEST_TIMEOUT_MS: u64 = 30_000;
 /// The time in milliseconds within which a condition must hold if no fault is active. It is longer than
 /// `replica.socket.timeout.ms`.
-pub(crate) const PATIENCE_MS: u64 = 45_000;
+pub(crate) const WAIT_TIMEOUT_MS: u64 = 45_000;
 
 /// Added to each pause of a client while the scene is quiet.
 const QUIET_MS: u64 = 1_000;
@@ -46,11 +46,11 @@ pub(crate) struct Actor {
     pub(crate) scene: Rc<Scene>,
     pub(crate) rng: Rng,
     /// It connects to the SASL listener.
-    pub(crate) is_guest: bool,
+    pub(crate) uses_sasl: bool,
     /// The `client.id` of the connections that it opens from now on.
     pub(crate) client_id: &'static str,
     /// How long it waits for a response.
-    pub(crate) request_ms: u64,
+    pub(crate) request_timeout_ms: u64,
     /// When the last request was sent, all shards of its node had the newest metadata.
     pub(crate) was_current: bool,
     /// The API of the last response, which violations name.
@@ -74,9 +74,9 @@ impl Actor {
         let actor = Actor {
             scene: Rc::clone(scene),
             rng: scene.plan.rng(name),
-            is_guest: false,
+            uses_sasl: false,
             client_id: "sim",
-            request_ms: if scene.plan.is_single() { LONG_REQUEST_MS } else { REQUEST_MS },
+            request_timeout_ms: if scene.plan.is_single() { LONG_REQUEST_TIMEOUT_MS } else { REQUEST_TIMEOUT_MS },
             name: name.to_owned(),
             was_current: false,
             last_api: "",
@@ -114,20 +114,20 @@ impl Actor {
     }
 
     /// Looks a partition up in the metadata of a random node, however stale that is.
-    pub(crate) fn look_up(&mut self, key: PartitionKey) -> Option<PartitionImage> {
+    pub(crate) fn lookup_partition(&mut self, key: PartitionKey) -> Option<PartitionImage> {
         let id = self.any_node();
         self.scene.node(id).image()?.partition(key).cloned()
     }
 
     pub(crate) fn leader_of(&mut self, key: PartitionKey) -> Option<i32> {
-        self.look_up(key).map(|state| state.leader).filter(|id| *id >= 0)
+        self.lookup_partition(key).map(|state| state.leader).filter(|id| *id >= 0)
     }
 
     /// Sends FindCoordinator to any node.
     pub(crate) async fn find_coordinator(&mut self, key: &str, key_type: i8) -> Checked<Option<i32>> {
         let (to, request) =
             (self.any_node(), FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() });
-        let Some(answer) = self.ask(to, 3, &request).await? else { return Ok(None) };
+        let Some(answer) = self.call(to, 3, &request).await? else { return Ok(None) };
         let response = answer.read();
         Ok(self.succeeded(response.error_code)?.then_some(response.node_id))
     }
@@ -140,19 +140,20 @@ impl Actor {
     /// Whether `code`, from the last response, is a success. An error that no fault explains is a violation.
     pub(crate) fn succeeded(&self, code: i16) -> Checked<bool> {
         use ErrorCode as Code;
-        let is_troubled = self.scene.nodes.borrow().iter().any(|node| node.may_be_damaged);
+        let has_damage = self.scene.nodes.borrow().iter().any(|node| node.may_be_damaged);
         // Only reads may wait for the bucket.
         let needs_bucket =
             ["Fetch", "ListOffsets", "ShareFetch"].contains(&self.last_api) && self.scene.bucket.has_failed();
-        let may_be_unavailable = is_troubled || needs_bucket || !self.was_current || !self.scene.plan.is_single();
-        let calm_for = |ms| self.scene.calm_since.get().is_some_and(|since| since.plus_millis(ms) <= self.now());
+        let may_be_unavailable = has_damage || needs_bucket || !self.was_current || !self.scene.plan.is_single();
+        let is_fault_free_for =
+            |ms| self.scene.fault_free_since.get().is_some_and(|since| since.plus_millis(ms) <= self.now());
         let is_explained = match Code::try_from(code) {
             Ok(Code::None) => return Ok(true),
-            Ok(Code::CorruptMessage | Code::UnknownServerError) => is_troubled,
+            Ok(Code::CorruptMessage | Code::UnknownServerError) => has_damage,
             Ok(code) if may_be_unavailable => code.is_retriable(),
-            Ok(Code::RequestTimedOut) => !calm_for(0),
+            Ok(Code::RequestTimedOut) => !is_fault_free_for(0),
             Ok(Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable | Code::NotCoordinator) => {
-                !calm_for(10_000)
+                !is_fault_free_for(10_000)
             }
             _ => false,
         };
@@ -212,7 +213,7 @@ impl Actor {
     pub(crate) async fn await_stop(&self, ids: &[i32]) -> Checked {
         for &id in ids {
             let missing = format!("node {id} does not stop");
-            self.wait_for(PATIENCE_MS, &missing, |scene| scene.node(id).process.is_none()).await?;
+            self.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| scene.node(id).process.is_none()).await?;
         }
         Ok(())
     }
@@ -236,15 +237,15 @@ impl Actor {
 
     /// Sends a request to a node, and connects first if necessary.
     pub(crate) fn send<Q: Api>(&mut self, to: i32, version: i16, request: &Q) {
-        if let Some(link) = self.link_to(to) {
-            link.ask(version, request);
+        if let Some(link) = self.connection_to(to) {
+            link.send(version, request);
         }
     }
 
     /// The connection for the next request; `None` if the node cannot be reached.
-    pub(crate) fn link_to(&mut self, to: i32) -> Option<&mut Link> {
+    pub(crate) fn connection_to(&mut self, to: i32) -> Option<&mut Link> {
         if !self.is_connected_to(to) {
-            self.hang_up();
+            self.disconnect();
             self.starts = self.scene.node(to).starts;
             self.link = self.connect(to).map(|peer| (to, Link::new(peer, self.client_id)));
         }
@@ -260,13 +261,14 @@ impl Actor {
     fn connect(&mut self, to: i32) -> Option<Peer> {
         let (node, gateways) = (self.scene.node(to), &self.scene.gateways);
         let process = node.process.as_ref()?;
-        if let Some(gateway) = self.gateway.take().or_else(|| gateways.choose(&mut self.rng)).filter(|_| !self.is_guest)
+        if let Some(gateway) =
+            self.gateway.take().or_else(|| gateways.choose(&mut self.rng)).filter(|_| !self.uses_sasl)
         {
             let stream = gateways.open(gateway);
             self.gateway = stream.is_none().then_some(gateway);
             return stream.map(Peer::Quic);
         }
-        let listener = pick(&mut self.rng, if self.is_guest { &process.other_listeners } else { &process.listeners });
+        let listener = pick(&mut self.rng, if self.uses_sasl { &process.other_listeners } else { &process.listeners });
         self.scene.world.connect(listener).ok().map(Peer::Tcp)
     }
 
@@ -280,18 +282,19 @@ impl Actor {
 
     /// The next response; `None` if the connection is lost or the request times out.
     pub(crate) async fn receive<Q: Api>(&mut self) -> Checked<Option<Answer<Q>>> {
-        let Some((asked, frame)) = self.receive_frame().await? else { return Ok(None) };
-        self.last_api = asked.key.name();
+        let Some((in_flight, frame)) = self.receive_frame().await? else { return Ok(None) };
+        self.last_api = in_flight.key.name();
         let malformed = |error| Violation::Answer { who: self.name.clone(), what: self.last_api, error };
-        Ok(Some(wire::decode(&asked, frame).map_err(|error| malformed(error.to_string()))?))
+        Ok(Some(wire::decode(&in_flight, frame).map_err(|error| malformed(error.to_string()))?))
     }
 
     /// As [`Actor::receive`], without decoding the body.
     pub(crate) async fn receive_frame(&mut self) -> Checked<Option<(InFlight, Vec<u8>)>> {
         let began = self.now();
         while let Some((to, link)) = &mut self.link {
-            let calm_since = self.scene.calm_since.get().filter(|_| self.request_ms >= LONG_REQUEST_MS);
-            let end = began.max(calm_since.unwrap_or(began)).plus_millis(self.request_ms);
+            let fault_free_since =
+                self.scene.fault_free_since.get().filter(|_| self.request_timeout_ms >= LONG_REQUEST_TIMEOUT_MS);
+            let end = began.max(fault_free_since.unwrap_or(began)).plus_millis(self.request_timeout_ms);
             if let Some(answer) = link.poll(&self.name)? {
                 // The response predates a restart of the single node, and the checks have already accounted for what
                 // that may lose.
@@ -303,29 +306,29 @@ impl Actor {
             } else if link.peer().is_closed() {
                 break;
             } else if self.scene.world.now() >= end {
-                let who = format!("{}, which waits for {:?} at node {to}", self.name, link.waits_for());
-                ensure!(calm_since.is_none(), Violation::Stuck { who, seconds: self.request_ms / 1_000 });
+                let who = format!("{}, which waits for {:?} at node {to}", self.name, link.oldest_pending_api());
+                ensure!(fault_free_since.is_none(), Violation::Stuck { who, seconds: self.request_timeout_ms / 1_000 });
                 break;
             }
             let conn = link.peer().id();
             self.wait(end, Some(conn)).await;
         }
-        self.hang_up();
+        self.disconnect();
         Ok(None)
     }
 
-    pub(crate) async fn ask<Q: Api>(&mut self, to: i32, version: i16, request: &Q) -> Checked<Option<Answer<Q>>> {
+    pub(crate) async fn call<Q: Api>(&mut self, to: i32, version: i16, request: &Q) -> Checked<Option<Answer<Q>>> {
         self.send(to, version, request);
         self.receive().await
     }
 
     /// Closes the connection. Requests that were sent may still arrive.
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.link.take().into_iter().for_each(|(_, link)| link.peer().close());
     }
 
     /// Closes the connection, resets it, or drops it without notice.
-    pub(crate) fn vanish(&mut self) {
+    pub(crate) fn abandon_connection(&mut self) {
         match (self.link.take(), self.rng.below(3)) {
             (Some((_, link)), 0) => link.peer().close(),
             (Some((_, link)), 1) => link.peer().reset(),

@@ -151,7 +151,7 @@ pub struct Campaign {
 }
 
 /// Runs seeds until the range is exhausted or the time is up.
-pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
+pub fn campaign(plan: &Campaign, report: &(dyn Fn(&str) + Sync)) -> Tally {
     let Campaign { seeds, time, threads, twice, seconds, level, size } = plan.clone();
     let began = Instant::now();
     let next = AtomicU64::new(seeds.start);
@@ -172,7 +172,7 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
             }
             if let Err(found) = &outcome {
                 let length = seconds.map(|seconds| format!(" --seconds {seconds}")).unwrap_or_default();
-                tell(&format!("{found}\n  again: {}{length}", command(level, seed)));
+                report(&format!("{found}\n  again: {}{length}", command(level, seed)));
             }
             #[expect(clippy::expect_used, reason = "nothing panics while it is held")]
             tally.lock().expect("a tally").add(level, seed, outcome);
@@ -247,11 +247,11 @@ const REDUCTIONS: [(&str, Reduction); 3] = [
 
 /// Shrinks a failing plan while it still fails in the same way: first by one feature at a time, then by clients, shards
 /// and time. Each attempt is a full run. Returns the smallest plan that failed.
-pub fn minimize(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
+pub fn minimize(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, Found)> {
     let mut best = (plan.clone(), caught_nodes(plan).err()?);
     let attempt = |best: &mut (Plan, Found), smaller: Plan, what: &str| match caught_nodes(&smaller) {
         Err(again) if again.kind == best.1.kind => {
-            tell(&format!("{what}: {again}"));
+            report(&format!("{what}: {again}"));
             *best = (smaller, again);
             true
         }

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 /// The timeout of a start or a stop, in virtual milliseconds.
-const PATIENCE_MS: u64 = 60_000;
+const WAIT_TIMEOUT_MS: u64 = 60_000;
 /// Turns at one moment of virtual time before the node counts as spinning.
 const TURNS_MAX: usize = 100_000;
 
@@ -68,7 +68,7 @@ impl Host {
     pub fn start(&mut self) {
         self.starts += 1;
         self.process = Some(Process::start(&self.world, &self.setup, Rng::new(self.starts)));
-        let serves = self.run_until(PATIENCE_MS, |host| host.phase() >= Phase::Serving);
+        let serves = self.run_until(WAIT_TIMEOUT_MS, |host| host.phase() >= Phase::Serving);
         assert!(serves && self.phase() == Phase::Serving, "{:?}: {:?}", self.phase(), self.process().failure());
     }
 
@@ -77,7 +77,7 @@ impl Host {
         match ending {
             Ending::Clean => {
                 self.process_mut().request_stop();
-                assert!(self.run_until(PATIENCE_MS, |host| host.phase() == Phase::Ended), "it does not stop");
+                assert!(self.run_until(WAIT_TIMEOUT_MS, |host| host.phase() == Phase::Ended), "it does not stop");
                 assert_eq!(self.process().failure(), None);
             }
             Ending::Kill => self.world.kill(),

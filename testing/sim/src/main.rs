@@ -101,9 +101,9 @@ struct Options {
 fn main() -> ExitCode {
     let options = Options::parse();
     let ok = match &options.planted {
-        Some(name) => examine(name, &options),
-        None if options.minutes.is_some() || options.seeds.is_some() => search(&options),
-        None => one(&options),
+        Some(name) => hunt_planted_bugs(name, &options),
+        None if options.minutes.is_some() || options.seeds.is_some() => run_campaign(&options),
+        None => run_one_seed(&options),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -128,8 +128,8 @@ fn names<'a>(features: impl IntoIterator<Item = &'a Feature>, separator: &str) -
     Vec::from_iter(features.into_iter().map(Feature::to_string)).join(separator)
 }
 
-fn one(options: &Options) -> bool {
-    let Some(mut plan) = level(options).plan(options.seed) else { return one_of_logs(options) };
+fn run_one_seed(options: &Options) -> bool {
+    let Some(mut plan) = level(options).plan(options.seed) else { return run_one_log_seed(options) };
     if !options.only.is_empty() {
         plan.features.retain(|feature| options.tiered && *feature == Feature::Tiered);
     }
@@ -150,7 +150,7 @@ fn one(options: &Options) -> bool {
         println!("{plan:?}");
     }
     if options.shrink {
-        return shrunk(&plan, options);
+        return shrink_and_print(&plan, options);
     } else if options.trace {
         print_events();
     }
@@ -177,28 +177,32 @@ fn twice(plan: &Plan) -> bool {
     is_same
 }
 
-fn one_of_logs(options: &Options) -> bool {
-    let tell = |step: &str| {
+fn run_one_log_seed(options: &Options) -> bool {
+    let report = |step: &str| {
         if options.trace {
             println!("{step}");
         }
     };
-    let outcome = logs::run_drawn(options.seed, logs::STEPS_DEFAULT, tell);
+    let outcome = logs::run_drawn(options.seed, logs::STEPS_DEFAULT, report);
     outcome.inspect(|summary| println!("{summary:?}")).inspect_err(|finding| println!("{finding}")).is_ok()
 }
 
-fn shrunk(plan: &Plan, options: &Options) -> bool {
-    quiet();
-    let Some((least, found)) = minimize(plan, &|line| println!("{line}")) else {
+fn shrink_and_print(plan: &Plan, options: &Options) -> bool {
+    silence_panics();
+    let Some((minimal, found)) = minimize(plan, &|line| println!("{line}")) else {
         println!("this seed finds nothing");
         return true;
     };
-    let mut again =
-        format!("{} --seconds {} --clients {}", command(level(options), least.seed), least.seconds, least.clients);
-    again.extend(least.shards.map(|shards| format!(" --shards {shards}")));
+    let mut again = format!(
+        "{} --seconds {} --clients {}",
+        command(level(options), minimal.seed),
+        minimal.seconds,
+        minimal.clients
+    );
+    again.extend(minimal.shards.map(|shards| format!(" --shards {shards}")));
     again.extend(options.links.map(|links| format!(" --links {links:?}").to_lowercase()));
-    let drawn = level(options).plan(least.seed).map(|plan| plan.features).unwrap_or_default();
-    for (option, features) in [("with", &least.features - &drawn), ("without", &drawn - &least.features)] {
+    let drawn = level(options).plan(minimal.seed).map(|plan| plan.features).unwrap_or_default();
+    for (option, features) in [("with", &minimal.features - &drawn), ("without", &drawn - &minimal.features)] {
         again.extend((!features.is_empty()).then(|| format!(" --{option} {}", names(&features, ","))));
     }
     println!("{found}\n  again: {again}");
@@ -206,12 +210,12 @@ fn shrunk(plan: &Plan, options: &Options) -> bool {
 }
 
 /// Silences the panic hook. A failed assertion is reported as a finding with its seed instead.
-fn quiet() {
+fn silence_panics() {
     std::panic::set_hook(Box::new(|_| ()));
 }
 
-fn search(options: &Options) -> bool {
-    quiet();
+fn run_campaign(options: &Options) -> bool {
+    silence_panics();
     let (began, threads) = (Instant::now(), threads(options));
     let plan = Campaign {
         seeds: options.seed..options.seed.saturating_add(options.seeds.unwrap_or(u64::MAX)),
@@ -223,7 +227,7 @@ fn search(options: &Options) -> bool {
         size: options.size,
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));
-    report(&tally, processor_time().unwrap_or(began.elapsed() * threads as u32));
+    report(&tally, cpu_time().unwrap_or(began.elapsed() * threads as u32));
     let written = options.traces.as_ref().is_none_or(|path| {
         std::fs::write(path, traces(&tally)).inspect_err(|error| eprintln!("{}: {error}", path.display())).is_ok()
     });
@@ -235,19 +239,19 @@ fn traces(tally: &Tally) -> String {
 }
 
 /// The CPU time of this process. On a shared machine it is less than the elapsed time suggests.
-fn processor_time() -> Option<Duration> {
+fn cpu_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The process name is followed by the state, ten other fields, and the user and system time in units of 10 ms.
     let ticks = stat.rsplit(") ").next()?.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().ok());
     Some(Duration::from_millis(10 * ticks.sum::<Option<u64>>()?))
 }
 
-fn report(tally: &Tally, worked: Duration) {
+fn report(tally: &Tally, cpu_time_used: Duration) {
     let Tally { runs, sum, logs, failed, .. } = tally;
     let hours = |time: Duration| time.as_secs_f64() / 3600.0;
     println!(
         "{runs} seeds in {:.2} core-hours: {:.2} simulated hours of clusters with {} crashes, {:.1} of logs alone with {}",
-        hours(worked),
+        hours(cpu_time_used),
         hours(sum.time),
         sum.crashes,
         hours(logs.time),
@@ -266,12 +270,12 @@ fn report(tally: &Tally, worked: Duration) {
     println!("{} violations", failed.len());
 }
 
-fn examine(name: &str, options: &Options) -> bool {
+fn hunt_planted_bugs(name: &str, options: &Options) -> bool {
     if !cfg!(planted) {
         eprintln!("this build has no planted bugs; `cargo xtask planted` makes one that has");
         return false;
     }
-    quiet();
+    silence_panics();
     if options.trace {
         print_events();
     }

@@ -53,7 +53,7 @@ pub(crate) struct Node {
     /// The number of active disk faults.
     pub(crate) disk_faults: u32,
     /// The current process has met a disk fault, and may exit with an error.
-    pub(crate) is_troubled: bool,
+    pub(crate) has_met_disk_fault: bool,
     /// Its disk has had a fault or bit rot, so a replica may be out of service.
     pub(crate) may_be_damaged: bool,
     /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in
@@ -88,7 +88,7 @@ impl Node {
             down_until: Mono(0).plus_millis(rng.below(2) * rng.below(1_000)),
             paused_until: Mono(0),
             disk_faults: 0,
-            is_troubled: false,
+            has_met_disk_fault: false,
             may_be_damaged: false,
             has_lost_data: false,
             turns: 0,
@@ -112,14 +112,14 @@ impl Node {
             }
             return Ok(if self.process.is_some() { Step::Ran } else { Step::Idle });
         };
-        let ended = if !process.lives(&self.machine) {
+        let ended = if !process.is_alive(&self.machine) {
             tracing::info!("ended by {:?}", self.machine.last_end());
             if self.machine.last_end() == Some(End::PowerCut) { Ended::PowerCut } else { Ended::Killed }
         } else if process.phase() == Phase::Ended {
             tracing::info!("ended by itself: {:?}", process.failure());
             if let Some(reason) = process.failure() {
                 let violation = if self.has_served { Violation::Stop } else { Violation::NoStart };
-                ensure!(self.is_troubled, violation(format!("node {}: {reason}", self.id)));
+                ensure!(self.has_met_disk_fault, violation(format!("node {}: {reason}", self.id)));
                 self.down_until = self.down_until.max(now.plus_millis(500));
             }
             self.machine.kill();
@@ -136,7 +136,7 @@ impl Node {
 
     /// The next step discards its process.
     pub(crate) fn is_ending(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| !process.lives(&self.machine) || process.phase() == Phase::Ended)
+        self.process.as_ref().is_some_and(|process| !process.is_alive(&self.machine) || process.phase() == Phase::Ended)
     }
 
     pub(crate) fn request_stop(&mut self) {
@@ -144,7 +144,9 @@ impl Node {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.phase() == Phase::Serving && process.lives(&self.machine))
+        self.process
+            .as_ref()
+            .is_some_and(|process| process.phase() == Phase::Serving && process.is_alive(&self.machine))
     }
 
     fn start(&mut self) {
@@ -158,7 +160,7 @@ impl Node {
             (cluster.has_quic_links, self.setup.quic) = (has_quic, has_quic.then_some(Congestion::Rate));
         }
         tracing::info!(has_quic, "starts with {} shards", self.setup.shards);
-        self.is_troubled = self.disk_faults > 0;
+        self.has_met_disk_fault = self.disk_faults > 0;
         let mut process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
         process.tiering =
             self.bucket.as_ref().map(|bucket| ServiceHost::new(bucket, self.host_id, Rng::new(self.rng.next_u64())));
@@ -212,22 +214,22 @@ impl Node {
         self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.region_reports()).collect()
     }
 
-    pub(crate) fn note_data_loss(&mut self) {
+    pub(crate) fn record_data_loss(&mut self) {
         (self.has_lost_data, self.may_be_damaged) = (true, true);
     }
 
     /// Deletes all files. The directory ids stay.
     pub(crate) fn erase(&self) {
-        let folders = &DATA[..self.setup.folders];
-        self.restore(&folders.iter().map(|folder| (Path::new(folder).join(".keep"), Vec::new())).collect());
+        let dirs = &DATA[..self.setup.folders];
+        self.restore(&dirs.iter().map(|dir| (Path::new(dir).join(".keep"), Vec::new())).collect());
     }
 
     /// Gives it an empty disk.
     pub(crate) fn wipe(&mut self) {
         self.erase();
-        let folders = &DATA[..self.setup.folders];
+        let dirs = &DATA[..self.setup.folders];
         self.directories =
-            folders.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
+            dirs.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
         self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids.clone_from(&self.directories));
     }
 

@@ -286,7 +286,7 @@ pub struct Verdict {
     pub real: Duration,
 }
 
-/// Enables `bug` and runs seeds, alternating between the levels that can detect it, until one fails or `timeout`
+/// Enables `bug` and runs seeds, alternating between the levels that can detect it, until one fails or `patience`
 /// expires. If the bug lists features, the first seeds and two thirds of the later ones enable only those and a basic
 /// workload.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {

@@ -83,19 +83,19 @@ pub fn print_events() {
 }
 
 /// Runs a plan to its end. `report` gets a line whenever a process ends.
-pub fn simulate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+pub fn simulate(plan: &Plan, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let features = plan.features.iter().copied().filter(|it| it.applies_to(plan.nodes)).collect();
     let plan = &Plan { features, ..plan.clone() };
     let scene = Rc::new(Scene::new(plan));
     if plan.far_nodes > 0 {
-        Actor::spawn(&scene, "the story", regions::tell);
+        Actor::spawn(&scene, "the story", regions::run);
     } else {
-        Actor::spawn(&scene, "the story", story::tell);
+        Actor::spawn(&scene, "the story", story::run);
     }
-    let outcome = play(&scene, tell);
+    let outcome = play(&scene, report);
     let time = Duration::from_nanos(scene.world.now().0);
     if let Err(error) = outcome {
-        let tiered = Vec::from_iter(scene.truth.borrow().tiers.keys().copied());
+        let tiered = Vec::from_iter(scene.oracle.borrow().tiers.keys().copied());
         tiered.into_iter().for_each(|key| tracing::info!("{}", scene.describe_tier(key)));
         let violation = error.downcast().map_or_else(|other| Violation::Invariant(other.to_string()), |it| *it);
         return Err(Box::new(Finding { seed: plan.seed, at: time, violation }));
@@ -116,9 +116,9 @@ pub(crate) fn step_ns(plan: &Plan) -> u64 {
     (pick(&mut plan.rng("steps"), steps_ms) * 1_000_000).max(1)
 }
 
-pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
+pub(crate) fn play(scene: &Scene, report: &mut dyn FnMut(&str)) -> Checked {
     let end = if scene.plan.is_garbled { Mono(0).plus_millis(scene.plan.seconds * 1_000) } else { NEVER };
-    Loop::new(scene).play_until(scene, end, tell)
+    Loop::new(scene).run_until(scene, end, report)
 }
 
 /// The state of one scene's loop. A script can advance a second scene with its own.
@@ -165,12 +165,12 @@ impl Loop {
     }
 
     /// Returns at `end`, or once all scripts have ended.
-    pub(crate) fn play_until(&mut self, scene: &Scene, end: Mono, tell: &mut dyn FnMut(&str)) -> Checked {
+    pub(crate) fn run_until(&mut self, scene: &Scene, end: Mono, report: &mut dyn FnMut(&str)) -> Checked {
         let step_ns = step_ns(&scene.plan);
         while !self.has_ended() && scene.world.now() < end {
             let now = scene.world.now();
             observe_bucket(scene)?;
-            let ran = self.step_nodes(scene, tell)? | resume(scene, &mut self.tasks)?;
+            let ran = self.step_nodes(scene, report)? | resume(scene, &mut self.tasks)?;
 
             if now >= self.inspect_at && !scene.plan.is_garbled {
                 self.inspect_at = now.plus_millis(INSPECT_MS);
@@ -187,7 +187,7 @@ impl Loop {
     }
 
     /// Gives each node a turn. Returns true if any node had work.
-    fn step_nodes(&mut self, scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked<bool> {
+    fn step_nodes(&mut self, scene: &Scene, report: &mut dyn FnMut(&str)) -> Checked<bool> {
         let is_busy =
             scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
         let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
@@ -198,15 +198,15 @@ impl Loop {
 
         for node in scene.nodes.borrow_mut().iter_mut() {
             ACTING.set((now, node.host_id));
-            node.is_troubled |= scene.plan.is_garbled;
+            node.has_met_disk_fault |= scene.plan.is_garbled;
             if node.is_ending() && scene.plan.far_nodes == 0 {
-                scene.truth.borrow_mut().observe_last_starts(node);
+                scene.oracle.borrow_mut().observe_last_starts(node);
             }
             match node.step(now)? {
                 Step::Idle => continue,
                 Step::Ran => {}
                 Step::Ended(ended) => {
-                    tell(&format!("{now:?} node {} ended: {ended:?}", node.id));
+                    report(&format!("{now:?} node {} ended: {ended:?}", node.id));
                     let summary = &mut *scene.summary.borrow_mut();
                     summary.crashes_at_start += u64::from(ended >= Ended::Killed && !node.has_served);
                     match ended {
@@ -220,7 +220,7 @@ impl Loop {
             ran = true;
             // The oracle models only a single cluster.
             if scene.plan.far_nodes == 0 {
-                promised(scene, scene.truth.borrow_mut().observe(node))?;
+                unless_garbled(scene, scene.oracle.borrow_mut().observe(node))?;
             }
         }
 
@@ -247,8 +247,8 @@ fn observe_bucket(scene: &Scene) -> Checked {
         && let Some(event) = scene.bucket.poll_event()
     {
         ACTING.set((scene.world.now(), 0));
-        let checked = scene.truth.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow());
-        promised(scene, checked)?;
+        let checked = scene.oracle.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow());
+        unless_garbled(scene, checked)?;
     }
     Ok(())
 }
@@ -266,7 +266,7 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
         let poll = tasks[at].script.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         tasks.append(&mut scene.spawned.borrow_mut());
         if let Poll::Ready(outcome) = poll {
-            promised(scene, outcome)?;
+            unless_garbled(scene, outcome)?;
             let name = tasks.remove(at).name;
             scene.running.borrow_mut().retain(|other| *other != name);
         }
@@ -275,6 +275,6 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
 }
 
 /// No invariant holds if the traffic between nodes is corrupted.
-fn promised(scene: &Scene, checked: Checked) -> Checked {
+fn unless_garbled(scene: &Scene, checked: Checked) -> Checked {
     if scene.plan.is_garbled { Ok(()) } else { checked }
 }

@@ -2,7 +2,7 @@
 
 use crate::actor::Task;
 use crate::bucket::SimBucket;
-use crate::checks::{Checked, Group, Log, SharePartition, Tier, Truth, ensure, key_of};
+use crate::checks::{Checked, Group, Log, Oracle, SharePartition, Tier, ensure, key_of};
 use crate::clients::backup::PASSWORD;
 use crate::clients::ledger::{Attempt, LEDGER_TOPIC};
 use crate::cluster::process::Phase;
@@ -27,7 +27,7 @@ pub(crate) struct Scene {
     pub(crate) plan: Plan,
     pub(crate) world: SimWorld,
     pub(crate) nodes: RefCell<Vec<Node>>,
-    pub(crate) truth: RefCell<Truth>,
+    pub(crate) oracle: RefCell<Oracle>,
     /// All transaction attempts, in the order in which they began.
     pub(crate) attempts: RefCell<Vec<Attempt>>,
     /// Tasks that the loop has yet to take.
@@ -35,9 +35,9 @@ pub(crate) struct Scene {
     /// The names of all running scripts.
     pub(crate) running: RefCell<Vec<String>>,
     /// No new fault or operator change may begin.
-    pub(crate) is_held: Cell<bool>,
+    pub(crate) are_faults_paused: Cell<bool>,
     /// The faults and operator changes that are in progress.
-    pub(crate) deeds: Cell<u32>,
+    pub(crate) disruption_count: Cell<u32>,
     /// Clients slow down. Otherwise the logs would grow with each audit that reads them, and prolong the next one.
     pub(crate) is_quiet: Cell<bool>,
     /// Producers that do not wait for flushes pause, so that slow disks can keep up.
@@ -45,7 +45,7 @@ pub(crate) struct Scene {
     /// Clients finish what they have begun.
     pub(crate) is_ending: Cell<bool>,
     /// When the last fault ended for good. From then on every request must get a response.
-    pub(crate) calm_since: Cell<Option<Mono>>,
+    pub(crate) fault_free_since: Cell<Option<Mono>>,
     /// The next connection that sends a request is stalled until these times, towards the node and from it.
     pub(crate) stall: Cell<Option<(Mono, Mono)>>,
     pub(crate) gateways: Gateways,
@@ -84,16 +84,16 @@ impl Scene {
             cipher: SnapshotCipher::new(PASSWORD),
             is_copy: shared.is_some(),
             nodes: RefCell::new(nodes),
-            truth: RefCell::new(Truth::new(plan)),
+            oracle: RefCell::new(Oracle::new(plan)),
             attempts: RefCell::default(),
             spawned: RefCell::default(),
             running: RefCell::default(),
-            is_held: Cell::default(),
-            deeds: Cell::default(),
+            are_faults_paused: Cell::default(),
+            disruption_count: Cell::default(),
             is_quiet: Cell::default(),
             is_load_bounded: Cell::default(),
             is_ending: Cell::default(),
-            calm_since: Cell::default(),
+            fault_free_since: Cell::default(),
             stall: Cell::default(),
             summary: RefCell::default(),
         }
@@ -122,11 +122,11 @@ impl Scene {
     }
 
     pub(crate) fn log(&self, key: PartitionKey) -> RefMut<'_, Log> {
-        RefMut::map(self.truth.borrow_mut(), |truth| truth.log(key))
+        RefMut::map(self.oracle.borrow_mut(), |oracle| oracle.log(key))
     }
 
     pub(crate) fn tier(&self, key: PartitionKey) -> RefMut<'_, Tier> {
-        RefMut::map(self.truth.borrow_mut(), |truth| truth.tiers.entry(key).or_default())
+        RefMut::map(self.oracle.borrow_mut(), |oracle| oracle.tiers.entry(key).or_default())
     }
 
     /// For a violation: the replicas of a tiered partition, its manifest, and its last calls to the bucket.
@@ -141,13 +141,13 @@ impl Scene {
     }
 
     pub(crate) fn group(&self, name: &str) -> RefMut<'_, Group> {
-        RefMut::map(self.truth.borrow_mut(), |truth| {
-            truth.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name))
+        RefMut::map(self.oracle.borrow_mut(), |oracle| {
+            oracle.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name))
         })
     }
 
     pub(crate) fn share(&self, key: PartitionKey) -> RefMut<'_, SharePartition> {
-        RefMut::map(self.truth.borrow_mut(), |truth| truth.shares.entry(key).or_default())
+        RefMut::map(self.oracle.borrow_mut(), |oracle| oracle.shares.entry(key).or_default())
     }
 
     /// Whether the node is the group's current coordinator. As in Kafka, a deposed coordinator responds from stale
@@ -175,7 +175,7 @@ impl Scene {
 
     /// The newest metadata that any node has acted on.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.truth.borrow().newest)
+        Arc::clone(&self.oracle.borrow().newest)
     }
 
     /// The partitions of the non-transactional workload.
@@ -205,18 +205,18 @@ impl Scene {
     /// A client is about to request the deletion of a topic.
     pub(crate) fn record_deletion_request(&self, name: &str) {
         if let Some(topic) = self.image().topic(name) {
-            self.truth.borrow_mut().catalog.deletions_ms.entry(topic.id).or_insert(self.world.wall_ms());
+            self.oracle.borrow_mut().catalog.deletions_ms.entry(topic.id).or_insert(self.world.wall_ms());
         }
     }
 
     /// Checks the replicas of a partition against the oracle.
     pub(crate) fn inspect(&self, key: PartitionKey) -> Checked {
-        self.truth.borrow_mut().inspect(key, &self.nodes.borrow())
+        self.oracle.borrow_mut().inspect(key, &self.nodes.borrow())
     }
 
     /// Checks that every node is serving with current metadata, the voter set is as planned, and every replica is in
     /// sync.
-    pub(crate) fn check_whole(&self) -> Checked {
+    pub(crate) fn check_healthy(&self) -> Checked {
         let (image, nodes) = (self.image(), self.nodes.borrow());
         for node in nodes.iter() {
             let (id, phase) = (node.id, node.process.as_ref().map(|process| process.phase()));
@@ -232,10 +232,10 @@ impl Scene {
         for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
             let replicas: Vec<_> =
                 state.replicas.iter().map(|id| nodes[*id as usize - 1].replica(key_of(state))).collect();
-            let is_whole = state.isr.len() == replicas.len()
+            let is_healthy = state.isr.len() == replicas.len()
                 && state.adding_replicas.len() + state.removing_replicas.len() == 0
                 && replicas.iter().all(|it| it.is_some_and(|it| it.is_well));
-            ensure!(is_whole || self.log(key_of(state)).is_damaged, "{} has {state:?} with {replicas:?}", topic.name);
+            ensure!(is_healthy || self.log(key_of(state)).is_damaged, "{} has {state:?} with {replicas:?}", topic.name);
         }
         Ok(())
     }

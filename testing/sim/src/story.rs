@@ -4,7 +4,7 @@
 //! No cluster survives the loss of its last good copy. So a copy is destroyed only while all replicas are in sync and
 //! the quorum knows every voter's directory id, and other faults are paused until the cluster can know of the loss.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, tiering, transactor};
 use crate::cluster::process::NEVER;
@@ -26,7 +26,7 @@ const RESTART_MS: u64 = 5_000;
 /// The most turns that a node may take in a second without clients.
 const IDLE_TURNS_MAX: u64 = 1_500;
 /// A node that is busy for this many consecutive seconds without clients is spinning.
-const SECONDS_TO_REST: u32 = 3;
+const BUSY_SECONDS_MAX: u32 = 3;
 /// The turns that each end of a QUIC link to a controller adds. A ping takes a timer, a send and a response, and both
 /// ends ping.
 const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
@@ -34,7 +34,7 @@ const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
 /// change.
 const POINT_TURNS_PER_NODE: u64 = 30;
 
-pub(crate) async fn tell(mut me: Actor) -> Checked {
+pub(crate) async fn run(mut me: Actor) -> Checked {
     if me.scene.plan.is_single() && me.scene.plan.has(Feature::Wipe) {
         run_workload(&mut me).await?;
         single_node::wipe(&mut me).await?;
@@ -56,9 +56,9 @@ async fn run_workload(me: &mut Actor) -> Checked {
     if plan.has(Feature::Tiered) {
         me.sleep(tiering::HEAD_START_MS).await;
     }
-    let rollback = copies::strike(me).await?;
+    let rollback = copies::inject(me).await?;
     let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
-    (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
+    (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::inject));
     bucket::spawn(&scene);
     if plan.is_garbled {
         return garble(me).await;
@@ -67,15 +67,15 @@ async fn run_workload(me: &mut Actor) -> Checked {
     }
 
     let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().filter(|_| !plan.is_single()).collect();
-    let act_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
+    let phase_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
     for loss in losses {
         if loss <= Feature::Yesterday {
-            lose_copy(me, loss, act_ms).await?;
+            lose_copy(me, loss, phase_ms).await?;
         } else {
-            strike_healthy_cluster(me, loss, act_ms).await?;
+            inject_into_healthy_cluster(me, loss, phase_ms).await?;
         }
     }
-    me.sleep(act_ms).await;
+    me.sleep(phase_ms).await;
     scene.is_ending.set(true);
     finish(me).await?;
     if let Some(copy) = rollback {
@@ -97,8 +97,8 @@ async fn garble(me: &mut Actor) -> Checked {
 
 /// Ends all faults and waits until the cluster is healthy.
 async fn heal(me: &Actor) -> Checked {
-    me.scene.is_held.set(true);
-    while me.scene.deeds.get() > 0 {
+    me.scene.are_faults_paused.set(true);
+    while me.scene.disruption_count.get() > 0 {
         me.sleep(100).await;
     }
     if me.scene.plan.is_single() {
@@ -107,22 +107,22 @@ async fn heal(me: &Actor) -> Checked {
         clocks::synchronize(&me.scene);
     }
     tracing::info!("the faults have stopped");
-    if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
-        restart_unwell(&me.scene, |_| true);
+    if me.until(RESTART_MS, Scene::check_healthy).await.is_err() {
+        restart_unhealthy(&me.scene, |_| true);
     }
-    attend(me, Scene::check_whole).await
+    wait_with_restarts(me, Scene::check_healthy).await
 }
 
 /// Waits until `check` passes. The effect of a disk error on a process may show only much later, and then needs a
 /// restart.
-async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
+async fn wait_with_restarts(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
     let (mut rounds, mut lowest_lag) = (1, total_lag(&me.scene));
-    while rounds < PATIENCE_MS / RESTART_MS {
+    while rounds < WAIT_TIMEOUT_MS / RESTART_MS {
         let lag = total_lag(&me.scene);
         if me.until(RESTART_MS, &check).await.is_ok() {
             return Ok(());
         }
-        restart_unwell(&me.scene, |node| node.is_troubled);
+        restart_unhealthy(&me.scene, |node| node.has_met_disk_fault);
         // A throttled replica or a group that is catching up is not stuck.
         let now = total_lag(&me.scene);
         rounds = if now < lowest_lag { 1 } else { rounds + u64::from(now >= lag) };
@@ -139,20 +139,20 @@ fn total_lag(scene: &Scene) -> i64 {
         let replicas = scene.ids().into_iter().filter_map(|id| scene.replica(id, key));
         replicas.map(|replica| (committed - replica.offsets.end).max(0)).sum()
     };
-    let consumed: i64 = scene.truth.borrow().groups.values().flat_map(|group| group.issued.values()).sum();
-    let completed: i64 = scene.truth.borrow().shares.values().map(|partition| partition.start).sum();
+    let consumed: i64 = scene.oracle.borrow().groups.values().flat_map(|group| group.issued.values()).sum();
+    let completed: i64 = scene.oracle.borrow().shares.values().map(|partition| partition.start).sum();
     scene.partitions().into_iter().map(lag_of).sum::<i64>() - consumed - completed
 }
 
 /// Restarts the nodes selected by `among` that have a failed log directory or a replica out of service.
-fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
+fn restart_unhealthy(scene: &Scene, among: fn(&Node) -> bool) {
     let mut keys: Vec<_> = scene.image().partitions().map(key_of).collect();
     keys.retain(|key| !scene.log(*key).is_damaged);
-    let is_unwell = |node: &Node| {
+    let is_unhealthy = |node: &Node| {
         node.image().is_some_and(|image| image.health().has(DirHealth::Failed))
             || keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well))
     };
-    for node in scene.nodes.borrow_mut().iter_mut().filter(|node| among(node) && is_unwell(node)) {
+    for node in scene.nodes.borrow_mut().iter_mut().filter(|node| among(node) && is_unhealthy(node)) {
         tracing::info!("the operator restarts node {}", node.id);
         scene.count_fault("RestartByOperator".to_owned());
         node.request_stop();
@@ -183,7 +183,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     } else {
         scene.node(id).machine.crash();
     }
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
         // A voter that has forgotten records under its old directory id must not be needed to elect the node that has
         // them.
@@ -192,13 +192,13 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     })
     .await?;
     match loss {
-        Feature::Rot => rot(me, id)?,
+        Feature::Rot => inject_bit_rot(me, id)?,
         Feature::Wipe => scene.node(id).wipe(),
         _ => scene.node(id).restore(&backup),
     }
     me.start(&[id]);
     let missing = format!("node {id} does not register");
-    me.wait_for(PATIENCE_MS, &missing, |scene| scene.image().broker_epoch(id) != epoch).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| scene.image().broker_epoch(id) != epoch).await?;
     if loss == Feature::Rot {
         // Bit rot is detected only when the batch is read.
         audit_quietly(me).await?;
@@ -206,7 +206,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
         // Lower seeds are recorded as regression tests, and keep their schedules.
         make_mistake(me, loss).await?;
     }
-    scene.is_held.set(false);
+    scene.are_faults_paused.set(false);
     Ok(())
 }
 
@@ -228,7 +228,7 @@ async fn make_mistake(me: &mut Actor, loss: Feature) -> Checked {
 }
 
 /// After `after_ms` of other faults, injects only `fault` and waits until the cluster has recovered.
-async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -> Checked {
+async fn inject_into_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -> Checked {
     me.sleep(after_ms).await;
     heal(me).await?;
     // The deadlines hold once timeouts that pauses and slow disks have stretched are back to normal.
@@ -270,11 +270,11 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
     let has_stopped = |id: &i32| fault == Feature::LostDisks || me.scene.node(*id).process.is_none();
     let stopped: Vec<i32> = me.scene.ids().into_iter().filter(has_stopped).collect();
     let is_new = |id: &i32| me.scene.image().broker_epoch(*id) != before.broker_epoch(*id);
-    me.wait_for(PATIENCE_MS, &format!("not all of {stopped:?} register"), |_| stopped.iter().all(is_new)).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("not all of {stopped:?} register"), |_| stopped.iter().all(is_new)).await?;
     audit_quietly(me).await?;
     heal(me).await?;
     me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);
-    me.scene.is_held.set(false);
+    me.scene.are_faults_paused.set(false);
     Ok(())
 }
 
@@ -287,7 +287,7 @@ async fn audit_quietly(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-fn rot(me: &mut Actor, id: i32) -> Checked {
+fn inject_bit_rot(me: &mut Actor, id: i32) -> Checked {
     let machine = me.scene.node(id).machine.clone();
     me.scene.node(id).may_be_damaged = true;
     let mut segments = machine.fs_list();
@@ -295,7 +295,7 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
     if !segments.is_empty() {
         let (path, size_bytes) = me.pick(&segments);
         let position = me.rng.below(size_bytes);
-        if !is_read_for_sure(&me.scene, &path, &machine.read_file(&path)?, position) {
+        if !is_detected_by_read(&me.scene, &path, &machine.read_file(&path)?, position) {
             return Ok(());
         }
         tracing::info!("byte {position} of {} rots", path.display());
@@ -306,13 +306,13 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
 
 /// Whether a read detects a flipped bit at this position of a segment. Only the scrubber detects one in a deleted
 /// batch, or in a base offset that stays within its compaction gap.
-fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: u64) -> bool {
+fn is_detected_by_read(scene: &Scene, path: &Path, segment: &[u8], position: u64) -> bool {
     let Some((bytes, batch)) = disasters::placed_batches(segment).find(|(bytes, _)| position < bytes.end) else {
         return true;
     };
     scene.partitions().into_iter().any(|key| {
         let log = scene.log(key);
-        path.parent().is_some_and(|folder| folder.ends_with(&log.name))
+        path.parent().is_some_and(|dir| dir.ends_with(&log.name))
             && batch.next_offset() > log.start
             && !(log.compacts && position == bytes.start + 7)
     })
@@ -325,24 +325,24 @@ async fn finish(me: &mut Actor) -> Checked {
     copies::await_clone(me).await?;
     if me.scene.plan.has(Feature::Balancer) {
         clients::balancing::rebalance(me).await?;
-        attend(me, clients::balancing::check_done).await?;
+        wait_with_restarts(me, clients::balancing::check_done).await?;
     }
-    me.scene.calm_since.set(Some(me.now()));
-    attend(me, |scene| {
+    me.scene.fault_free_since.set(Some(me.now()));
+    wait_with_restarts(me, |scene| {
         ensure!(
             scene.running.borrow().len() == 1,
             "{:?} get no answer; {:?}",
             &scene.running.borrow()[1..],
-            scene.check_whole()
+            scene.check_healthy()
         );
-        scene.check_whole()?;
+        scene.check_healthy()?;
         for key in scene.image().partitions().map(key_of) {
             let log = scene.log(key);
             let replicas: Vec<_> = scene.nodes.borrow().iter().map(|node| node.replica(key)).collect();
-            let are_level =
+            let are_caught_up =
                 replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
             ensure!(
-                are_level || log.is_damaged,
+                are_caught_up || log.is_damaged,
                 "{} is committed up to {}, with {replicas:?}",
                 log.name,
                 log.committed
@@ -374,7 +374,7 @@ async fn finish(me: &mut Actor) -> Checked {
     admin::audit(me).await?;
 
     // A replica that was copied last may still be compacting.
-    for _ in 1..SECONDS_TO_REST {
+    for _ in 1..BUSY_SECONDS_MAX {
         if check_idle(me).await.is_ok() {
             return Ok(());
         }
@@ -386,10 +386,10 @@ async fn check_idle(me: &Actor) -> Checked {
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
     // The quorum leader has a link from every node, including itself, and one to every voter.
-    let line_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
+    let link_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
     let point_count =
         if me.scene.plan.has(Feature::Backup) { 1_000_u64.div_ceil(me.scene.plan.backup_interval_ms()) } else { 0 };
-    let turns_max = IDLE_TURNS_MAX + line_ends * PING_TURNS + point_count * POINT_TURNS_PER_NODE * before.len() as u64;
+    let turns_max = IDLE_TURNS_MAX + link_ends * PING_TURNS + point_count * POINT_TURNS_PER_NODE * before.len() as u64;
     for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
         ensure!(
             node.turns - before < turns_max,

@@ -41,11 +41,11 @@ pub(crate) struct Episode {
     pub(crate) until: Mono,
     /// The only node that it affects.
     pub(crate) node: Option<i32>,
-    pub(crate) trouble: Trouble,
+    pub(crate) mode: FailureMode,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum FailureMode {
     /// Every call has this fault.
     Outage(Fault),
     /// This percentage of the calls has a random one.
@@ -54,32 +54,32 @@ pub(crate) enum Trouble {
 
 /// When a call takes effect, and the response that its sender gets.
 #[derive(Clone, Debug)]
-pub(super) struct Fate {
+pub(super) struct Outcome {
     pub(super) executed_at: Option<Mono>,
     pub(super) response_at: Mono,
     /// It replaces the store's response.
     pub(super) error: Option<BucketError>,
 }
 
-impl Fate {
-    pub(super) fn normal(executed_at: Mono, response_at: Mono) -> Fate {
-        Fate { executed_at: Some(executed_at), response_at, error: None }
+impl Outcome {
+    pub(super) fn normal(executed_at: Mono, response_at: Mono) -> Outcome {
+        Outcome { executed_at: Some(executed_at), response_at, error: None }
     }
 }
 
 impl Episode {
     /// The fault that the episode injects into a call, if any.
-    pub(super) fn strike(&self, node: i32, method: Method, now: Mono, rng: &mut Rng) -> Option<Fault> {
+    pub(super) fn fault_for(&self, node: i32, method: Method, now: Mono, rng: &mut Rng) -> Option<Fault> {
         use Fault::*;
         if now >= self.until || self.node.is_some_and(|it| it != node) {
             return None;
         }
-        match self.trouble {
-            Trouble::Outage(fault) => Some(fault),
-            Trouble::Flaky(percent) if rng.below(100) >= percent => None,
+        match self.mode {
+            FailureMode::Outage(fault) => Some(fault),
+            FailureMode::Flaky(percent) if rng.below(100) >= percent => None,
             // A hang stops a partition for much of a run, so it is rare.
-            Trouble::Flaky(_) if rng.below(40) == 0 => Some(pick(rng, &[Hang, HangAfterEffect])),
-            Trouble::Flaky(_) => Some(match method {
+            FailureMode::Flaky(_) if rng.below(40) == 0 => Some(pick(rng, &[Hang, HangAfterEffect])),
+            FailureMode::Flaky(_) => Some(match method {
                 Method::Put => pick(rng, &[Slow, Unavailable, Conflict, LostResponse, LateWrite]),
                 Method::Get => pick(rng, &[Slow, Unavailable, ShortRead, CorruptRead]),
                 Method::List => pick(rng, &[Slow, Unavailable]),
@@ -91,8 +91,8 @@ impl Episode {
 
 impl Fault {
     /// Applies the fault to the `normal` outcome of a call. Its episode ends at `until`.
-    pub(super) fn change(self, normal: Fate, until: Mono, rng: &mut Rng) -> Fate {
-        let Fate { executed_at, response_at, .. } = normal;
+    pub(super) fn change(self, normal: Outcome, until: Mono, rng: &mut Rng) -> Outcome {
+        let Outcome { executed_at, response_at, .. } = normal;
         let unknown = |cause: &str| Some(BucketError::Unknown(cause.to_owned()));
         let (executed_at, response_at, error) = match self {
             Fault::Slow => {
@@ -112,7 +112,7 @@ impl Fault {
             }
             Fault::ShortRead | Fault::CorruptRead => return normal,
         };
-        Fate { executed_at, response_at, error }
+        Outcome { executed_at, response_at, error }
     }
 
     /// Damages the body of a response, if that is the fault.

@@ -8,7 +8,7 @@ pub(crate) mod service;
 use crate::plan::{Plan, pick};
 use engine::io::sim::{Rng, SimWorld};
 use engine::time::Mono;
-use fault::{Episode, Fate, Fault};
+use fault::{Episode, Fault, Outcome};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -167,14 +167,20 @@ impl SimBucket {
     }
 
     /// Starts a call. `effect` gets the call's fault, and is dropped if the call never reaches the store.
-    fn send(&self, node: i32, method: Method, keys: Vec<String>, effect: impl FnOnce(Option<Fault>) -> Effect) -> Fate {
+    fn send(
+        &self,
+        node: i32,
+        method: Method,
+        keys: Vec<String>,
+        effect: impl FnOnce(Option<Fault>) -> Effect,
+    ) -> Outcome {
         let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
-        let struck =
-            state.episodes.iter().find_map(|it| Some((it.strike(node, method, now, &mut state.rng)?, it.until)));
+        let injected =
+            state.episodes.iter().find_map(|it| Some((it.fault_for(node, method, now, &mut state.rng)?, it.until)));
         let mut latency_ms = || self.latency_ms.start + state.rng.below(self.latency_ms.end - self.latency_ms.start);
         let arrival = now.plus_millis(latency_ms());
-        let normal = Fate::normal(arrival, arrival.plus_millis(latency_ms() / 2));
-        let fate = match struck {
+        let normal = Outcome::normal(arrival, arrival.plus_millis(latency_ms() / 2));
+        let outcome = match injected {
             Some((fault, until)) => {
                 *state.fault_counts.entry(fault).or_default() += 1;
                 fault.change(normal, until, &mut state.rng)
@@ -184,19 +190,19 @@ impl SimBucket {
 
         state.call_count += 1;
         let number = state.call_count;
-        let call = Call { number, node, method, keys, fault: struck.map(|(fault, _)| fault) };
+        let call = Call { number, node, method, keys, fault: injected.map(|(fault, _)| fault) };
         let mut hasher = DefaultHasher::new();
         (state.trace, now.0, node, method, &call.keys).hash(&mut hasher);
         state.trace = hasher.finish();
 
-        if let Some(at) = fate.executed_at {
+        if let Some(at) = outcome.executed_at {
             state.in_flight.insert((at, number), (call.clone(), effect(call.fault)));
         }
         if !call.is_of_copy() && !call.keys.iter().all(|key| keys::is_history(key)) {
             state.sent.push_back(call.clone());
             state.last_call = Some(call);
         }
-        fate
+        outcome
     }
 }
 

@@ -187,7 +187,7 @@ impl Client {
     ) -> Call<T> {
         let response: Rc<Cell<Option<Result<T, BucketError>>>> = Rc::new(Cell::new(None));
         let slot = Rc::clone(&response);
-        let fate = self.bucket.send(self.node, method, keys, move |fault| -> Effect {
+        let outcome = self.bucket.send(self.node, method, keys, move |fault| -> Effect {
             Box::new(move |objects: &MemoryBucket, rng: &mut Rng| {
                 let result = execute(objects, fault, rng);
                 let outcome = result.as_ref().map(drop).map_err(BucketError::clone);
@@ -196,10 +196,10 @@ impl Client {
             })
         });
 
-        let sleep = Sleep::new(&self.timers, fate.response_at);
+        let sleep = Sleep::new(&self.timers, outcome.response_at);
         Box::pin(async move {
             sleep.await;
-            match (fate.error, response.take()) {
+            match (outcome.error, response.take()) {
                 (Some(error), _) => Err(error),
                 (None, Some(result)) => result,
                 (None, None) => unreachable!("the loop executes a call before its response is due"),

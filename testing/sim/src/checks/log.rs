@@ -2,7 +2,7 @@
 
 use super::compaction::Keys;
 use super::{BatchKey, Checked, Place, RecordId, Violation, ensure};
-use crate::clients::admin::{FOREVER, PASSING_TOPIC};
+use crate::clients::admin::{FOREVER, RECREATED_TOPIC};
 use crate::clients::configs::ALTERED_RETENTION_BYTES;
 use crate::clients::tiering::{DELETE_ON_DISABLE, ENABLE};
 use crate::node::Ended;
@@ -26,7 +26,7 @@ pub(crate) struct Log {
     /// Everything below was acknowledged, read, or below a high watermark.
     pub(crate) committed: i64,
     /// Offsets that were corrupt on every replica.
-    pub(crate) given_up: Vec<i64>,
+    pub(crate) discarded_offsets: Vec<i64>,
     sent: BTreeMap<BatchKey, Sent>,
     /// By base offset.
     stored: BTreeMap<i64, Stored>,
@@ -132,7 +132,7 @@ impl Log {
 
     /// False if a delayed request that has only the topic's name could reach a later topic.
     pub(crate) fn has_unique_name(&self) -> bool {
-        self.topic != PASSING_TOPIC
+        self.topic != RECREATED_TOPIC
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
@@ -229,7 +229,7 @@ impl Log {
 
     /// A replica has no records at these offsets.
     pub(crate) fn lacks(&mut self, offsets: Range<i64>) -> Checked {
-        for offset in offsets.clone().filter(|offset| !self.given_up.contains(offset)) {
+        for offset in offsets.clone().filter(|offset| !self.discarded_offsets.contains(offset)) {
             ensure!(self.compacts, Violation::Skipped { at: self.place(), expected: offset, got: offsets.end });
             self.keys.lacks(offset, || {
                 let (base, stored) = self.stored.range(..=offset).next_back().filter(|it| it.1.end > offset)?;
@@ -258,7 +258,7 @@ impl Log {
 
     /// The offsets and timestamps of the batches from `from` on that were read and cannot have been deleted.
     pub(crate) fn times(&self, from: i64) -> impl Iterator<Item = (i64, i64)> {
-        let lasts = !self.compacts && !self.is_in_doubt() && self.given_up.is_empty();
+        let lasts = !self.compacts && !self.is_in_doubt() && self.discarded_offsets.is_empty();
         let stored = self.stored.range(from.max(self.deletable)..).take_while(move |_| lasts);
         stored.filter_map(|(base, stored)| Some((*base, stored.read?.1)))
     }
@@ -281,7 +281,7 @@ impl Log {
         let start = if self.deletable == i64::MAX { self.start.max(self.undone_start) } else { self.deletable };
         offset >= start
             && self.stored.range(..=offset).next_back().is_some_and(|(_, stored)| offset < stored.end)
-            && !self.given_up.contains(&offset)
+            && !self.discarded_offsets.contains(&offset)
             && (!self.compacts || self.keys.is_newest_value(offset))
     }
 
@@ -395,7 +395,7 @@ impl Log {
 impl Log {
     /// Whether the cluster itself may have lost committed records. The backup then follows it.
     pub(crate) fn may_have_lost_records(&self) -> bool {
-        self.is_damaged || self.was_weak || !self.given_up.is_empty()
+        self.is_damaged || self.was_weak || !self.discarded_offsets.is_empty()
     }
 
     /// They are a prefix of the log: each known record is at its offset, unless it may have been deleted or compacted
@@ -460,7 +460,7 @@ impl Log {
     }
 
     /// An offset above what may be deleted excuses nothing.
-    pub(super) fn note_undone_start(&mut self, start: i64) {
+    pub(super) fn record_undone_start(&mut self, start: i64) {
         self.undone_start = self.undone_start.max(start.min(self.deletable));
     }
 

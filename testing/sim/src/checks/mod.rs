@@ -5,20 +5,20 @@ mod catalog;
 mod compaction;
 mod group;
 mod log;
+mod oracle;
 mod record;
 mod share;
 mod tier;
-mod truth;
 mod violation;
 
 pub(crate) use catalog::{Alteration, Catalog, Config, Resource, Topic, TopicState};
 pub(crate) use group::Group;
 pub(crate) use log::Log;
+pub(crate) use oracle::{Oracle, key_of};
 pub use record::BatchKey;
 pub(crate) use record::RecordId;
 pub(crate) use share::{DELIVERY_LIMIT, Exchange, LOCK_MS, SharePartition};
 pub(crate) use tier::Tier;
-pub(crate) use truth::{Truth, key_of};
 pub(crate) use violation::name_of;
 pub use violation::{Place, Violation};
 

@@ -4,7 +4,7 @@
 use super::ledger::LEDGER_TOPIC;
 use super::router::Router;
 use super::{configs, member, tiering};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, Config, Place, Topic, TopicState, Violation, ensure, key_of};
 use crate::faults::single_node;
 use crate::plan::Feature;
@@ -16,9 +16,9 @@ use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 
 /// This topic is never deleted.
-pub(crate) const LASTING_TOPIC: &str = "t0";
+pub(crate) const PERMANENT_TOPIC: &str = "t0";
 /// `operator` deletes it and creates it again. Every other name is used once.
-pub(crate) const PASSING_TOPIC: &str = "t1";
+pub(crate) const RECREATED_TOPIC: &str = "t1";
 /// A time in milliseconds that no clock jump reaches.
 pub(crate) const FOREVER: &str = "9223372036854775807";
 const TOPIC_NAME_MAX: usize = 249;
@@ -35,7 +35,7 @@ pub(super) struct TopicSpec {
 pub(crate) async fn create_first_topics(me: &mut Actor) -> Checked {
     let count = if me.scene.plan.is_single() { me.pick(&[1, 2, 3]) } else { 1 };
     let mut specs = Vec::from_iter((0..count).map(|_| next_topic(me)));
-    specs.push(draw_topic(me, PASSING_TOPIC));
+    specs.push(draw_topic(me, RECREATED_TOPIC));
     if me.scene.plan.has(Feature::Transactions) {
         specs.push(draw_topic(me, LEDGER_TOPIC));
     }
@@ -51,14 +51,14 @@ pub(crate) async fn administer(mut me: Actor) -> Checked {
     let (gap_ms, topics_max) = (me.pick(&[150, 500, 1_000]), if me.scene.plan.is_single() { 5 } else { 2 });
     while !me.scene.is_ending.get() {
         me.sleep_about(gap_ms).await;
-        if me.scene.is_held.get() {
+        if me.scene.are_faults_paused.get() {
             continue;
         }
         follow_metadata(&mut me);
         let existing = names(&me, TopicState::Exists);
         let name = me.pick(&existing);
 
-        me.scene.deeds.update(|count| count + 1);
+        me.scene.disruption_count.update(|count| count + 1);
         if me.scene.plan.has(Feature::Tiered) && me.rng.below(6) == 0 {
             tiering::switch(&mut me).await?;
         }
@@ -70,34 +70,36 @@ pub(crate) async fn administer(mut me: Actor) -> Checked {
                     created(&mut me, &spec.name);
                 }
             }
-            (2, _) if changes && name != LASTING_TOPIC => delete(&mut me, &name).await?,
+            (2, _) if changes && name != PERMANENT_TOPIC => delete(&mut me, &name).await?,
             (3, _) if changes => add_partition(&mut me, &name).await?,
             (4..8, _) if configures => configs::alter(&mut me, name).await?,
             (8.., _) if changes || configures || me.scene.plan.is_single() => _ = verify(&mut me).await?,
             _ => {}
         }
-        me.scene.deeds.update(|count| count - 1);
+        me.scene.disruption_count.update(|count| count - 1);
     }
     Ok(())
 }
 
 /// The final audit: topics are as acknowledged, nothing is left of deleted ones, and their names can be reused.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     follow_metadata(me);
     while !verify(me).await? {
         ensure!(me.now() < deadline, "stuck: topics cannot be described");
         me.sleep(100).await;
     }
     // A node leaves a directory alone if damage hides whose it is.
-    if me.scene.truth.borrow().has_damage() {
+    if me.scene.oracle.borrow().has_damage() {
         return Ok(());
     }
 
     let deleted = names(me, TopicState::Deleted);
     me.until(5_000, |scene| {
         // After a disk error, the next start removes the directory.
-        for (path, _) in scene.nodes.borrow().iter().filter(|it| !it.is_troubled).flat_map(|it| it.machine.fs_list()) {
+        for (path, _) in
+            scene.nodes.borrow().iter().filter(|it| !it.has_met_disk_fault).flat_map(|it| it.machine.fs_list())
+        {
             let mut logs = path.iter().filter_map(|part| parse_partition_dir(part.to_str()?));
             ensure!(
                 logs.all(|(topic, _)| deleted.iter().all(|it| it != topic)),
@@ -168,7 +170,7 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
     configs.extend(tiered);
 
     // Members need partitions to share.
-    let is_shared = plan.has(Feature::Groups) && name == LASTING_TOPIC;
+    let is_shared = plan.has(Feature::Groups) && name == PERMANENT_TOPIC;
     TopicSpec {
         name: name.to_owned(),
         num_partitions: me.pick(&[1, 1, 2, 3]) + i32::from(is_shared),
@@ -184,7 +186,7 @@ pub(super) async fn create(me: &mut Actor, spec: &TopicSpec) -> Checked<bool> {
     let configs = Vec::from_iter(configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     let request = requests::create_topic(name, num_partitions, replication_factor, &configs);
     let (to, request) = (me.any_node(), CreateTopicsRequest { timeout_ms: TIMEOUT_MS, ..request });
-    let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(false) };
 
     let result = answer.read().topics.pop().ok_or("no result")?;
     let is_repeated = result.error_code == ErrorCode::TopicAlreadyExists.code();
@@ -201,9 +203,9 @@ pub(super) fn lacks_brokers(me: &Actor, code: i16) -> bool {
 }
 
 async fn create_with_retries(me: &mut Actor, spec: &TopicSpec) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     while me.scene.image().topic(&spec.name).is_none() {
-        ensure!(me.now() < deadline, "stuck: {} cannot be created; {:?}", spec.name, me.scene.check_whole());
+        ensure!(me.now() < deadline, "stuck: {} cannot be created; {:?}", spec.name, me.scene.check_healthy());
         me.sleep(200).await;
         create(me, spec).await?;
     }
@@ -212,12 +214,12 @@ async fn create_with_retries(me: &mut Actor, spec: &TopicSpec) -> Checked {
 
 /// Draws a topic with a new name, and enters it into the catalog.
 fn next_topic(me: &mut Actor) -> TopicSpec {
-    let count = me.scene.truth.borrow().catalog.topics.len();
-    let name = if count == 0 { LASTING_TOPIC.to_owned() } else { format!("t{}", count + 1) };
+    let count = me.scene.oracle.borrow().catalog.topics.len();
+    let name = if count == 0 { PERMANENT_TOPIC.to_owned() } else { format!("t{}", count + 1) };
     // After the longest name, no suffix fits into a directory's name.
     let spec = draw_topic(me, &if count % 4 == 2 { format!("{name:l<TOPIC_NAME_MAX$}") } else { name });
 
-    let catalog = &mut me.scene.truth.borrow_mut().catalog;
+    let catalog = &mut me.scene.oracle.borrow_mut().catalog;
     let topic = Topic { state: TopicState::Creating, id: None, partition_count: spec.num_partitions as usize };
     catalog.topics.insert(spec.name.clone(), topic);
     catalog.configs.insert((configs::TOPIC, spec.name.clone()), Config::new(spec.configs.clone()));
@@ -237,7 +239,7 @@ fn follow_metadata(me: &mut Actor) {
 
 fn created(me: &mut Actor, name: &str) {
     update(me, name, |topic| topic.state = TopicState::Exists);
-    if me.scene.plan.has(Feature::Groups) && !me.scene.is_ending.get() && (name == LASTING_TOPIC || me.rng.coin()) {
+    if me.scene.plan.has(Feature::Groups) && !me.scene.is_ending.get() && (name == PERMANENT_TOPIC || me.rng.coin()) {
         member::spawn_group(me, name);
     }
 }
@@ -250,7 +252,7 @@ async fn delete(me: &mut Actor, name: &str) -> Checked {
         single_node::crash_soon(&me.scene, &mut me.rng, 40);
     }
     let (to, request) = (me.any_node(), DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) });
-    let Some(answer) = me.ask(to, 5, &request).await? else { return Ok(()) };
+    let Some(answer) = me.call(to, 5, &request).await? else { return Ok(()) };
     let code = answer.read().responses.first().ok_or("no result")?.error_code;
     if code != ErrorCode::UnknownTopicOrPartition.code() && me.succeeded(code)? {
         update(me, name, |topic| topic.state = TopicState::Deleted);
@@ -263,7 +265,7 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
     let topics = vec![CreatePartitionsTopic { name: name.into(), count: count as i32, assignments: None }];
     let (to, request) =
         (me.any_node(), CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false });
-    let Some(answer) = me.ask(to, 3, &request).await? else { return Ok(()) };
+    let Some(answer) = me.call(to, 3, &request).await? else { return Ok(()) };
     let code = answer.read().results.first().ok_or("no result")?.error_code;
     // The topic may already have that many partitions.
     if code != ErrorCode::InvalidPartitions.code() && !lacks_brokers(me, code) && me.succeeded(code)? {
@@ -276,18 +278,18 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
 /// behind.
 async fn verify(me: &mut Actor) -> Checked<bool> {
     let to = me.any_node();
-    let answer = me.ask(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;
+    let answer = me.call(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;
     let Some(answer) = answer.filter(|_| me.must_be_current()) else { return Ok(false) };
     let response = answer.read();
 
-    for (name, topic) in &mut me.scene.truth.borrow_mut().catalog.topics {
+    for (name, topic) in &mut me.scene.oracle.borrow_mut().catalog.topics {
         let found = response.topics.iter().find(|it| it.name.as_deref() == Some(name));
-        let is_whole = found.is_some_and(|it| {
+        let is_complete = found.is_some_and(|it| {
             it.error_code == 0
                 && *topic.id.get_or_insert(it.topic_id) == it.topic_id
                 && it.partitions.len() >= topic.partition_count
         });
-        ensure!(topic.state != TopicState::Exists || is_whole, Violation::TopicLost(format!("{name} ({found:?})")));
+        ensure!(topic.state != TopicState::Exists || is_complete, Violation::TopicLost(format!("{name} ({found:?})")));
         ensure!(
             topic.state != TopicState::Deleted || found.is_none(),
             Violation::TopicBack(name.clone(), format!("on node {to}"))
@@ -297,11 +299,11 @@ async fn verify(me: &mut Actor) -> Checked<bool> {
 }
 
 pub(super) fn names(me: &Actor, state: TopicState) -> Vec<String> {
-    me.scene.truth.borrow().catalog.names(state)
+    me.scene.oracle.borrow().catalog.names(state)
 }
 
 fn update(me: &Actor, name: &str, change: impl FnOnce(&mut Topic)) {
-    if let Some(topic) = me.scene.truth.borrow_mut().catalog.topics.get_mut(name) {
+    if let Some(topic) = me.scene.oracle.borrow_mut().catalog.topics.get_mut(name) {
         change(topic);
     }
 }

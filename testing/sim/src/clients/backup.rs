@@ -82,7 +82,7 @@ impl Disaster {
 }
 
 /// Checks the backup and its past now and then, while the faults last.
-pub(super) async fn rehearse(mut me: Actor) -> Checked {
+pub(super) async fn verify_periodically(mut me: Actor) -> Checked {
     let (plan, mut timeline) = (&me.scene.plan, Timeline::default());
     let after_ms = HEAD_START_MS + plan.rng("time of the disaster").below(plan.seconds * 1_000 + 1);
     let mut disaster_at = (Disaster::of(plan) == Disaster::DuringFaults).then(|| me.now().plus_millis(after_ms));
@@ -97,7 +97,9 @@ pub(super) async fn rehearse(mut me: Actor) -> Checked {
         let past = timeline.restore_any(&me.scene, &mut me.rng)?;
 
         if disaster_at.take_if(|at| *at <= me.now()).is_some() {
-            past.filter(|_| me.rng.coin()).unwrap_or(latest).carry_out(&me.scene, new_cluster::audit_ledger)?;
+            past.filter(|_| me.rng.coin())
+                .unwrap_or(latest)
+                .restore_into_new_cluster(&me.scene, new_cluster::audit_ledger)?;
         }
     }
     Ok(())
@@ -111,7 +113,7 @@ pub(crate) async fn audit(me: &Actor) -> Checked {
     })
     .await?;
     if Disaster::of(&me.scene.plan) == Disaster::AtEnd {
-        restore.carry_out(&me.scene, new_cluster::audit_ledger)?;
+        restore.restore_into_new_cluster(&me.scene, new_cluster::audit_ledger)?;
     }
     Ok(())
 }
@@ -203,10 +205,10 @@ impl Restore {
         }
 
         for (key, log) in self.logs.iter().filter(|(key, log)| log.is_plain() && scene.exists(**key)) {
-            let (truth, gaps) = (scene.log(*key), log.gaps());
-            truth.check_restored(&log.offsets, gaps, &log.batches)?;
+            let (model, gaps) = (scene.log(*key), log.gaps());
+            model.check_restored(&log.offsets, gaps, &log.batches)?;
             // A deletion waits for the backup, but only for a limited time.
-            ensure!(gaps.is_empty() || scene.plan.has_faults(), "past lost: {} lacks {gaps:?}", truth.name);
+            ensure!(gaps.is_empty() || scene.plan.has_faults(), "past lost: {} lacks {gaps:?}", model.name);
         }
         // A restore that cannot keep transactions whole says so.
         if self.is_consistent() { self.check_transactions(scene) } else { Ok(()) }
@@ -239,20 +241,20 @@ impl Restore {
     /// The invariants that hold once the backup has caught up.
     fn check_complete(&self, scene: &Scene) -> Checked {
         // A partition that stays damaged is waived.
-        let has_damage = scene.truth.borrow().has_damage();
+        let has_damage = scene.oracle.borrow().has_damage();
         ensure!(self.is_consistent() || has_damage, "backup behind: {:?}", self.cut.caveats);
         let ledger = scene.partitions_of(LEDGER_TOPIC);
         for key in scene.partitions().into_iter().chain(ledger.iter().copied()) {
-            let truth = scene.log(key);
-            let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", truth.name))?;
-            let (end, committed) = (log.offsets.end, truth.committed);
+            let model = scene.log(key);
+            let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", model.name))?;
+            let (end, committed) = (log.offsets.end, model.committed);
             ensure!(
-                end >= committed || truth.is_damaged,
+                end >= committed || model.is_damaged,
                 "backup behind: {} ends at {end} instead of {committed}",
-                truth.name
+                model.name
             );
             if log.is_plain() {
-                truth.check_restored_keys(&log.offsets, &log.batches)?;
+                model.check_restored_keys(&log.offsets, &log.batches)?;
             }
         }
 

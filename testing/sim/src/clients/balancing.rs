@@ -1,6 +1,6 @@
 //! Runs the controller's balancer, jobs and maintenance mode during the faults, and checks that a last rebalance ends.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
 use protocol::messages::incremental_alter_configs::{
@@ -13,16 +13,16 @@ const MAINTENANCE: &str = "maintenance.brokers";
 
 pub(crate) async fn operate(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
-        if !me.scene.is_held.get() {
-            me.scene.deeds.update(|count| count + 1);
-            while !me.scene.is_held.get() && !me.scene.is_ending.get() {
+        if !me.scene.are_faults_paused.get() {
+            me.scene.disruption_count.update(|count| count + 1);
+            while !me.scene.are_faults_paused.get() && !me.scene.is_ending.get() {
                 change(&mut me).await?;
                 me.sleep_about(700).await;
             }
 
             // The faults that destroy a copy count on replicas staying where they are.
-            insist(&mut me, &[(ENABLE, None), (JOB, None), (MAINTENANCE, None)]).await?;
-            me.scene.deeds.update(|count| count - 1);
+            alter_with_retries(&mut me, &[(ENABLE, None), (JOB, None), (MAINTENANCE, None)]).await?;
+            me.scene.disruption_count.update(|count| count - 1);
         }
         me.sleep(100).await;
     }
@@ -33,8 +33,8 @@ pub(crate) async fn operate(mut me: Actor) -> Checked {
 pub(crate) async fn rebalance(me: &mut Actor) -> Checked {
     let limits = ["balancer.disk.low.percent", "balancer.disk.high.percent"].map(|key| (key, Some("100")));
     // A forwarded request without a response may have overtaken the one that ended maintenance.
-    insist(me, &[(JOB, None), (MAINTENANCE, None), limits[0], limits[1]]).await?;
-    insist(me, &[(JOB, Some("rebalance"))]).await
+    alter_with_retries(me, &[(JOB, None), (MAINTENANCE, None), limits[0], limits[1]]).await?;
+    alter_with_retries(me, &[(JOB, Some("rebalance"))]).await
 }
 
 /// Whether the job has ended.
@@ -45,8 +45,8 @@ pub(crate) fn check_done(scene: &Scene) -> Checked {
 }
 
 /// Alters cluster-wide configs, and retries until a node confirms it.
-pub(crate) async fn insist(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked {
-    let end = me.now().plus_millis(4 * PATIENCE_MS);
+pub(crate) async fn alter_with_retries(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked {
+    let end = me.now().plus_millis(4 * WAIT_TIMEOUT_MS);
     while !alter(me, values).await? {
         ensure!(me.now() < end, "stuck: {values:?} cannot be set");
         me.sleep(200).await;
@@ -83,6 +83,6 @@ async fn alter(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked<bool>
     let resources =
         vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: configs.collect() }];
     let (to, request) = (me.any_node(), IncrementalAlterConfigsRequest { resources, validate_only: false });
-    let Some(answer) = me.ask(to, 1, &request).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 1, &request).await? else { return Ok(false) };
     Ok(answer.read().responses.iter().all(|it| it.error_code == 0))
 }

@@ -106,7 +106,7 @@ async fn apply(me: &mut Actor, resource: Resource, request: Request) -> Checked 
 /// Compares what a node describes with the catalog. False if it does not respond, or its metadata is behind.
 pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
     let topics = admin::names(me, TopicState::Exists);
-    let mut wanted = Vec::from_iter(me.scene.truth.borrow().catalog.configs.keys().cloned());
+    let mut wanted = Vec::from_iter(me.scene.oracle.borrow().catalog.configs.keys().cloned());
     wanted.retain(|(kind, name)| if *kind == TOPIC { topics.contains(name) } else { name != "1" || to == 1 });
     let describe = |(resource_type, name): Resource| DescribeConfigsResource {
         resource_type,
@@ -115,7 +115,7 @@ pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
     };
     let request =
         DescribeConfigsRequest { resources: wanted.into_iter().map(describe).collect(), ..Default::default() };
-    let Some(answer) = me.ask(to, 4, &request).await?.filter(|_| me.must_be_current()) else { return Ok(false) };
+    let Some(answer) = me.call(to, 4, &request).await?.filter(|_| me.must_be_current()) else { return Ok(false) };
 
     for result in answer.read().results {
         let (kind, name) = (result.resource_type, &*result.resource_name);
@@ -188,14 +188,14 @@ async fn send(
     let code = if alteration.replaces {
         let configs = steps.map(|(name, value)| alter_configs::AlterableConfig { name, value }).collect();
         let resources = vec![alter_configs::AlterConfigsResource { resource_type, resource_name, configs }];
-        let answer = me.ask(to, 2, &AlterConfigsRequest { resources, validate_only }).await?;
+        let answer = me.call(to, 2, &AlterConfigsRequest { resources, validate_only }).await?;
         answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     } else {
         let configs = steps
             .map(|(name, value)| incremental::AlterableConfig { name, config_operation: value.is_none().into(), value })
             .collect();
         let resources = vec![incremental::AlterConfigsResource { resource_type, resource_name, configs }];
-        let answer = me.ask(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only }).await?;
+        let answer = me.call(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only }).await?;
         answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     };
 
@@ -211,6 +211,6 @@ fn is_weak(values: &Values) -> bool {
 }
 
 fn with_config<T>(me: &Actor, resource: &Resource, action: impl FnOnce(&mut Config) -> T) -> T {
-    let configs = &mut me.scene.truth.borrow_mut().catalog.configs;
+    let configs = &mut me.scene.oracle.borrow_mut().catalog.configs;
     action(configs.entry(resource.clone()).or_insert_with(|| Config::new(Values::new())))
 }

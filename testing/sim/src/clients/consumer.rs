@@ -2,7 +2,7 @@
 
 use super::legacy;
 use super::tiering::Source;
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, Violation, ensure};
 use crate::plan::Feature;
 use broker::PartitionKey;
@@ -25,11 +25,11 @@ pub(super) struct Fetcher {
 pub(super) const BULK: Fetcher = Fetcher { version: 13, max_bytes: 1 << 20, max_wait_ms: 200 };
 
 /// Reads a topic for a while at one node, mostly near the end, then another.
-pub(crate) async fn roam(mut me: Actor) -> Checked {
+pub(crate) async fn consume_randomly(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(100).await;
         let key = me.any_partition();
-        let Some(state) = me.look_up(key) else { continue };
+        let Some(state) = me.lookup_partition(key) else { continue };
         let fetcher = Fetcher::draw(&mut me, key);
         let from =
             if fetcher.version < FROM_FOLLOWER && state.leader >= 0 { state.leader } else { me.pick(&state.replicas) };
@@ -76,7 +76,7 @@ pub(crate) async fn read_after_restarts(mut me: Actor) -> Checked {
             continue;
         }
         starts = me.scene.node(1).starts;
-        me.hang_up();
+        me.disconnect();
 
         let reads_all = me.rng.below(3) == 0;
         for key in me.scene.partitions() {
@@ -106,7 +106,7 @@ pub(crate) async fn read_after_restarts(mut me: Actor) -> Checked {
 /// Reads all that is committed from every replica.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
     // Reading a long run's logs takes longer than the timeout, so the timeout restarts after any progress.
-    let mut deadline = me.now().plus_millis(PATIENCE_MS);
+    let mut deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
 
     // The ends are fixed first. If producers still run, each partition would otherwise have grown while the earlier
     // ones were read, and from a bucket that takes longer than writing them.
@@ -133,7 +133,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
 
                 let mut position = [(key, offset)];
                 if BULK.fetch(me, id, &mut position).await? && position[0].1 > offset {
-                    (offset, deadline) = (position[0].1, me.now().plus_millis(PATIENCE_MS));
+                    (offset, deadline) = (position[0].1, me.now().plus_millis(WAIT_TIMEOUT_MS));
                 } else {
                     me.sleep(100).await;
                 }
@@ -166,7 +166,7 @@ impl Fetcher {
             requests::fetch_many(positions.iter().map(|(key, at)| (&*topic, key.index, *at)), self.max_bytes);
         request.topics[0].topic_id = positions[0].0.topic;
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (self.max_wait_ms, 1, 1 << 20);
-        let Some(answer) = me.ask(from, self.version, &request).await? else { return Ok(false) };
+        let Some(answer) = me.call(from, self.version, &request).await? else { return Ok(false) };
         let response = answer.read();
 
         let mut is_complete = me.succeeded(response.error_code)?;
@@ -225,7 +225,7 @@ async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64)
     let known = me.scene.log(key).bounds();
     let topic = me.scene.log(key).topic.clone();
     let (version, request) = (me.pick(&[5, 7]), requests::list_offsets(&topic, key.index, timestamp));
-    let Some(answer) = me.ask(id, version, &request).await? else { return Ok(()) };
+    let Some(answer) = me.call(id, version, &request).await? else { return Ok(()) };
     let found = &answer.read().topics[0].partitions[0];
     if !me.succeeded_for(key, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {
         return Ok(());

@@ -2,7 +2,7 @@
 //! response.
 
 use super::{admin, configs, log_dirs, member};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, Violation, ensure};
 use crate::plan::Feature;
 use broker::PartitionKey;
@@ -44,7 +44,7 @@ pub(crate) async fn monitor(mut me: Actor) -> Checked {
 
 /// At the end, every request succeeds.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
-    let (deadline, keys) = (me.now().plus_millis(PATIENCE_MS), me.scene.named_partitions());
+    let (deadline, keys) = (me.now().plus_millis(WAIT_TIMEOUT_MS), me.scene.named_partitions());
     for api in APIS {
         let is_per_partition = matches!(api, ApiKey::DescribeProducers | ApiKey::OffsetForLeaderEpoch);
         for &key in if is_per_partition { &keys[..] } else { &keys[..1] } {
@@ -81,7 +81,7 @@ fn wrong(me: &Actor, got: impl std::fmt::Debug) -> Violation {
 
 async fn versions(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = ApiVersionsRequest { client_software_name: "sim".into(), client_software_version: "1".into() };
-    let Some(answer) = me.ask(to, 4, &request).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 4, &request).await? else { return Ok(false) };
     let response = answer.read();
     let mut used = APIS.into_iter().chain([ApiKey::OffsetDelete, ApiKey::DeleteGroups, ApiKey::AlterReplicaLogDirs]);
     ensure!(used.all(|api| response.api_keys.iter().any(|it| it.api_key == api as i16)), wrong(me, &response));
@@ -89,7 +89,7 @@ async fn versions(me: &mut Actor, to: i32) -> Checked<bool> {
 }
 
 async fn cluster(me: &mut Actor, to: i32) -> Checked<bool> {
-    let Some(answer) = me.ask(to, 2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await? else {
+    let Some(answer) = me.call(to, 2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await? else {
         return Ok(false);
     };
     let response = answer.read();
@@ -106,7 +106,7 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
     let (keys, mut seen, mut cursor) = (me.scene.partitions(), Vec::new(), None);
     loop {
         let request = DescribeTopicPartitionsRequest { topics: Vec::new(), response_partition_limit: 3, cursor };
-        let Some(answer) = me.ask(to, 0, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
+        let Some(answer) = me.call(to, 0, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
         let response = answer.read();
         for topic in &response.topics {
             ensure!(topic.name.as_deref() != Some(VALIDATED_TOPIC) && topic.error_code == 0, wrong(me, topic));
@@ -127,7 +127,7 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
 
 async fn config_resources(me: &mut Actor, to: i32) -> Checked<bool> {
     let (keys, request) = (me.scene.partitions(), ListConfigResourcesRequest { resource_types: vec![configs::TOPIC] });
-    let Some(answer) = me.ask(to, 1, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
+    let Some(answer) = me.call(to, 1, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
     let response = answer.read();
     let is_listed = |key| response.config_resources.iter().any(|it| *it.resource_name == *me.scene.log(key).topic);
     ensure!(keys.into_iter().all(|key| is_listed(key) || !me.scene.exists(key)), wrong(me, &response));
@@ -139,7 +139,7 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
     let is_only = me.scene.plan.is_single() && me.rng.coin();
     let (broker_id, expected) =
         if is_only { (1, ErrorCode::InvalidRequest) } else { (99, ErrorCode::BrokerIdNotRegistered) };
-    let Some(answer) = me.ask(to, 0, &UnregisterBrokerRequest { broker_id }).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 0, &UnregisterBrokerRequest { broker_id }).await? else { return Ok(false) };
     let code = answer.read().error_code;
     ensure!(code == expected.code() || !me.succeeded(code)?, "unregistered: broker {broker_id}");
     Ok(code == expected.code())
@@ -148,7 +148,7 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
 async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = requests::create_topic(VALIDATED_TOPIC, 2, 1, &[]);
     let request = CreateTopicsRequest { timeout_ms: 2_000, validate_only: true, ..request };
-    let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(false) };
     let code = answer.read().topics.first().ok_or("no result")?.error_code;
     Ok(!admin::lacks_brokers(me, code) && me.succeeded(code)?)
 }
@@ -157,10 +157,10 @@ async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
 async fn producers(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> {
     let topics =
         vec![TopicRequest { name: me.scene.log(key).topic.clone().into(), partition_indexes: vec![key.index] }];
-    let Some(answer) = me.ask(to, 0, &DescribeProducersRequest { topics }).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 0, &DescribeProducersRequest { topics }).await? else { return Ok(false) };
     let result = &answer.read().topics[0].partitions[0];
     let are_known =
-        result.active_producers.iter().all(|it| me.scene.truth.borrow().producer_ids.contains(&it.producer_id));
+        result.active_producers.iter().all(|it| me.scene.oracle.borrow().producer_ids.contains(&it.producer_id));
     ensure!(are_known, wrong(me, result));
     me.succeeded_for(key, result.error_code)
 }
@@ -171,7 +171,7 @@ async fn epoch_end(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> 
     let leader_epoch = me.scene.log(key).leader_epoch();
     let partitions = vec![OffsetForLeaderPartition { partition: key.index, current_leader_epoch: -1, leader_epoch }];
     let topics = vec![OffsetForLeaderTopic { topic: me.scene.log(key).topic.clone().into(), partitions }];
-    let Some(answer) = me.ask(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
+    let Some(answer) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
         return Ok(false);
     };
     let result = &answer.read().topics[0].partitions[0];
@@ -183,10 +183,11 @@ async fn epoch_end(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> 
 
 /// A group that has an offset throughout the request is listed by its coordinator.
 async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
-    let before =
-        Vec::from_iter(me.scene.truth.borrow().groups.iter().map(|(name, it)| (name.clone(), it.acknowledged.clone())));
+    let before = Vec::from_iter(
+        me.scene.oracle.borrow().groups.iter().map(|(name, it)| (name.clone(), it.acknowledged.clone())),
+    );
     let version = me.scene.image().version();
-    let Some(answer) = me.ask(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
+    let Some(answer) = me.call(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
     let response = answer.read();
     if !me.succeeded(response.error_code)? || !me.must_be_current() || me.scene.image().version() != version {
         return Ok(false);
@@ -208,7 +209,7 @@ async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
 
 /// No partition is assigned to two members.
 async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
-    let groups = Vec::from_iter(me.scene.truth.borrow().groups.keys().cloned().chain(["unknown".to_owned()]));
+    let groups = Vec::from_iter(me.scene.oracle.borrow().groups.keys().cloned().chain(["unknown".to_owned()]));
     let group = me.pick(&groups);
     let Some(to) = me.find_coordinator(&group, 0).await? else { return Ok(false) };
     let (groups, include_authorized_operations) = (vec![group.clone().into()], true);
@@ -216,7 +217,7 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
     let mut assigned = Vec::new();
     let (code, state) = if api == ApiKey::DescribeGroups {
         let request = DescribeGroupsRequest { groups, include_authorized_operations };
-        let Some(answer) = me.ask(to, 6, &request).await? else { return Ok(false) };
+        let Some(answer) = me.call(to, 6, &request).await? else { return Ok(false) };
         let found = answer.read().groups.remove(0);
         for it in &found.members {
             assigned.extend(
@@ -226,7 +227,7 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
         (found.error_code, found.group_state.to_string())
     } else {
         let request = ConsumerGroupDescribeRequest { group_ids: groups, include_authorized_operations };
-        let Some(answer) = me.ask(to, 1, &request).await? else { return Ok(false) };
+        let Some(answer) = me.call(to, 1, &request).await? else { return Ok(false) };
         let found = answer.read().groups.remove(0);
         for it in &found.members {
             let partitions = it.assignment.topic_partitions.iter().flat_map(|topic| &topic.partitions);

@@ -22,7 +22,7 @@ const NEWEST_COUNT: usize = 8;
 
 /// A deleted ACL that allowed describing a topic. As in Kafka, a node with stale metadata may still apply it.
 #[derive(Clone)]
-struct Withdrawn {
+struct DeletedAcl {
     topic: String,
     /// The node that acknowledged the deletion.
     by: i32,
@@ -34,15 +34,15 @@ struct Withdrawn {
 
 /// Creates and deletes ACLs as a super user. Each is for a different topic, because a request without a response may
 /// arrive at any time.
-pub(crate) async fn host(mut me: Actor) -> Checked {
+pub(crate) async fn manage_acls(mut me: Actor) -> Checked {
     let (scene, all) = (Rc::clone(&me.scene), Rc::new(RefCell::new(Vec::new())));
-    let withdrawn = Rc::clone(&all);
-    Actor::spawn(&scene, "the guest", |me| visit(me, withdrawn));
+    let deleted_acls = Rc::clone(&all);
+    Actor::spawn(&scene, "the guest", |me| run_sasl_client(me, deleted_acls));
     let (resource, pattern, operation, permission_type) =
         (Resource::Topic as i8, Pattern::Literal as i8, Operation::Describe as i8, Permission::Allow as i8);
     for topic in (0..).map(|n| format!("secret-{n}")).take_while(|_| !scene.is_ending.get()) {
         me.sleep_about(200).await;
-        let rule = AclCreation {
+        let creation = AclCreation {
             resource_type: resource,
             resource_name: topic.as_str().into(),
             resource_pattern_type: pattern,
@@ -52,7 +52,7 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
             permission_type,
         };
         let to = me.any_node();
-        let Some(answer) = me.ask(to, 3, &CreateAclsRequest { creations: vec![rule] }).await? else { continue };
+        let Some(answer) = me.call(to, 3, &CreateAclsRequest { creations: vec![creation] }).await? else { continue };
         if answer.read().results[0].error_code != 0 {
             continue;
         }
@@ -71,55 +71,56 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
             permission_type,
         };
         let by = me.any_node();
-        let Some(answer) = me.ask(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
+        let Some(answer) = me.call(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
         if answer.read().filter_results[0].error_code == 0 {
             let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
             let is_gone = me.wait_for(CHANGE_MS, "not yet", |scene| !is_there(scene)).await.is_ok();
             let version = if is_gone { scene.image().version() } else { i64::MAX };
-            all.borrow_mut().push(Withdrawn { topic: topic.clone(), by, version, starts });
+            all.borrow_mut().push(DeletedAcl { topic: topic.clone(), by, version, starts });
         }
     }
     Ok(())
 }
 
-async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked {
-    me.is_guest = true;
+async fn run_sasl_client(mut me: Actor, deleted_acls: Rc<RefCell<Vec<DeletedAcl>>>) -> Checked {
+    me.uses_sasl = true;
     while !me.scene.is_ending.get() {
-        me.hang_up();
+        me.disconnect();
         me.sleep_about(50).await;
         let to = me.any_node();
-        let Some(end) = log_in(&mut me, to).await? else { continue };
+        let Some(end) = authenticate(&mut me, to).await? else { continue };
         while me.is_connected() && me.rng.below(10) > 0 {
             let (node_starts, node_version) = {
                 let node = me.scene.node(to);
                 (node.starts, node.version())
             };
             // The newest and a sample of the others, so that requests do not grow with the run.
-            let mut all = withdrawn.borrow().clone();
+            let mut all = deleted_acls.borrow().clone();
             while all.len() > 2 * NEWEST_COUNT {
                 all.remove(me.rng.below((all.len() - NEWEST_COUNT) as u64) as usize);
             }
-            let is_known =
-                |it: &&Withdrawn| it.by == to || node_version >= it.version || node_starts > it.starts[to as usize - 1];
-            let closed = Vec::from_iter(all.iter().filter(is_known).map(|it| it.topic.clone()));
-            let open = Vec::from_iter(me.scene.image().clients().acls.iter().map(|(_, acl)| acl.name.clone()));
-            let topics = closed
+            let is_known = |it: &&DeletedAcl| {
+                it.by == to || node_version >= it.version || node_starts > it.starts[to as usize - 1]
+            };
+            let denied = Vec::from_iter(all.iter().filter(is_known).map(|it| it.topic.clone()));
+            let allowed = Vec::from_iter(me.scene.image().clients().acls.iter().map(|(_, acl)| acl.name.clone()));
+            let topics = denied
                 .iter()
-                .chain(&open)
+                .chain(&allowed)
                 .map(|name| MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() });
             let request = MetadataRequest {
                 topics: Some(topics.collect()),
                 allow_auto_topic_creation: false,
                 ..Default::default()
             };
-            let asked_at = me.now();
-            let Some(answer) = me.ask(to, 12, &request).await? else { break };
-            ensure!(asked_at <= end, "served without a session: by node {to}");
+            let sent_at = me.now();
+            let Some(answer) = me.call(to, 12, &request).await? else { break };
+            ensure!(sent_at <= end, "served without a session: by node {to}");
             for topic in &answer.read().topics {
                 let name = topic.name.as_deref().unwrap_or_default();
                 let is_served = topic.error_code != ErrorCode::TopicAuthorizationFailed.code();
                 ensure!(
-                    !is_served || !closed.iter().any(|it| it == name),
+                    !is_served || !denied.iter().any(|it| it == name),
                     "served by a withdrawn rule: {name} at node {to}"
                 );
             }
@@ -130,12 +131,12 @@ async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked
 }
 
 /// Authenticates with SASL/PLAIN. Returns the latest time at which the session expires.
-async fn log_in(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
-    if me.ask(to, 1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await?.is_none() {
+async fn authenticate(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
+    if me.call(to, 1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await?.is_none() {
         return Ok(None);
     }
-    let proof = SaslAuthenticateRequest { auth_bytes: format!("\0{GUEST}\0{GUEST}").into_bytes().into() };
-    let Some(answer) = me.ask(to, 2, &proof).await? else { return Ok(None) };
+    let request = SaslAuthenticateRequest { auth_bytes: format!("\0{GUEST}\0{GUEST}").into_bytes().into() };
+    let Some(answer) = me.call(to, 2, &request).await? else { return Ok(None) };
     let code = answer.read().error_code;
     ensure!(code == 0, "login refused: {code} from node {to}");
     Ok(Some(me.now().plus_millis(SESSION_MS)))

@@ -6,7 +6,7 @@
 //! identifies its attempt.
 
 use super::tiering::Source;
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use broker::PartitionKey;
 use protocol::batch::{Limits, Marker, iter_batches};
@@ -43,11 +43,11 @@ struct Read {
 }
 
 /// Reads from any replica, mostly near the end.
-pub(crate) async fn roam(mut me: Actor) -> Checked {
+pub(crate) async fn consume_randomly(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(100).await;
         let key = me.pick(&me.scene.partitions_of(LEDGER_TOPIC));
-        let Some(state) = me.look_up(key) else { continue };
+        let Some(state) = me.lookup_partition(key) else { continue };
         let (from, back) = (me.pick(&state.replicas), me.pick(&[1, 4, 12, 200]));
         // The aborted transactions of an extent are its own, wherever a fetch begins in it.
         let committed = me.scene.log(key).committed;
@@ -61,7 +61,7 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
 /// Once all transactions have ended: every replica serves the committed ones, once and in order, and `offsets` agrees.
 pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>) -> Checked {
     // Reading every replica from a bucket can take longer than the timeout, so the timeout restarts after any progress.
-    let (mut deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
+    let (mut deadline, mut logs) = (me.now().plus_millis(WAIT_TIMEOUT_MS), Vec::new());
     let (keys, ids) = (me.scene.partitions_of(LEDGER_TOPIC), me.scene.ids());
     for (key, id) in keys.into_iter().flat_map(|key| ids.iter().map(move |id| (key, *id))) {
         let (mut offset, mut records, mut newest) = (0, Vec::new(), BTreeMap::new());
@@ -76,7 +76,7 @@ pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>)
             records.extend(read.records);
             newest.extend(read.newest);
             if read.next > offset {
-                deadline = me.now().plus_millis(PATIENCE_MS);
+                deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
             }
             offset = read.next;
         }
@@ -107,7 +107,7 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Che
     let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);
     let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, ..request };
     let source = Source::observe(me, from, key);
-    let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
+    let Some(answer) = me.call(from, 13, &request).await? else { return Ok(None) };
     let part = &answer.read().responses[0].partitions[0];
     if part.error_code == ErrorCode::OffsetOutOfRange.code() {
         source.check_out_of_range(me, offset)?;
@@ -118,11 +118,11 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Che
     let (last_stable_offset, high_watermark) = (part.last_stable_offset, part.high_watermark);
     let mut read =
         Read { records: Vec::new(), newest: BTreeMap::new(), next: offset, last_stable_offset, high_watermark };
-    let (mut told, mut aborting) = (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new());
+    let (mut aborted_txns, mut aborting) = (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new());
     for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
         let batch = batch?;
         read.next = batch.next_offset();
-        while let Some(aborted) = told.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
+        while let Some(aborted) = aborted_txns.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
             aborting.insert(aborted.producer_id);
         }
         if Marker::of(&batch).is_some_and(|marker| !marker.is_commit) {

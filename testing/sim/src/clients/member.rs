@@ -11,7 +11,7 @@ mod modern;
 pub(super) use embedded::assigned;
 
 use super::consumer::{BULK, Fetcher};
-use crate::actor::{Actor, LONG_REQUEST_MS};
+use crate::actor::{Actor, LONG_REQUEST_TIMEOUT_MS};
 use crate::checks::Checked;
 use crate::plan::Feature;
 use broker::PartitionKey;
@@ -81,7 +81,7 @@ impl Member {
     /// Runs until the topic is deleted, or all members are done at the same time after the faults.
     async fn run(mut self, mut me: Actor) -> Checked {
         let me = &mut me;
-        me.request_ms = LONG_REQUEST_MS;
+        me.request_timeout_ms = LONG_REQUEST_TIMEOUT_MS;
         while me.scene.exists(self.key(0)) && !me.scene.group(&self.group).busy.is_empty() {
             if self.is_done(me) {
                 me.scene.group(&self.group).busy.remove(&me.name);
@@ -117,7 +117,7 @@ impl Member {
             Some(0) if self.is_modern => self.consumer_leave(me).await?,
             Some(0) => self.classic_leave(me).await?,
             Some(1) => {
-                me.vanish();
+                me.abandon_connection();
                 self.reset(me);
                 me.sleep_about(SESSION_MS).await;
             }
@@ -137,7 +137,7 @@ impl Member {
             log.is_damaged || *position >= Some(log.committed)
         };
         let is_held = |index| me.scene.group(&self.group).is_held(index as i32, me.now());
-        me.scene.calm_since.get().is_some()
+        me.scene.fault_free_since.get().is_some()
             && self.epoch.is_some()
             && self.positions.iter().all(is_read)
             && self.uncommitted(me).is_empty()
@@ -166,18 +166,18 @@ impl Member {
     async fn call<Q: Api>(&mut self, me: &mut Actor, version: i16, request: &Q) -> Checked<Option<Answer<Q>>> {
         if self.coordinator.is_none() {
             self.coordinator = me.find_coordinator(&self.group, 0).await?;
-            me.hang_up();
+            me.disconnect();
         }
         let Some(to) = self.coordinator.take() else { return Ok(None) };
         if self.is_java && !me.is_connected_to(to) {
             let (client_software_name, client_software_version) = ("apache-kafka-java".into(), "4.3.1".into());
-            me.ask(to, 3, &ApiVersionsRequest { client_software_name, client_software_version }).await?;
+            me.call(to, 3, &ApiVersionsRequest { client_software_name, client_software_version }).await?;
         }
 
         // As in Kafka, a coordinator that is still loading accepts any classic heartbeat.
         let knows_members = me.scene.coordinates(to, &self.group) && me.scene.node(to).has_loaded_group(&self.group);
         self.sent_at = knows_members.then(|| me.now());
-        let answer = me.ask(to, version, request).await?;
+        let answer = me.call(to, version, request).await?;
         self.coordinator = answer.is_some().then_some(to);
         Ok(answer)
     }

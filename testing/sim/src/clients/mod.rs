@@ -43,14 +43,15 @@ pub(crate) fn spawn(me: &mut Actor) {
         Actor::spawn(scene, "the careless producer", producer::careless::produce);
     }
     if plan.has(Feature::Consumers) || !plan.is_single() {
-        (0..(plan.clients / 4).max(1)).for_each(|n| Actor::spawn(scene, &format!("consumer {n}"), consumer::roam));
+        (0..(plan.clients / 4).max(1))
+            .for_each(|n| Actor::spawn(scene, &format!("consumer {n}"), consumer::consume_randomly));
     }
     if plan.has(Feature::Tiered) {
         Actor::spawn(scene, "the reader of history", tiering::read_history);
         Actor::spawn(scene, "the late producer", producer::late::produce);
     }
     if plan.has(Feature::Backup) {
-        Actor::spawn(scene, "the rehearsal of a restore", backup::rehearse);
+        Actor::spawn(scene, "the rehearsal of a restore", backup::verify_periodically);
     }
     if plan.is_single() {
         Actor::spawn(scene, "the auditor", consumer::read_after_restarts);
@@ -69,13 +70,13 @@ pub(crate) fn spawn(me: &mut Actor) {
         Actor::spawn(scene, "the committer", offsets::commit_and_delete);
     }
     if plan.has(Feature::Rules) {
-        Actor::spawn(scene, "the host", guest::host);
+        Actor::spawn(scene, "the host", guest::manage_acls);
     }
     if plan.has(Feature::Transactions) {
         let twins = transactor::IDS.into_iter().flat_map(|id| [(id, "first"), (id, "second")]);
         for (id, twin) in twins.take(me.pick(&[1, 3, 4])) {
-            Actor::spawn(scene, &format!("the {twin} {id} producer"), |me| transactor::count(me, id));
+            Actor::spawn(scene, &format!("the {twin} {id} producer"), |me| transactor::produce(me, id));
         }
-        Actor::spawn(scene, "the reader of committed records", ledger::roam);
+        Actor::spawn(scene, "the reader of committed records", ledger::consume_randomly);
     }
 }

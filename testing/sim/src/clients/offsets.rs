@@ -1,7 +1,7 @@
 //! Commits and deletes the offsets of groups without members, and reads them back from whichever node coordinates them
 //! then.
 
-use crate::actor::{Actor, LONG_REQUEST_MS};
+use crate::actor::{Actor, LONG_REQUEST_TIMEOUT_MS};
 use crate::checks::{Checked, Violation, ensure};
 use broker::PartitionKey;
 use protocol::ErrorCode;
@@ -25,12 +25,12 @@ struct Offsets {
 }
 
 pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
-    me.request_ms = LONG_REQUEST_MS;
+    me.request_timeout_ms = LONG_REQUEST_TIMEOUT_MS;
     let mut groups =
         Vec::from(["l0", "l1"].map(|group| Offsets { group, acknowledged: BTreeMap::new(), pending: None }));
     while !groups.is_empty() {
         me.sleep_about(150).await;
-        let (at, is_last) = (me.rng.below(groups.len() as u64) as usize, me.scene.calm_since.get().is_some());
+        let (at, is_last) = (me.rng.below(groups.len() as u64) as usize, me.scene.fault_free_since.get().is_some());
         let Some(to) = me.find_coordinator(groups[at].group, 0).await? else { continue };
         if groups[at].verify(&mut me, to).await? && is_last && groups[at].pending.is_none() {
             groups.remove(at);
@@ -43,7 +43,7 @@ pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
 
 /// Sends an OffsetFetch for one partition. `None` after an error.
 pub(crate) async fn fetch_one(me: &mut Actor, to: i32, request: &OffsetFetchRequest<'_>) -> Checked<Option<i64>> {
-    let Some(answer) = me.ask(to, 7, request).await? else { return Ok(None) };
+    let Some(answer) = me.call(to, 7, request).await? else { return Ok(None) };
     let response = answer.read();
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset))
@@ -76,19 +76,19 @@ impl Offsets {
 
         let code = match change {
             Change::Commit(_, offset) => {
-                let answer = me.ask(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset)).await?;
+                let answer = me.call(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset)).await?;
                 answer.map(|it| it.read().topics[0].partitions[0].error_code)
             }
             Change::Delete(_) => {
                 let partitions = vec![OffsetDeleteRequestPartition { partition_index: key.index }];
                 let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
-                let answer = me.ask(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics }).await?;
+                let answer = me.call(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics }).await?;
                 let response = answer.as_ref().map(|it| it.read());
                 response
                     .map(|it| if it.error_code == 0 { it.topics[0].partitions[0].error_code } else { it.error_code })
             }
             Change::DeleteGroup => {
-                let answer = me.ask(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }).await?;
+                let answer = me.call(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }).await?;
                 answer.map(|it| it.read().results[0].error_code)
             }
         };
@@ -115,7 +115,7 @@ impl Offsets {
     async fn verify(&self, me: &mut Actor, to: i32) -> Checked<bool> {
         let groups = vec![OffsetFetchRequestGroup { group_id: self.group.into(), topics: None, ..Default::default() }];
         let coordinates = me.scene.coordinates(to, self.group);
-        let Some(answer) = me.ask(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
+        let Some(answer) = me.call(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
             return Ok(false);
         };
         let response = &answer.read().groups[0];

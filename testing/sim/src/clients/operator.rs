@@ -1,6 +1,6 @@
 //! Changes topics and moves replicas through random nodes. The outcome of a request is learned from the metadata.
 
-use super::admin::{self, PASSING_TOPIC};
+use super::admin::{self, RECREATED_TOPIC};
 use super::configs::{BROKER, TOPIC};
 use super::log_dirs;
 use crate::actor::Actor;
@@ -21,21 +21,21 @@ use protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 const TIMEOUT_MS: i32 = 2_000;
 
 pub(crate) async fn operate(mut me: Actor) -> Checked {
-    let duties: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
+    let operations: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
     let gap_ms = me.pick(&[30, 150, 700]) * if me.scene.plan.is_single() { 4 } else { 1 };
-    while !duties.is_empty() && !me.scene.is_ending.get() {
-        if !me.scene.is_held.get() {
-            let duty = me.pick(&duties);
-            me.scene.deeds.update(|count| count + 1);
-            change(&mut me, duty).await?;
-            me.scene.deeds.update(|count| count - 1);
+    while !operations.is_empty() && !me.scene.is_ending.get() {
+        if !me.scene.are_faults_paused.get() {
+            let operation = me.pick(&operations);
+            me.scene.disruption_count.update(|count| count + 1);
+            change(&mut me, operation).await?;
+            me.scene.disruption_count.update(|count| count - 1);
         }
         me.sleep_about(gap_ms).await;
     }
     Ok(())
 }
 
-async fn change(me: &mut Actor, duty: Feature) -> Checked {
+async fn change(me: &mut Actor, operation: Feature) -> Checked {
     let (image, to) = (me.scene.image(), me.any_node());
     let mut all: Vec<_> =
         image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state))).collect();
@@ -45,14 +45,14 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
     let (topic, state) = me.pick(&all);
     let name: Str<'_> = topic.name.to_string().into();
     let (partition_index, timeout_ms) = (state.partition_id, TIMEOUT_MS);
-    match duty {
-        Feature::TopicChanges if image.topic(PASSING_TOPIC).is_none() => {
-            let spec = admin::draw_topic(me, PASSING_TOPIC);
+    match operation {
+        Feature::TopicChanges if image.topic(RECREATED_TOPIC).is_none() => {
+            let spec = admin::draw_topic(me, RECREATED_TOPIC);
             return admin::create(me, &spec).await.map(drop);
         }
         Feature::TopicChanges if me.rng.below(3) == 0 => {
-            me.scene.record_deletion_request(PASSING_TOPIC);
-            me.send(to, 5, &DeleteTopicsRequest { timeout_ms, ..requests::delete_topic(PASSING_TOPIC) });
+            me.scene.record_deletion_request(RECREATED_TOPIC);
+            me.send(to, 5, &DeleteTopicsRequest { timeout_ms, ..requests::delete_topic(RECREATED_TOPIC) });
         }
         Feature::Reassignments => {
             let mut ids = me.scene.ids();
@@ -98,12 +98,12 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
     tracing::info!("{name}-{} is to start at {offset}", key.index);
 
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };
-    let asked_at = me.now();
-    let Some(answer) = me.ask(leader, 2, &request).await? else { return Ok(()) };
+    let sent_at = me.now();
+    let Some(answer) = me.call(leader, 2, &request).await? else { return Ok(()) };
     let result = &answer.read().topics[0].partitions[0];
     // A checkpoint that a fault has failed is retried only a while after that has ended.
-    let was_troubled = me.scene.calm_since.get().is_none_or(|since| since > asked_at);
-    if result.error_code == ErrorCode::RequestTimedOut.code() && was_troubled {
+    let had_faults = me.scene.fault_free_since.get().is_none_or(|since| since > sent_at);
+    if result.error_code == ErrorCode::RequestTimedOut.code() && had_faults {
         return Ok(());
     }
     // A new leader's high watermark may be behind, and a restart may have lost the records.

@@ -46,7 +46,7 @@ pub(crate) async fn idempotent(mut me: Actor) -> Checked {
         me.sleep_about(50).await;
         let Some(id) = init_producer_id(&mut me).await? else { continue };
         Session { producer_id: Some(id), ..Session::draw(&mut me) }.write_with_retries(&mut me).await?;
-        me.hang_up();
+        me.disconnect();
     }
     Ok(())
 }
@@ -54,13 +54,13 @@ pub(crate) async fn idempotent(mut me: Actor) -> Checked {
 /// Requests a producer id from any node. No id is given out twice.
 async fn init_producer_id(me: &mut Actor) -> Checked<Option<i64>> {
     let (to, request) = (me.any_node(), InitProducerIdRequest { transactional_id: None, ..Default::default() });
-    let Some(answer) = me.ask(to, 4, &request).await? else { return Ok(None) };
+    let Some(answer) = me.call(to, 4, &request).await? else { return Ok(None) };
     let response = answer.read();
     if !me.succeeded(response.error_code)? {
         return Ok(None);
     }
     let id = response.producer_id;
-    ensure!(me.scene.truth.borrow_mut().producer_ids.insert(id), Violation::ProducerIdTwice(id));
+    ensure!(me.scene.oracle.borrow_mut().producer_ids.insert(id), Violation::ProducerIdTwice(id));
     Ok(Some(id))
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn plain(mut me: Actor, acks: &[i16]) -> Checked {
             }
             me.sleep_about(window * gap_ms).await;
         }
-        me.hang_up();
+        me.disconnect();
     }
     Ok(())
 }
@@ -103,15 +103,15 @@ pub(crate) async fn write_once(me: &mut Actor, to: i32, key: PartitionKey, timeo
 
 impl Session {
     fn new(me: &Actor, key: PartitionKey) -> Session {
-        let mut truth = me.scene.truth.borrow_mut();
-        truth.session_count += 1;
+        let mut oracle = me.scene.oracle.borrow_mut();
+        oracle.session_count += 1;
         Session {
             key,
-            next: BatchKey { producer: truth.session_count, serial: 0 },
+            next: BatchKey { producer: oracle.session_count, serial: 0 },
             producer_id: None,
             sequence: 0,
             acks: -1,
-            timeout_ms: me.request_ms.clamp(5_000, 20_000) as i32,
+            timeout_ms: me.request_timeout_ms.clamp(5_000, 20_000) as i32,
             version: BY_ID,
             codec: Codec::None,
             value_bytes_max: 900,
@@ -187,7 +187,7 @@ impl Session {
         // The batch may have been stored, and removed before this leader copied the log or rebuilt its producer state
         // from it.
         let previous_end = self.ends.range(..batch).next_back().map_or(0, |(_, end)| *end);
-        let is_deleted = log.start > previous_end || log.given_up.iter().any(|offset| *offset >= previous_end);
+        let is_deleted = log.start > previous_end || log.discarded_offsets.iter().any(|offset| *offset >= previous_end);
         // A leader that has been replaced may lack the batches before it.
         let is_stale = leader_epoch.is_none_or(|epoch| epoch < log.leader_epoch());
         let is_explained = is_deleted || if log.is_only_copy { log.was_weak } else { log.compacts || is_stale };
@@ -234,9 +234,9 @@ impl Session {
             let topic = me.scene.log(key).topic.clone();
             let mut request = ProduceRequest { acks, timeout_ms, ..requests::produce(&topic, key.index, &batch.bytes) };
             request.topic_data[0].topic_id = key.topic;
-            match me.link_to(to) {
-                Some(link) if acks == 0 => _ = link.tell(version, &request),
-                Some(link) => link.ask(version, &request),
+            match me.connection_to(to) {
+                Some(link) if acks == 0 => _ = link.send_oneway(version, &request),
+                Some(link) => link.send(version, &request),
                 None => break,
             }
             was_current &= me.was_current;

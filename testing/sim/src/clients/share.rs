@@ -4,11 +4,11 @@
 
 mod session;
 
-use super::admin::LASTING_TOPIC;
+use super::admin::PERMANENT_TOPIC;
 use super::configs;
 use super::ledger::LEDGER_TOPIC;
 use super::member::SESSION_MS;
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, SharePartition, ensure};
 use crate::scene::Scene;
 use broker::PartitionKey;
@@ -33,11 +33,11 @@ struct Member {
 pub(crate) async fn start(me: &mut Actor) -> Checked {
     let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
     let request = requests::set_configs(configs::GROUP, GROUP, &configs);
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
-    let answer = me.ask(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
+    let answer = me.call(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
     let response = answer.read();
     ensure!(response.responses[0].error_code == 0, "refused: {response:?}");
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
 
     Actor::spawn(&me.scene, MONITOR, monitor);
     for n in 0..me.pick(&[2, 3, 4]) {
@@ -54,7 +54,7 @@ pub(crate) async fn start(me: &mut Actor) -> Checked {
 
 /// Once every log was read: the group has skipped no record.
 pub(crate) fn audit(scene: &Scene) -> Checked {
-    let partitions = std::mem::take(&mut scene.truth.borrow_mut().shares);
+    let partitions = std::mem::take(&mut scene.oracle.borrow_mut().shares);
     for (key, partition) in partitions.iter().filter(|(key, _)| is_reliable(scene, **key)) {
         let log = scene.log(*key);
         partition
@@ -71,7 +71,7 @@ async fn monitor(mut me: Actor) -> Checked {
     while !is_drained(&me.scene) {
         me.sleep_about(300).await;
         let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
-        let Some(answer) = me.ask(to, 1, &request).await? else { continue };
+        let Some(answer) = me.call(to, 1, &request).await? else { continue };
 
         let response = answer.read();
         tracing::info!("{:?}", response.groups);
@@ -90,14 +90,14 @@ fn is_drained(scene: &Scene) -> bool {
         let bounds = scene.log(key).bounds();
         !is_reliable(scene, key) || scene.share(key).start.max(bounds.start) >= bounds.end
     };
-    scene.calm_since.get().is_some() && scene.partitions_of(LASTING_TOPIC).into_iter().all(has_no_lag)
+    scene.fault_free_since.get().is_some() && scene.partitions_of(PERMANENT_TOPIC).into_iter().all(has_no_lag)
 }
 
 async fn send_heartbeats(mut me: Actor, member: Rc<Member>) -> Checked {
     let (mut coordinator, mut epoch) = (None, 0);
     while is_running(&me.scene) {
-        let whim = (!me.scene.is_ending.get() && epoch > 0).then(|| me.rng.below(30));
-        me.sleep_about(if whim == Some(0) { SESSION_MS } else { 300 }).await;
+        let dice_roll = (!me.scene.is_ending.get() && epoch > 0).then(|| me.rng.below(30));
+        me.sleep_about(if dice_roll == Some(0) { SESSION_MS } else { 300 }).await;
 
         // After a failure, a heartbeat has all fields, and its response the whole assignment.
         let is_full = coordinator.is_none() || epoch == 0;
@@ -108,11 +108,11 @@ async fn send_heartbeats(mut me: Actor, member: Rc<Member>) -> Checked {
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: member.id.as_str().into(),
-            member_epoch: if whim == Some(1) { -1 } else { epoch },
-            subscribed_topic_names: is_full.then(|| vec![LASTING_TOPIC.into(), LEDGER_TOPIC.into()]),
+            member_epoch: if dice_roll == Some(1) { -1 } else { epoch },
+            subscribed_topic_names: is_full.then(|| vec![PERMANENT_TOPIC.into(), LEDGER_TOPIC.into()]),
             ..Default::default()
         };
-        let Some(answer) = me.ask(to, 1, &request).await? else { continue };
+        let Some(answer) = me.call(to, 1, &request).await? else { continue };
         let response = answer.read();
         tracing::info!(epoch, code = response.error_code, ?response.assignment, "{}: heartbeat at node {to}", me.name);
 

@@ -3,7 +3,7 @@
 
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
-use crate::clients::admin::LASTING_TOPIC;
+use crate::clients::admin::PERMANENT_TOPIC;
 use crate::clients::ledger::{Attempt, BATCHES, LEDGER_TOPIC};
 use crate::clients::offsets::fetch_one;
 use crate::plan::Feature;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) const IDS: [&str; 2] = ["left", "right"];
 const TIMEOUT_MS: i32 = 1_500;
 /// The attempts of one request before the producer initializes itself again.
-const TRIES: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
 /// The destination of a request.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ struct Producer {
     me: Actor,
     id: &'static str,
     /// It uses transaction protocol 2, which bumps the epoch after every transaction (KIP-890).
-    bumps: bool,
+    bumps_epoch: bool,
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<PartitionKey, i32>,
@@ -44,16 +44,17 @@ struct Producer {
 }
 
 /// Produces until the run ends, and leaves no transaction open.
-pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
+pub(crate) async fn produce(me: Actor, id: &'static str) -> Checked {
     let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
         .into_iter()
         .any(|fault| me.scene.plan.has(fault));
     let sequences = BTreeMap::new();
-    let mut it = Producer { me, id, bumps: true, producer_id: -1, epoch: -1, sequences, may_be_late, replaced: None };
+    let mut it =
+        Producer { me, id, bumps_epoch: true, producer_id: -1, epoch: -1, sequences, may_be_late, replaced: None };
     loop {
         let pause_ms = it.me.pick(&[50, 1_500]);
         it.me.sleep_about(pause_ms).await;
-        it.bumps = it.me.rng.below(3) > 0;
+        it.bumps_epoch = it.me.rng.below(3) > 0;
         let is_ending = it.me.scene.is_ending.get();
         if !it.init().await? {
             continue;
@@ -61,7 +62,7 @@ pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
             return Ok(());
         }
         // In protocol 1, a late marker ends the next transaction of its epoch, as it does in Kafka.
-        while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps || !may_be_late) {
+        while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps_epoch || !may_be_late) {
             let gap_ms = it.me.pick(&[1, 200]);
             it.me.sleep_about(gap_ms).await;
         }
@@ -112,12 +113,13 @@ impl Producer {
         mut read: impl FnMut(Q::Response<'_>) -> i16,
     ) -> Checked<bool> {
         use ErrorCode as Code;
-        for tried in 0..TRIES {
+        for tried in 0..ATTEMPTS_MAX {
             // Simulates a partitioned broker that returns a former coordinator.
-            let is_misled = tried == 0 && matches!(to, To::Coordinator) && self.me.rng.coin();
-            let node = if is_misled { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
+            let has_stale_coordinator = tried == 0 && matches!(to, To::Coordinator) && self.me.rng.coin();
+            let node =
+                if has_stale_coordinator { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
             if let Some(node) = node {
-                let answer = self.me.ask(node, version, request).await?;
+                let answer = self.me.call(node, version, request).await?;
                 let code = answer.map(|it| Code::try_from(read(it.read())).unwrap_or(Code::UnknownServerError));
                 tracing::info!(
                     "{} with {}/{}: {:?} at node {node}: {code:?}",
@@ -132,7 +134,7 @@ impl Producer {
                         return Ok(false);
                     }
                     // In protocol 1, a request that is still in flight could become part of the next transaction.
-                    None if !self.bumps => return Ok(false),
+                    None if !self.bumps_epoch => return Ok(false),
                     Some(
                         code @ (Code::UnknownServerError
                         | Code::InvalidRequest
@@ -161,10 +163,10 @@ impl Producer {
             given = (answer.producer_id, answer.producer_epoch);
             answer.error_code
         };
-        let is_given = self.call(To::Coordinator, 5, &request, read).await?;
+        let is_initialized = self.call(To::Coordinator, 5, &request, read).await?;
         (self.producer_id, self.epoch) = given;
         self.sequences.clear();
-        Ok(is_given)
+        Ok(is_initialized)
     }
 
     /// Runs one transaction. Returns false if the producer must initialize itself again.
@@ -174,7 +176,7 @@ impl Producer {
             return Ok(self.me.rng.below(20) > 0);
         };
         if let Some(replaced) = self.replaced.take() {
-            let read = read_offset(&mut self.me, self.id, LASTING_TOPIC).await?;
+            let read = read_offset(&mut self.me, self.id, PERMANENT_TOPIC).await?;
             ensure!(read != Some(replaced), "commit lost: {} has {replaced} again, which was replaced", self.id);
         }
         let attempt = self.me.scene.attempts.borrow().len();
@@ -184,18 +186,18 @@ impl Producer {
             if self.me.rng.below(30) == 0 {
                 self.me.sleep_about(TIMEOUT_MS as u64).await;
             }
-            if !self.bumps && !self.add(key).await? {
+            if !self.bumps_epoch && !self.add(key).await? {
                 return Ok(false);
             }
             for batch in 0..BATCHES {
                 // A marker of the same epoch can overtake the verification response only in protocol 1, and on a slow
                 // link.
-                let may_be_overtaken = !self.bumps && batch == 0 && self.me.scene.plan.has(Feature::OneWay);
-                let is_impatient = self.me.rng.below(if may_be_overtaken { 2 } else { 30 }) == 0;
-                if !self.write(key, attempt, batch, is_impatient).await? {
+                let may_be_overtaken = !self.bumps_epoch && batch == 0 && self.me.scene.plan.has(Feature::OneWay);
+                let skips_response = self.me.rng.below(if may_be_overtaken { 2 } else { 30 }) == 0;
+                if !self.write(key, attempt, batch, skips_response).await? {
                     return Ok(false);
-                } else if is_impatient {
-                    return Ok(self.end(false).await? && self.bumps);
+                } else if skips_response {
+                    return Ok(self.end(false).await? && self.bumps_epoch);
                 }
             }
         }
@@ -225,7 +227,7 @@ impl Producer {
     }
 
     /// With `skips_response`, the producer disconnects without waiting for the response.
-    async fn write(&mut self, key: PartitionKey, attempt: usize, batch: i64, is_impatient: bool) -> Checked<bool> {
+    async fn write(&mut self, key: PartitionKey, attempt: usize, batch: i64, skips_response: bool) -> Checked<bool> {
         let sequence = self.sequences.entry(key).or_default();
         let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
         *sequence += 2;
@@ -237,8 +239,8 @@ impl Producer {
         let bytes = builder.build();
         let request = requests::produce(LEDGER_TOPIC, key.index, &bytes);
         let request = ProduceRequest { transactional_id: Some(self.id.into()), timeout_ms: 5_000, ..request };
-        let version = if self.bumps { 12 } else { 11 };
-        if !is_impatient {
+        let version = if self.bumps_epoch { 12 } else { 11 };
+        if !skips_response {
             return self
                 .call(To::Leader(key), version, &request, |it| it.responses[0].partition_responses[0].error_code)
                 .await;
@@ -246,7 +248,7 @@ impl Producer {
         if let Some(to) = find(&mut self.me, self.id, To::Leader(key)).await? {
             self.me.send(to, version, &request);
             self.me.sleep_about(2).await;
-            self.me.hang_up();
+            self.me.disconnect();
         }
         Ok(true)
     }
@@ -254,8 +256,8 @@ impl Producer {
     /// Commits an offset in the transaction, and then the next one outside of it. The later commit wins, whenever the
     /// marker arrives.
     async fn replace_offset(&mut self, staged: i64) -> Checked<bool> {
-        let request = requests::offset_commit(self.id, LASTING_TOPIC, 0, staged + 1);
-        let is_replaced = self.commit_offset(LASTING_TOPIC, staged).await?
+        let request = requests::offset_commit(self.id, PERMANENT_TOPIC, 0, staged + 1);
+        let is_replaced = self.commit_offset(PERMANENT_TOPIC, staged).await?
             && self.call(To::Group, 8, &request, |it| it.topics[0].partitions[0].error_code).await?;
         self.replaced = is_replaced.then_some(staged);
         Ok(is_replaced)
@@ -263,11 +265,12 @@ impl Producer {
 
     async fn commit_offset(&mut self, topic: &'static str, committed_offset: i64) -> Checked<bool> {
         let add = self.transactional().add_offsets(self.id);
-        if !self.bumps && !self.call(To::Coordinator, 4, &add, |it| it.error_code).await? {
+        if !self.bumps_epoch && !self.call(To::Coordinator, 4, &add, |it| it.error_code).await? {
             return Ok(false);
         }
         let request = self.transactional().commit_offset(self.id, topic, 0, committed_offset);
-        self.call(To::Group, if self.bumps { 5 } else { 4 }, &request, |it| it.topics[0].partitions[0].error_code).await
+        self.call(To::Group, if self.bumps_epoch { 5 } else { 4 }, &request, |it| it.topics[0].partitions[0].error_code)
+            .await
     }
 
     async fn end(&mut self, committed: bool) -> Checked<bool> {
@@ -277,8 +280,8 @@ impl Producer {
             next = (answer.producer_id, answer.producer_epoch);
             answer.error_code
         };
-        let has_ended = self.call(To::Coordinator, if self.bumps { 5 } else { 4 }, &request, read).await?;
-        if has_ended && self.bumps {
+        let has_ended = self.call(To::Coordinator, if self.bumps_epoch { 5 } else { 4 }, &request, read).await?;
+        if has_ended && self.bumps_epoch {
             (self.producer_id, self.epoch) = next;
             self.sequences.clear();
         }

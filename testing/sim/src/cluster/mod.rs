@@ -49,8 +49,8 @@ impl Plan {
 
 /// Runs a plan to its end.
 #[deprecated = "use `sim::simulate`"]
-pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    crate::simulate(&plan.widen(), tell)
+pub fn run(plan: &Plan, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    crate::simulate(&plan.widen(), report)
 }
 
 /// Runs a plan; a panic is a finding.
@@ -61,6 +61,6 @@ pub fn caught_plan(plan: &Plan) -> Result<Done, Found> {
 
 /// The smallest plan that fails in the same way.
 #[deprecated = "use `sim::campaign::minimize`"]
-pub fn shrink(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
-    campaign::minimize(&plan.widen(), tell).map(|(least, found)| (Plan::narrow(least), found))
+pub fn shrink(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, Found)> {
+    campaign::minimize(&plan.widen(), report).map(|(least, found)| (Plan::narrow(least), found))
 }

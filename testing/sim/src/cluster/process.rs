@@ -88,7 +88,7 @@ pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
 type Opened = Result<Broker<EngineStore<Direct>>, recover::RecoverError>;
 
 /// One shard of the process.
-struct Member {
+struct ShardRunner {
     io: Io,
     /// The number of its driver in the world.
     number: usize,
@@ -97,7 +97,7 @@ struct Member {
     dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
     shard: Option<Shard<Direct>>,
-    asleep: Option<Parking>,
+    parking: Option<Parking>,
     has_ended: bool,
 }
 
@@ -105,7 +105,7 @@ struct Member {
 pub struct Process {
     settings: ShardSettings,
     lifecycle: Arc<Lifecycle>,
-    members: Vec<Member>,
+    runners: Vec<ShardRunner>,
     phase: Phase,
     scanned: Slot<Result<ScanResult, recover::RecoverError>>,
     /// The scan result, until the controller has taken its topics over.
@@ -156,30 +156,30 @@ impl Process {
         });
         let controller = controller.map(|listener| drivers[0].listen(listener.bind));
         let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
-        let member = |(me, (mut driver, mailboxes)): (usize, (SimDriver, Mailboxes))| {
+        let runner = |(me, (mut driver, mailboxes)): (usize, (SimDriver, Mailboxes))| {
             let dialer = linking.and_then(|congestion| {
                 let mut dialer = QuicDialer::new(me, congestion, FRAME_BYTES_MAX, Some(random_bytes(&mut seeds)));
                 let any = SocketAddr::from(([0, 0, 0, 0], 0));
                 dialer.send_from(bind(&mut driver, any)?, any);
                 Some(dialer)
             });
-            Member::new(driver, mailboxes, dialer)
+            ShardRunner::new(driver, mailboxes, dialer)
         };
-        let members: Vec<Member> = drivers.into_iter().zip(mailboxes).enumerate().map(member).collect();
-        let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
-        for member in &members {
-            member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
+        let runners: Vec<ShardRunner> = drivers.into_iter().zip(mailboxes).enumerate().map(runner).collect();
+        let wakers: Vec<_> = runners.iter().map(|runner| runner.io.with_driver(|driver| driver.waker())).collect();
+        for runner in &runners {
+            runner.io.with_driver(|driver| driver.set_peers(wakers.clone()));
         }
-        let (io, scan_orders) = (members[0].io.clone(), settings.clone());
+        let (io, scan_settings) = (runners[0].io.clone(), settings.clone());
         let (shards, policy) = (setup.shards, setup.policy);
         let scan = async move {
-            recover::scan(&io, &scan_orders).await.map(|it| internal::with_flush_policy(it, shards, policy))
+            recover::scan(&io, &scan_settings).await.map(|it| internal::with_flush_policy(it, shards, policy))
         };
-        let scanned = members[0].io.spawn_for_result(scan);
+        let scanned = runners[0].io.spawn_for_result(scan);
         Process {
             settings,
             lifecycle: Arc::new(Lifecycle::new(wakers)),
-            members,
+            runners,
             phase: Phase::Scanning,
             scanned,
             found: None,
@@ -208,8 +208,8 @@ impl Process {
     }
 
     /// False once it was killed or the power failed.
-    pub(crate) fn lives(&self, world: &SimWorld) -> bool {
-        self.members.iter().all(|member| world.is_alive(member.number))
+    pub(crate) fn is_alive(&self, world: &SimWorld) -> bool {
+        self.runners.iter().all(|runner| world.is_alive(runner.number))
     }
 
     /// Requests a clean shutdown, as SIGTERM does.
@@ -224,21 +224,21 @@ impl Process {
 
     /// Gives a turn to every shard that has work. Returns false if none had.
     pub fn step(&mut self, world: &SimWorld) -> bool {
-        let first = self.rng.below(self.members.len() as u64) as usize;
+        let first = self.rng.below(self.runners.len() as u64) as usize;
         let mut ran = self.tiering.as_ref().is_some_and(ServiceHost::turn);
-        for at in 0..self.members.len() {
-            let at = (first + at) % self.members.len();
-            let member = &mut self.members[at];
-            if member.has_ended || !world.is_awake(member.number) {
+        for at in 0..self.runners.len() {
+            let at = (first + at) % self.runners.len();
+            let runner = &mut self.runners[at];
+            if runner.has_ended || !world.is_awake(runner.number) {
                 continue;
             }
-            member.asleep = None;
+            runner.parking = None;
             ran = true;
             // Simulates a thread that is preempted for a moment.
-            if self.members.len() > 1 && self.rng.below(16) == 0 {
+            if self.runners.len() > 1 && self.rng.below(16) == 0 {
                 continue;
             }
-            if let Some(failure) = self.members[at].turn() {
+            if let Some(failure) = self.runners[at].turn() {
                 self.failure.get_or_insert(failure);
             }
         }
@@ -250,7 +250,7 @@ impl Process {
 
     fn advance(&mut self) {
         match self.phase {
-            Phase::Scanning => self.share_out(),
+            Phase::Scanning => self.distribute_logs(),
             Phase::Opening => self.collect_opened(),
             Phase::Loading => self.take_over(),
             Phase::TakingOver => self.open(),
@@ -258,23 +258,23 @@ impl Process {
             Phase::Ended => return,
         }
         if (self.settings.broker.cluster.is_some() || self.phase == Phase::Serving) && self.failure.is_none() {
-            self.failure = self.members[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
+            self.failure = self.runners[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
         }
-        if self.failure.is_some() || self.members.iter().all(|member| member.has_ended) {
+        if self.failure.is_some() || self.runners.iter().all(|runner| runner.has_ended) {
             self.phase = Phase::Ended;
         }
     }
 
-    fn share_out(&mut self) {
+    fn distribute_logs(&mut self) {
         let found = match self.scanned.take() {
             None => return,
             Some(Err(error)) => return self.failure = Some(error.to_string()),
             Some(Ok(found)) => found,
         };
-        for (at, (member, share)) in self.members.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
+        for (at, (runner, share)) in self.runners.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
         {
-            let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
-            member.opening = member
+            let (io, settings, me) = (runner.io.clone(), self.settings.clone(), ShardId(at as u16));
+            runner.opening = runner
                 .io
                 .spawn_for_result(async move { Box::pin(internal::open_broker(&io, me, &settings, share)).await });
         }
@@ -284,37 +284,37 @@ impl Process {
     }
 
     fn collect_opened(&mut self) {
-        if self.members.iter().any(|member| member.opening.borrow().is_none()) {
+        if self.runners.iter().any(|runner| runner.opening.borrow().is_none()) {
             return;
         }
-        let opened: Result<Vec<_>, _> = self.members.iter().filter_map(|member| member.opening.take()).collect();
+        let opened: Result<Vec<_>, _> = self.runners.iter().filter_map(|runner| runner.opening.take()).collect();
         let brokers = match opened {
             Err(error) => return self.failure = Some(error.to_string()),
             Ok(brokers) => brokers,
         };
         self.producer_id = brokers.iter().filter_map(Broker::highest_producer_id).max();
-        for (member, broker) in self.members.iter_mut().zip(brokers) {
+        for (runner, broker) in self.runners.iter_mut().zip(brokers) {
             let transport = TcpTransport::new(self.settings.limits.clone(), Arc::clone(&self.settings.live.admission));
-            let Some(mailboxes) = member.mailboxes.take() else { continue };
-            let (io, disk_reads) = (member.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
+            let Some(mailboxes) = runner.mailboxes.take() else { continue };
+            let (io, disk_reads) = (runner.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, mailboxes, Arc::clone(&self.lifecycle), disk_reads);
             if let Some(tiering) = &self.tiering {
-                tiering.attach(&mut shard, member.io.with_driver(|driver| driver.waker()));
+                tiering.attach(&mut shard, runner.io.with_driver(|driver| driver.waker()));
             }
             shard.enable_connection_migration();
             if let Some(listener) = self.controller.take() {
                 shard.listen_as_controller(listener, None, self.controller_quic.take());
             }
-            if let Some(dialer) = member.dialer.take() {
+            if let Some(dialer) = runner.dialer.take() {
                 shard.set_quic_dialer(QuicLinks::new(
-                    member.io.clone(),
+                    runner.io.clone(),
                     dialer,
                     Refusals::default(),
                     (None, Arc::new(Plain)),
                 ));
             }
             self.resolver.iter().for_each(|resolver| shard.set_resolver(resolver.clone()));
-            member.shard = Some(shard);
+            runner.shard = Some(shard);
         }
         self.wake_all();
         self.phase = Phase::Loading;
@@ -328,7 +328,7 @@ impl Process {
         if let Some(reason) = failure {
             return self.failure = Some(format!("the metadata cannot be used: {reason}"));
         }
-        if let (Some(first), Some(found)) = (&mut self.members[0].shard, &self.found) {
+        if let (Some(first), Some(found)) = (&mut self.runners[0].shard, &self.found) {
             if !first.has_joined() {
                 return;
             }
@@ -340,21 +340,21 @@ impl Process {
 
     fn open(&mut self) {
         let taken = &self.taken_over;
-        let Some(shard) = &self.members[0].shard else { return };
+        let Some(shard) = &self.runners[0].shard else { return };
         if !shard.has_topics(taken) {
             self.failure = shard.startup_failure().map(|reason| format!("the metadata cannot be used: {reason}"));
             return;
         }
-        let (io, dir) = (self.members[0].io.clone(), self.settings.data_dirs[0].clone());
+        let (io, dir) = (self.runners[0].io.clone(), self.settings.data_dirs[0].clone());
         let kafka = self.found.take().map(|found| found.kafka).unwrap_or_default();
-        self.members[0].io.spawn(async move { recover::finish_take_over(&io, &dir, &kafka).await });
+        self.runners[0].io.spawn(async move { recover::finish_take_over(&io, &dir, &kafka).await });
         self.lifecycle.open();
-        for (at, listener) in (0..self.members.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
-            if let Some(shard) = &mut self.members[at].shard {
+        for (at, listener) in (0..self.runners.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
+            if let Some(shard) = &mut self.runners[at].shard {
                 shard.listen(*listener);
             }
         }
-        let shards = self.members.iter_mut().filter_map(|member| member.shard.as_mut());
+        let shards = self.runners.iter_mut().filter_map(|runner| runner.shard.as_mut());
         shards.zip(self.quic.drain(..)).for_each(|(shard, quic)| shard.listen_quic(quic));
         self.wake_all();
         self.phase = Phase::Serving;
@@ -366,26 +366,26 @@ impl Process {
     }
 
     fn shards(&self) -> impl Iterator<Item = &Shard<Direct>> {
-        self.members.iter().filter_map(|member| member.shard.as_ref())
+        self.runners.iter().filter_map(|runner| runner.shard.as_ref())
     }
 
     fn wake_all(&self) {
-        self.members.iter().for_each(|member| member.io.with_driver(|driver| driver.waker()).wake());
+        self.runners.iter().for_each(|runner| runner.io.with_driver(|driver| driver.waker()).wake());
     }
 }
 
-impl Member {
-    fn new(driver: SimDriver, mailboxes: Mailboxes, dialer: Option<QuicDialer>) -> Member {
+impl ShardRunner {
+    fn new(driver: SimDriver, mailboxes: Mailboxes, dialer: Option<QuicDialer>) -> ShardRunner {
         let number = driver.number();
-        let (opening, shard, asleep) = (Slot::default(), None, None);
-        Member {
+        let (opening, shard, parking) = (Slot::default(), None, None);
+        ShardRunner {
             io: Io::new(Box::new(driver)),
             number,
             mailboxes: Some(mailboxes),
             dialer,
             opening,
             shard,
-            asleep,
+            parking,
             has_ended: false,
         }
     }
@@ -402,8 +402,8 @@ impl Member {
         match shard.turn() {
             Turn::Again => None,
             Turn::Park(until) => {
-                self.asleep = shard.prepare_park();
-                if self.asleep.is_some() {
+                self.parking = shard.prepare_park();
+                if self.parking.is_some() {
                     self.io.park(until);
                 }
                 None
@@ -416,7 +416,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for ShardRunner {
     fn drop(&mut self) {
         self.io.abandon_tasks();
     }
@@ -449,9 +449,9 @@ pub(crate) fn bind(driver: &mut SimDriver, address: SocketAddr) -> Option<UdpId>
 }
 
 fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
-    let folders = &DATA[..setup.folders];
-    let log_dirs = folders.iter().map(|path| LogDir { path: (*path).to_owned(), is_offline: false }).collect();
-    let paths: Vec<PathBuf> = folders.iter().map(PathBuf::from).collect();
+    let dirs = &DATA[..setup.folders];
+    let log_dirs = dirs.iter().map(|path| LogDir { path: (*path).to_owned(), is_offline: false }).collect();
+    let paths: Vec<PathBuf> = dirs.iter().map(PathBuf::from).collect();
     let broker = BrokerSettings { incarnation, log_dirs, ..setup.broker.clone() };
     ShardSettings {
         pushes: None,

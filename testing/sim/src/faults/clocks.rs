@@ -1,7 +1,7 @@
 //! One node's clock is wrong by more than any retention. Nothing may expire: not records, not offsets and not
 //! producers.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::Checked;
 use crate::scene::Scene;
 use protocol::sickness::Sickness;
@@ -27,7 +27,7 @@ pub(crate) async fn set_one_wrong(me: &mut Actor, mut ids: Vec<i32>) -> Checked 
     tracing::info!("the clock of node {id} jumps by {by_ms} ms");
     machine.jump_wall(by_ms);
 
-    me.wait_for(PATIENCE_MS, &format!("node {id} does not notice its clock"), |scene| is_skewed(scene, id)).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} does not notice its clock"), |scene| is_skewed(scene, id)).await?;
     me.sleep(CHECKED_MS).await;
     machine.jump_wall(-by_ms);
     Ok(())

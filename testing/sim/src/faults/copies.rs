@@ -6,7 +6,7 @@
 //! it.
 
 use super::disasters::blackout;
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::bucket::COPY_HOST_IDS;
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::backup::{self, complete, service_of};
@@ -62,7 +62,7 @@ pub(crate) struct DiskCopy {
 
 /// Copies the disks of a healthy cluster, or of the first region, if the seed says so. Returns the copy that is kept
 /// for [`DiskCopy::roll_back`].
-pub(crate) async fn strike(me: &mut Actor) -> Checked<Option<DiskCopy>> {
+pub(crate) async fn inject(me: &mut Actor) -> Checked<Option<DiskCopy>> {
     let rng = &mut me.scene.plan.rng("copies");
     let start = pick(rng, &[None, None, None, Some(Start::Twin), Some(Start::Clone), Some(Start::Rollback)]);
     let Some(start) = start.filter(|_| me.scene.plan.has(Feature::Tiered) && !me.scene.plan.is_garbled) else {
@@ -86,8 +86,8 @@ async fn run_twin(me: &Actor) -> Checked {
     if written(&me.scene).is_none() {
         return Ok(());
     }
-    let was_held = me.scene.is_held.replace(true);
-    me.wait_for(PATIENCE_MS, "a change does not end", |scene| scene.deeds.get() == 0).await?;
+    let were_faults_paused = me.scene.are_faults_paused.replace(true);
+    me.wait_for(WAIT_TIMEOUT_MS, "a change does not end", |scene| scene.disruption_count.get() == 0).await?;
     // The deletion of a topic may have scheduled the end of a single node.
     me.scene.world.end_not();
     for _ in 0..2 {
@@ -100,7 +100,7 @@ async fn run_twin(me: &Actor) -> Checked {
         me.scene.count_fault("Twin".to_owned());
         copy.run(me, Start::Twin).await?;
     }
-    me.scene.is_held.set(was_held);
+    me.scene.are_faults_paused.set(were_faults_paused);
     Ok(())
 }
 
@@ -117,7 +117,7 @@ impl DiskCopy {
         let (old, image) = (&me.scene, newest_image(&me.scene));
         let Some(token) = History::of(&image).written else { return Ok(None) };
         let ids = Vec::from_iter(old.ids().into_iter().filter(|id| old.plan.region_of(*id) == 0));
-        let was_held = old.is_held.replace(true);
+        let were_faults_paused = old.are_faults_paused.replace(true);
         if is_cold {
             me.stop(&ids).await?;
         }
@@ -126,10 +126,10 @@ impl DiskCopy {
         let scene = Rc::new(copy_scene(old, &ids));
         if is_cold {
             me.start(&ids);
-            me.wait_for(PATIENCE_MS, "the nodes do not start", |it| ids.iter().all(|id| it.node(*id).is_serving()))
+            me.wait_for(WAIT_TIMEOUT_MS, "the nodes do not start", |it| ids.iter().all(|id| it.node(*id).is_serving()))
                 .await?;
         }
-        old.is_held.set(was_held);
+        old.are_faults_paused.set(were_faults_paused);
 
         // A node that stops may still renew the history.
         let token = History::of(&newest_image(old)).written.unwrap_or(token);
@@ -159,7 +159,7 @@ impl DiskCopy {
         let mut copy = Loop::new(&scene);
         while !copy.has_ended() {
             me.sleep(LAG_MS).await;
-            let played = copy.play_until(&scene, me.now(), &mut |_| ());
+            let played = copy.run_until(&scene, me.now(), &mut |_| ());
             // This is the more specific violation, so it is reported first.
             let write = me.scene.bucket.foreign_write();
             ensure!(write.is_none(), "overwritten: a {start:?} has changed its original's directory with {write:?}");
@@ -192,11 +192,11 @@ fn copy_scene(old: &Scene, ids: &[i32]) -> Scene {
     let plan = Plan { seed, features, nodes: ids.len(), far_nodes: 0, links: Links::Tcp, ..old.plan.clone() };
 
     let scene = Scene::with_bucket(&plan, Some(&old.bucket));
-    scene.is_held.set(true);
+    scene.are_faults_paused.set(true);
     scene.attempts.replace(old.attempts.borrow().clone());
-    scene.truth.replace(old.truth.borrow().fork());
+    scene.oracle.replace(old.oracle.borrow().fork());
     // The oracle does not model the logs of a region.
-    scene.truth.borrow_mut().has_foreign_logs = old.plan.far_nodes > 0;
+    scene.oracle.borrow_mut().has_foreign_logs = old.plan.far_nodes > 0;
     for id in ids {
         let (original, mut node) = (old.node(*id), scene.node(*id));
         node.restore(&original.back_up());
@@ -206,19 +206,19 @@ fn copy_scene(old: &Scene, ids: &[i32]) -> Scene {
         node.may_be_damaged = true;
     }
     if old.plan.is_single() {
-        scene.truth.borrow_mut().expect_recovery(&scene.node(1), Ended::Killed);
+        scene.oracle.borrow_mut().expect_recovery(&scene.node(1), Ended::Killed);
     }
     scene
 }
 
 /// The copy takes other records than the original has at those offsets, and its consumers read all of its history.
 async fn operate(mut me: Actor, start: Start) -> Checked {
-    me.wait_for(PATIENCE_MS, "the copy does not start", |it| it.nodes.borrow().iter().all(|it| it.is_serving()))
+    me.wait_for(WAIT_TIMEOUT_MS, "the copy does not start", |it| it.nodes.borrow().iter().all(|it| it.is_serving()))
         .await?;
-    let has_truth = !me.scene.truth.borrow().has_foreign_logs;
-    if has_truth {
+    let has_oracle = !me.scene.oracle.borrow().has_foreign_logs;
+    if has_oracle {
         Actor::spawn(&me.scene, "the reader of history", tiering::read_history);
-        Actor::spawn(&me.scene, "the consumer", consumer::roam);
+        Actor::spawn(&me.scene, "the consumer", consumer::consume_randomly);
     }
     write(&mut me).await?;
 
@@ -233,10 +233,10 @@ async fn operate(mut me: Actor, start: Start) -> Checked {
 
     begin_new_history(&mut me).await?;
     write(&mut me).await?;
-    if has_truth {
+    if has_oracle {
         consumer::audit(&mut me).await?;
     }
-    if has_truth && me.scene.plan.has(Feature::Backup) {
+    if has_oracle && me.scene.plan.has(Feature::Backup) {
         backup::audit(&me).await?;
     }
     Ok(())
@@ -258,7 +258,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
     me.scene.bucket.permit_copy(&directory);
     send_step(me, &BucketStep::Leave(directory.clone())).await?;
     let is_known = |scene: &Scene| scene.nodes.borrow().iter().all(|it| it.version() == scene.image().version());
-    me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", is_known).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", is_known).await?;
 
     let (image, service) = (me.scene.image(), service_of(&me.scene));
     for topic in image.topics() {
@@ -276,7 +276,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
     }
 
     // The oracle has the manifests of the old directory.
-    me.scene.truth.borrow_mut().has_foreign_logs = true;
+    me.scene.oracle.borrow_mut().has_foreign_logs = true;
     send_step(me, &BucketStep::Continue(directory.clone())).await?;
     me.wait_for(SETTLE_MS, "the new history does not begin", |scene| {
         let history = History::of(&scene.image());

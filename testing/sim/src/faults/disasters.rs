@@ -3,7 +3,7 @@
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::faults::sickness::write_where;
 use crate::faults::unlinking::files_of;
@@ -35,7 +35,7 @@ pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
             machine.flip_bit(last, position, 0)?;
         }
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
 
     // The others may stay down for longer than the controller waits for a log to compare.
     let spread_ms = me.pick(&[1, 2_000, 10_000]);
@@ -52,7 +52,7 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     blackout(me).await?;
     me.start_within(me.scene.ids().into_iter().filter(|id| *id != absent), 5_000);
 
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         let image = scene.image();
         for state in image.partitions() {
             let has_new_leader =
@@ -68,7 +68,7 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     // If the new leaders lack committed records, new writes reuse those offsets, which the checks detect.
     let image = me.scene.image();
     let waiting = Vec::from_iter(image.partitions().filter(|it| lacks_second_copy(&me.scene, it, absent)).map(key_of));
-    write_where(me, absent, |key| !waiting.contains(&key), PATIENCE_MS, 1_000, "the absence").await?;
+    write_where(me, absent, |key| !waiting.contains(&key), WAIT_TIMEOUT_MS, 1_000, "the absence").await?;
     me.start(&[absent]);
     Ok(())
 }
@@ -101,7 +101,7 @@ pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
             machine.remove_file(path)?;
         }
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
     me.start(&[victim]);
     Ok(())
 }
@@ -135,7 +135,7 @@ pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
         }
     }
 
-    me.scene.nodes.borrow_mut().iter_mut().for_each(Node::note_data_loss);
+    me.scene.nodes.borrow_mut().iter_mut().for_each(Node::record_data_loss);
     me.start_within(me.scene.ids(), 4_000);
     Ok(())
 }
@@ -207,7 +207,7 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     // joined.
     if let [first, second] = victims[..] {
         let is_back = |scene: &Scene| scene.image().broker_epoch(first) != image.broker_epoch(first);
-        me.wait_for(PATIENCE_MS, &format!("node {first} does not register"), is_back).await?;
+        me.wait_for(WAIT_TIMEOUT_MS, &format!("node {first} does not register"), is_back).await?;
         me.start(&[second]);
     }
     Ok(())
@@ -229,8 +229,8 @@ pub(crate) fn placed_batches(bytes: &[u8]) -> impl Iterator<Item = (Range<u64>, 
 
 /// Whether the file is a segment of one of the clients' plain topics.
 pub(crate) fn is_plain_segment(path: &Path) -> bool {
-    let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
-    folder.starts_with('t') && is_partition_dir(folder) && path.extension().is_some_and(|kind| kind == "log")
+    let dir = path.parent().and_then(|dir| dir.file_name()?.to_str()).unwrap_or_default();
+    dir.starts_with('t') && is_partition_dir(dir) && path.extension().is_some_and(|kind| kind == "log")
 }
 
 /// The segment files of the clients' plain topics by partition directory, oldest first.

@@ -2,7 +2,7 @@
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::router::Router;
 use crate::clients::{consumer, operator};
@@ -41,9 +41,9 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
         tracing::info!("offset {offset} of {} is corrupt on node {victim}", path.display());
         machine.flip_bit(path, bytes.end - 1, 0)?;
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
     restart(me, &stopped).await?;
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
 
     reassign(me, key, &[victim]).await?;
     me.stop(&[victim]).await?;
@@ -65,7 +65,7 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     if let Some(newest) = files(&me.scene, victim, key).pop().filter(|_| has_rolled && is_witnessed) {
         tracing::info!("{} is lost on node {victim}", newest.display());
         me.scene.node(victim).machine.remove_file(newest)?;
-        me.scene.node(victim).note_data_loss();
+        me.scene.node(victim).record_data_loss();
     }
     let before = me.scene.image();
     for id in me.scene.ids() {
@@ -80,7 +80,7 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     if is_offline && end(victim) > end(witness) {
         // The victim gives up those of its further records that were in the lost segment, and keeps any later ones.
         let uncommitted = me.scene.log(key).committed..end(victim).unwrap_or(0);
-        me.scene.log(key).given_up.extend(uncommitted);
+        me.scene.log(key).discarded_offsets.extend(uncommitted);
         elect_unclean(me, key).await?;
     }
     Ok(())
@@ -115,7 +115,7 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
 
     for &id in replicas.iter().filter(|id| Some(**id) != absent) {
         let machine = me.scene.node(id).machine.clone();
-        me.scene.node(id).note_data_loss();
+        me.scene.node(id).record_data_loss();
         if survivor.is_some_and(|survivor| survivor != id) {
             files(&me.scene, id, key).into_iter().try_for_each(|path| machine.remove_file(path))?;
         }
@@ -128,21 +128,21 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
             }
         }
     }
-    me.scene.log(key).given_up.push(offset);
+    me.scene.log(key).discarded_offsets.push(offset);
     let running: Vec<i32> = me.scene.ids().into_iter().filter(|id| Some(*id) != absent).collect();
     restart(me, &running).await?;
     elect_unclean(me, key).await?;
     let Some(id) = absent else { return Ok(()) };
 
     // The bucket may have repaired the batch, or have it instead of the disks.
-    let is_kept = me.scene.plan.has(Feature::Tiered) && !has_given_up(&me.scene, key, offset)?;
+    let is_kept = me.scene.plan.has(Feature::Tiered) && !has_discarded(&me.scene, key, offset)?;
     restart(me, &[id]).await?;
     // All replicas must serve the same records, and the one that was given up must stay on some disk.
     if is_kept { Ok(()) } else { await_set_aside(me, id, key, offset).await }
 }
 
 /// Whether the leader's local log should have a batch at `offset`, and has none.
-fn has_given_up(scene: &Scene, key: PartitionKey, offset: i64) -> Checked<bool> {
+fn has_discarded(scene: &Scene, key: PartitionKey, offset: i64) -> Checked<bool> {
     let leader = scene.ids().into_iter().find(|id| scene.replica(*id, key).is_some_and(|it| it.leads));
     let Some(id) = leader.filter(|id| scene.node(*id).local_start(key).is_some_and(|start| start <= offset)) else {
         return Ok(false);
@@ -152,13 +152,13 @@ fn has_given_up(scene: &Scene, key: PartitionKey, offset: i64) -> Checked<bool> 
 
 /// Waits until node `id` has the batch at `offset` only in a stray directory.
 pub(crate) async fn await_set_aside(me: &Actor, id: i32, key: PartitionKey, offset: i64) -> Checked {
-    let is_given_up = |batch: &BatchView<'_>| batch.base_offset() == offset && batch.record_count() > 0;
-    me.until(PATIENCE_MS, |scene| {
-        ensure!(find_batches(scene, id, key, is_given_up)?.is_empty(), "node {id} still serves offset {offset}");
+    let is_discarded = |batch: &BatchView<'_>| batch.base_offset() == offset && batch.record_count() > 0;
+    me.until(WAIT_TIMEOUT_MS, |scene| {
+        ensure!(find_batches(scene, id, key, is_discarded)?.is_empty(), "node {id} still serves offset {offset}");
         let machine = scene.node(id).machine.clone();
         let strays = machine.fs_list().into_iter().filter(|(path, _)| path.to_string_lossy().contains("-stray/"));
         let mut files = strays.filter_map(|(path, _)| machine.read_file(path).ok());
-        let is_kept = files.any(|bytes| iter_batches(&bytes).map_while(Result::ok).any(|batch| is_given_up(&batch)));
+        let is_kept = files.any(|bytes| iter_batches(&bytes).map_while(Result::ok).any(|batch| is_discarded(&batch)));
         ensure!(is_kept, "node {id} has not set offset {offset} aside");
         Ok(())
     })
@@ -204,7 +204,7 @@ pub(crate) async fn restart(me: &Actor, ids: &[i32]) -> Checked {
 async fn await_registration(me: &Actor, ids: &[i32], before: &MetadataImage) -> Checked {
     let is_back = |image: &MetadataImage, id| image.broker_epoch(id) != before.broker_epoch(id) && image.is_active(id);
     let missing = format!("not all of {ids:?} register");
-    me.wait_for(PATIENCE_MS, &missing, |scene| ids.iter().all(|id| is_back(&scene.image(), *id))).await
+    me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| ids.iter().all(|id| is_back(&scene.image(), *id))).await
 }
 
 fn check_led(scene: &Scene, key: PartitionKey) -> Checked {
@@ -218,11 +218,11 @@ pub(crate) async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked 
     let topic = topic_name(&me.scene, key)?;
     let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);
     let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 2_000 };
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     while check_led(&me.scene, key).is_err() {
         ensure!(me.now() < deadline, "stuck: no unclean election gives {key:?} a leader");
         let to = me.any_node();
-        me.ask(to, 2, &request).await?;
+        me.call(to, 2, &request).await?;
         me.sleep(500).await;
     }
     Ok(())
@@ -231,18 +231,18 @@ pub(crate) async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked 
 pub(crate) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
     let topic = topic_name(&me.scene, key)?;
     let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
-    let (mut deadline, mut least_lag) = (me.now().plus_millis(PATIENCE_MS), i64::MAX);
+    let (mut deadline, mut least_lag) = (me.now().plus_millis(WAIT_TIMEOUT_MS), i64::MAX);
     while state(&me.scene, key)?.replicas != target {
         // A log of thousands of tiny segments takes long to copy, so the timeout restarts whenever the lag shrinks.
         let durable = |id: &i32| me.scene.replica(*id, key).map(|it| it.offsets.durable);
         let lowest = target.iter().map(durable).min().flatten();
         let lag = lowest.map_or(i64::MAX, |lowest| me.scene.log(key).committed - lowest);
         if lag < least_lag {
-            (deadline, least_lag) = (me.now().plus_millis(PATIENCE_MS), lag);
+            (deadline, least_lag) = (me.now().plus_millis(WAIT_TIMEOUT_MS), lag);
         }
         ensure!(me.now() < deadline, "stuck: {:?} does not move to {target:?}", state(&me.scene, key)?);
         let to = me.any_node();
-        me.ask(to, 0, &request).await?;
+        me.call(to, 0, &request).await?;
         me.sleep(500).await;
     }
     Ok(())

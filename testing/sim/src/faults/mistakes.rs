@@ -7,7 +7,7 @@
 use super::disasters::blackout;
 use super::last_copy::{plain_partition, reassign, restart};
 use super::metadata_loss::leave_behind;
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::consumer;
 use crate::clients::router::Router;
@@ -70,7 +70,7 @@ pub(crate) async fn make(me: &mut Actor, mistake: Mistake) -> Checked {
             start_on(me, key, (victim, other), |_| Some(backup)).await?;
         }
         Mistake::OldDisk => {
-            me.until(PATIENCE_MS, Scene::check_whole).await?;
+            me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
             let (snapshot, name) = (me.scene.node(victim).back_up(), me.scene.log(key).name.clone());
             me.sleep(GENERATION_MS).await;
             let with_old_disk = |own: &Backup| {
@@ -84,7 +84,7 @@ pub(crate) async fn make(me: &mut Actor, mistake: Mistake) -> Checked {
         _ => restart_beside_duplicate(me, key, victim, mistake).await?,
     }
 
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     consumer::audit(me).await?;
     reassign(me, key, &replicas).await
 }
@@ -97,7 +97,7 @@ async fn start_on(
     (victim, other): (i32, Option<i32>),
     backup: impl FnOnce(&Backup) -> Option<Backup>,
 ) -> Checked {
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     me.stop(other.as_slice()).await?;
     write(me, key, victim).await?;
     me.stop(&[victim]).await?;
@@ -115,7 +115,7 @@ async fn start_on(
 
     // What the wrong disk alone has acknowledged since would be lost with it.
     let is_needed = |scene: &Scene| scene.image().partitions().any(|it| it.isr == [victim]);
-    me.wait_for(PATIENCE_MS, &format!("node {victim} stays the only replica in sync"), |it| !is_needed(it)).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {victim} stays the only replica in sync"), |it| !is_needed(it)).await?;
     me.stop(&[victim]).await?;
     await_fencing(me, victim).await?;
     {
@@ -129,15 +129,15 @@ async fn start_on(
 
 /// The other replica boots last.
 async fn restore_snapshot(me: &mut Actor, key: PartitionKey, victim: i32, other: Option<i32>) -> Checked {
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     let snapshot = me.scene.node(victim).back_up();
     write(me, key, victim).await?;
     // Every other voter has the whole metadata log then, so the one that forgets decides no election wrongly.
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     blackout(me).await?;
 
     me.scene.node(victim).restore(&snapshot);
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
     restart(me, &Vec::from_iter(me.scene.ids().into_iter().filter(|id| Some(*id) != other))).await?;
     watch_leaders(me, key).await?;
     restart(me, other.as_slice()).await
@@ -151,7 +151,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     tracing::info!(?stale, "RestoredVoter on node {victim}");
     me.scene.count_fault("RestoredVoter".to_owned());
 
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     let snapshot = me.scene.node(victim).back_up();
     for id in &stale {
         leave_behind(me, *id).await?;
@@ -159,7 +159,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     let committed = me.scene.image().version();
     let is_known =
         |scene: &Scene| scene.ids().iter().all(|id| stale.contains(id) || scene.node(*id).version() >= committed);
-    me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", is_known).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", is_known).await?;
 
     let running = [&intact[..], &[victim]].concat();
     running.iter().for_each(|id| me.crash(*id));
@@ -175,13 +175,14 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     }
     me.start(&stale);
     // A node that looks for the leader connects to one voter at a time, and waits for each one that is unreachable.
-    let has_heard = |scene: &Scene, id: i32| {
+    let knows_committed_offset = |scene: &Scene, id: i32| {
         let node = scene.node(id);
         let mut quorums = node.process.iter().flat_map(Process::brokers).filter_map(|it| it.quorum());
         quorums.any(|it| it.missing_end().unwrap_or(it.log_end()).offset >= committed)
     };
     let missing = "a stale voter does not learn what is committed";
-    let learned = me.wait_for(PATIENCE_MS, missing, |scene| stale.iter().all(|id| has_heard(scene, *id))).await;
+    let learned =
+        me.wait_for(WAIT_TIMEOUT_MS, missing, |scene| stale.iter().all(|id| knows_committed_offset(scene, *id))).await;
     me.start(&[victim]);
     let end = me.now().plus_millis(UNNOTICED_MS);
     while has_broker && me.now() < end {
@@ -195,8 +196,8 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     // A wrong election is the more specific violation, so it is reported first.
     learned?;
     me.start(&intact);
-    me.wait_for(PATIENCE_MS, "no voter registers again", |scene| scene.image().version() > committed).await?;
-    me.until(PATIENCE_MS, Scene::check_whole).await
+    me.wait_for(WAIT_TIMEOUT_MS, "no voter registers again", |scene| scene.image().version() > committed).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await
 }
 
 /// The files of `own`, with the chosen ones as they were in `old`.
@@ -219,7 +220,7 @@ async fn restart_beside_duplicate(me: &mut Actor, key: PartitionKey, victim: i32
         let duplicates = scene.image().duplicates();
         duplicates.iter().any(|it| it.address.as_ref().is_some_and(|at| at.starts_with(&machine.address().to_string())))
     };
-    me.wait_for(PATIENCE_MS, &format!("the duplicate of node {victim} is not reported"), is_reported).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("the duplicate of node {victim} is not reported"), is_reported).await?;
     write(me, key, victim).await?;
 
     me.stop(&[victim]).await?;
@@ -268,7 +269,7 @@ async fn supervise(mut me: Actor, machine: &SimWorld, setup: &Setup, is_wanted: 
         let mut process = Process::start(machine, setup, Rng::new(me.rng.next_u64()));
         process.resolver = Some(Rc::clone(&me.scene.node(id).dns).resolver());
         let mut turns = 0;
-        while is_wanted.get() && process.lives(machine) && process.phase() != Phase::Ended {
+        while is_wanted.get() && process.is_alive(machine) && process.phase() != Phase::Ended {
             turns += 1;
             ensure!(turns < TURNS_MAX, "spinning: the duplicate of node {id}");
             if !process.step(machine) {
@@ -321,5 +322,5 @@ async fn await_fencing(me: &Actor, id: i32) -> Checked {
         };
         !image.is_alive(id) && scene.ids().iter().filter(|other| **other != id).all(follows_another)
     };
-    me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), is_fenced).await
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} is not fenced"), is_fenced).await
 }

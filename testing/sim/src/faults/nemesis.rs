@@ -11,7 +11,7 @@ pub(crate) const ENOMEM: i32 = 12;
 const EMFILE: i32 = 24;
 pub(super) const DISK_ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
 
-pub(crate) async fn strike(mut me: Actor) -> Checked {
+pub(crate) async fn inject(mut me: Actor) -> Checked {
     let is_single = me.scene.plan.is_single();
     let mut faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
     // A single node has these throughout the run.
@@ -20,38 +20,40 @@ pub(crate) async fn strike(mut me: Actor) -> Checked {
     let gap_ms = me.pick(&[200, 700, 1_500]) * if me.scene.plan.has(Feature::Tiered) { 2 } else { 1 };
     while !faults.is_empty() && !me.scene.is_ending.get() {
         me.sleep_about(gap_ms).await;
-        let ambushed = if me.rng.coin() { ambush(&mut me).await } else { None };
+        let changed_node = if me.rng.coin() { await_role_change(&mut me).await } else { None };
         if is_single {
             single_node::await_start(&me).await?;
         }
-        if me.scene.is_held.get() {
+        if me.scene.are_faults_paused.get() {
             continue;
         }
         let (fault, any, scale_ms) = (me.pick(&faults), me.any_node(), me.pick(&[200, 2_000, 5_000]));
-        let id = ambushed.or(me.scene.image().controller_id().filter(|_| me.rng.below(3) == 0)).unwrap_or(any);
+        let id = changed_node.or(me.scene.image().controller_id().filter(|_| me.rng.below(3) == 0)).unwrap_or(any);
         let ms = 1 + me.rng.below(scale_ms);
         tracing::info!("{fault:?} of node {id} for {ms} ms");
         me.scene.count_fault(format!("{fault:?}"));
-        me.scene.deeds.update(|count| count + 1);
+        me.scene.disruption_count.update(|count| count + 1);
         match fault {
-            Feature::Relay => relay(&mut me, id).await,
+            Feature::Relay => kill_in_sequence(&mut me, id).await,
             Feature::Partitions if is_single => stall_client(&mut me, 4 * ms).await,
-            Feature::StuckDisk => trouble_disk(&mut me, fault, id, 4 * ms).await,
-            Feature::Partitions | Feature::OneWay => cut(&mut me, fault, id, ms).await,
+            Feature::StuckDisk => inject_disk_fault(&mut me, fault, id, 4 * ms).await,
+            Feature::Partitions | Feature::OneWay => partition_network(&mut me, fault, id, ms).await,
             Feature::DiskErrors if me.scene.plan.has(Feature::OneWay) && me.rng.coin() => {
-                fail_unheard(&mut me, id).await
+                fail_disk_behind_slow_link(&mut me, id).await
             }
-            Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => trouble_disk(&mut me, fault, id, ms).await,
-            _ => trouble_machine(&mut me, fault, id, ms).await,
+            Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => {
+                inject_disk_fault(&mut me, fault, id, ms).await
+            }
+            _ => inject_machine_fault(&mut me, fault, id, ms).await,
         }
-        me.scene.deeds.update(|count| count - 1);
+        me.scene.disruption_count.update(|count| count - 1);
     }
     Ok(())
 }
 
 /// Waits up to a second for a node that has just become a leader, a replica or a member of an ISR. A fault is most
 /// likely to expose a bug then.
-async fn ambush(me: &mut Actor) -> Option<i32> {
+async fn await_role_change(me: &mut Actor) -> Option<i32> {
     let old = me.scene.image();
     for _ in 0..100 {
         me.sleep(10).await;
@@ -69,7 +71,7 @@ async fn ambush(me: &mut Actor) -> Option<i32> {
     None
 }
 
-async fn relay(me: &mut Actor, mut id: i32) {
+async fn kill_in_sequence(me: &mut Actor, mut id: i32) {
     for _ in 0..3 {
         let ms = 700 + me.rng.below(1_000);
         me.scene.node(id).machine.kill();
@@ -77,12 +79,12 @@ async fn relay(me: &mut Actor, mut id: i32) {
         let overlap_ms = me.rng.below(200);
         me.sleep(ms - 100 + overlap_ms).await;
         let key = me.any_partition();
-        let leader = me.look_up(key).map(|state| state.leader).filter(|id| *id >= 0 && me.rng.coin());
+        let leader = me.lookup_partition(key).map(|state| state.leader).filter(|id| *id >= 0 && me.rng.coin());
         id = leader.or(me.scene.image().controller_id()).unwrap_or(id);
     }
 }
 
-async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+async fn inject_machine_fault(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
     let end = if fault == Feature::Kill { End::Kill } else { End::PowerCut };
     match fault {
@@ -124,7 +126,7 @@ async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     }
 }
 
-async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+async fn inject_disk_fault(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
     let (used_bytes, is_single) = (machine.used_bytes(), me.scene.plan.is_single());
     // The disk of a single node gets so slow that requests and stops may time out.
@@ -138,7 +140,7 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
         _ => faults.set_odds(me.pick(&DISK_ERRORS), me.pick(&[30_000, 300_000, 1_000_000])),
     });
     me.scene.node(id).disk_faults += u32::from(fails);
-    me.scene.node(id).is_troubled |= fails;
+    me.scene.node(id).has_met_disk_fault |= fails;
     me.scene.node(id).may_be_damaged |= fails;
     me.sleep(ms).await;
     machine.faults(|faults| match fault {
@@ -152,11 +154,11 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
 
 /// A disk fails briefly while its node's messages to another node take a second. When they arrive, they describe a log
 /// that has been replaced.
-async fn fail_unheard(me: &mut Actor, id: i32) {
+async fn fail_disk_behind_slow_link(me: &mut Actor, id: i32) {
     let other = me.any_node();
     let [from, to] = [id, other].map(|id| me.scene.node(id).machine.clone());
     from.link(&to, |link| link.latency_ns = 900_000_000..1_000_000_000);
-    trouble_disk(me, Feature::DiskErrors, id, 300).await;
+    inject_disk_fault(me, Feature::DiskErrors, id, 300).await;
     me.sleep(700).await;
     from.link(&to, |link| link.latency_ns = 200_000..1_000_000);
 }
@@ -174,7 +176,7 @@ pub(super) fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: 
 }
 
 /// Partitions node `id`, perhaps with a second node, from all others or from one. Clients can reach both sides.
-async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+async fn partition_network(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let mut near = vec![id, if me.rng.coin() { id } else { me.any_node() }];
     let mut far: Vec<i32> = me.scene.ids().into_iter().filter(|other| !near.contains(other)).collect();
     if me.rng.below(3) == 0 {

@@ -6,7 +6,7 @@
 use super::disasters::blackout;
 use super::last_copy::{reassign, restart};
 use super::metadata_loss::{await_registrations, interrupt, leave_behind, run_command};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::cluster::process::DATA;
 use crate::scene::Scene;
@@ -30,17 +30,17 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
     }
 
     // The survivor may have been down, if other nodes have everything.
-    let mut keepers = Vec::from_iter(me.scene.ids().into_iter().filter(|id| !lost.contains(id)));
-    let is_stale = keepers.len() > 1 && me.rng.below(4) > 0;
-    keepers.retain(|id| !is_stale || *id != survivor);
-    let has_keeper = |ids: &[i32]| ids.iter().any(|id| keepers.contains(id));
+    let mut intact_nodes = Vec::from_iter(me.scene.ids().into_iter().filter(|id| !lost.contains(id)));
+    let is_stale = intact_nodes.len() > 1 && me.rng.below(4) > 0;
+    intact_nodes.retain(|id| !is_stale || *id != survivor);
+    let has_intact_node = |ids: &[i32]| ids.iter().any(|id| intact_nodes.contains(id));
     loop {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         let image = me.scene.image();
-        let Some(state) = image.partitions().find(|it| !has_keeper(&it.replicas)) else { break };
+        let Some(state) = image.partitions().find(|it| !has_intact_node(&it.replicas)) else { break };
         let mut target = state.replicas.clone();
         me.take_any(&mut target);
-        target.push(me.pick(&keepers));
+        target.push(me.pick(&intact_nodes));
         reassign(me, key_of(state), &target).await?;
     }
 
@@ -48,8 +48,8 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
         leave_behind(me, survivor).await?;
         me.sleep_about(3_000).await;
         me.scene.count_fault("StaleSurvivor".to_owned());
-        let are_in_sync = |scene: &Scene| scene.image().partitions().all(|it| has_keeper(&it.isr));
-        me.wait_for(PATIENCE_MS, "the nodes that keep their disks are not in sync", are_in_sync).await?;
+        let are_in_sync = |scene: &Scene| scene.image().partitions().all(|it| has_intact_node(&it.isr));
+        me.wait_for(WAIT_TIMEOUT_MS, "the nodes that keep their disks are not in sync", are_in_sync).await?;
         await_metadata(me, survivor).await?;
     }
     recover_on(me, survivor, &lost).await
@@ -57,7 +57,7 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
 
 /// Returns at a moment when all nodes but `absent` have the newest metadata.
 pub(crate) async fn await_metadata(me: &Actor, absent: i32) -> Checked {
-    me.wait_for(PATIENCE_MS, "the metadata does not reach all nodes", |scene| {
+    me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", |scene| {
         scene.ids().into_iter().all(|id| id == absent || scene.node(id).version() == scene.image().version())
     })
     .await
@@ -177,7 +177,7 @@ async fn add_voter(me: &mut Actor, id: i32) -> Checked {
 /// `kafka-metadata-quorum remove-controller`, once all former voters vote again.
 async fn remove_voter(me: &mut Actor, id: i32) -> Checked {
     let all_vote = |scene: &Scene| (1..=scene.plan.voters as i32).all(|id| votes(scene, id));
-    me.wait_for(PATIENCE_MS, "the empty nodes do not become voters", all_vote).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, "the empty nodes do not become voters", all_vote).await?;
 
     let voter_directory_id = me.scene.node(id).directories[0];
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id };
@@ -192,11 +192,11 @@ async fn repeat<Q: Api>(
     failure: &str,
     is_done: impl Fn(&Scene) -> bool,
 ) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     while !is_done(&me.scene) {
         ensure!(me.now() < deadline, "stuck: {failure}");
         let to = me.any_node();
-        me.ask(to, version, request).await?;
+        me.call(to, version, request).await?;
         me.sleep(200).await;
     }
     Ok(())

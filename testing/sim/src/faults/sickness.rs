@@ -51,7 +51,7 @@ pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
     me.scene.count_fault(format!("{sickness:?}"));
 
     let began = me.now();
-    switch(me, id, sickness, true);
+    set_sickness(me, id, sickness, true);
     write_everywhere(me, id, sickness.deadline_ms(), 1_000, &format!("{sickness:?}")).await?;
 
     if matches!(sickness, Isolated | Unreachable | Mute) {
@@ -77,7 +77,7 @@ pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
         me.wait_for(left_ms, &format!("node {id} does not say that its disk hangs"), knows).await?;
         me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
     }
-    switch(me, id, sickness, false);
+    set_sickness(me, id, sickness, false);
     // Operations that are in flight still fail after the fault has ended, and the cluster looks healthy until then.
     me.sleep(1_000).await;
     Ok(())
@@ -158,7 +158,7 @@ fn leader_state(scene: &Scene, key: PartitionKey) -> Option<ReplicaState> {
     scene.replica(leader, key)
 }
 
-pub(crate) fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
+pub(crate) fn set_sickness(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
     let machine = me.scene.node(id).machine.clone();
     let others = me.scene.ids().into_iter().filter(|other| *other != id);
     let others: Vec<SimWorld> = others.map(|other| me.scene.node(other).machine.clone()).collect();
@@ -181,6 +181,6 @@ pub(crate) fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
     if matches!(sickness, Sickness::DeadDisk | Sickness::FullDisk) {
         let mut node = me.scene.node(id);
         node.disk_faults = u32::from(is_on);
-        (node.is_troubled, node.may_be_damaged) = (true, true);
+        (node.has_met_disk_fault, node.may_be_damaged) = (true, true);
     }
 }

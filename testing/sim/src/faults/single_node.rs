@@ -3,7 +3,7 @@
 
 use super::disasters::{blackout, segments};
 use crate::actor::Actor;
-use crate::checks::{Checked, Truth};
+use crate::checks::{Checked, Oracle};
 use crate::clients::ledger::LEDGER_TOPIC;
 use crate::cluster::process::{DATA, NEVER};
 use crate::node::Ended;
@@ -36,7 +36,7 @@ pub(crate) fn begin_faults(scene: &Scene) {
             }
         }
     }
-    (node.is_troubled, node.may_be_damaged) = (node.disk_faults > 0, node.disk_faults > 0);
+    (node.has_met_disk_fault, node.may_be_damaged) = (node.disk_faults > 0, node.disk_faults > 0);
     scene.world.faults(|faults| faults.net_latency_ns = pick(rng, &[1_000..50_000, 100_000..3_000_000]));
 }
 
@@ -47,15 +47,15 @@ pub(crate) async fn end_faults(me: &Actor) -> Checked {
     scene.world.end_not();
     scene.world.faults(|faults| faults.end_all());
     scene.world.drift_wall(0);
-    scene.gateways.calm();
+    scene.gateways.end_faults();
     scene.node(1).disk_faults = 0;
     if scene.node(1).may_be_damaged {
         scene.world.kill();
     }
 
     await_start(me).await?;
-    let (mut node, has_damage) = (scene.node(1), scene.truth.borrow().has_damage());
-    (node.is_troubled, node.may_be_damaged) = (has_damage, has_damage);
+    let (mut node, has_damage) = (scene.node(1), scene.oracle.borrow().has_damage());
+    (node.has_met_disk_fault, node.may_be_damaged) = (has_damage, has_damage);
     Ok(())
 }
 
@@ -71,13 +71,13 @@ pub(crate) async fn await_start(me: &Actor) -> Checked {
 /// The loop calls this between the end of a process and the next start.
 pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     let (plan, starts) = (&scene.plan, scene.node(1).starts);
-    let (rng, is_active) = (&mut plan.rng(&format!("end {starts}")), !scene.is_held.get());
+    let (rng, is_active) = (&mut plan.rng(&format!("end {starts}")), !scene.are_faults_paused.get());
     if is_active && ended < Ended::Killed && plan.has(Feature::PowerCut) && rng.coin() {
         scene.world.crash();
         // A clean stop has flushed everything, whatever the topics' durability.
         ended = if ended == Ended::Cleanly { ended } else { Ended::PowerCut };
     }
-    scene.truth.borrow_mut().expect_recovery(&scene.node(1), ended);
+    scene.oracle.borrow_mut().expect_recovery(&scene.node(1), ended);
     if !is_active {
         return Ok(());
     }
@@ -90,7 +90,7 @@ pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     if !logs.is_empty() {
         let (directory, files) = pick(rng, &logs);
         if let Some(newest) = files.last().filter(|_| rng.coin()) {
-            note_damage(scene, Feature::Hands, newest);
+            record_damage(scene, Feature::Hands, newest);
             scene.world.remove_file(newest)?;
         } else if scene.world.link_folder(&directory, format!("/elsewhere/{starts}/log")).is_ok() {
             tracing::info!("{} is a symbolic link now", directory.display());
@@ -113,7 +113,7 @@ pub(crate) fn crash_soon(scene: &Scene, rng: &mut Rng, completions: u64) {
 pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     let mut is_slow = false;
     me.scene.world.faults(|faults| is_slow = faults.disk_latency_ns.start >= 1_000_000);
-    me.hang_up();
+    me.disconnect();
     me.scene.node(1).down_until = NEVER;
     me.scene.node(1).request_stop();
     let bucket_wait_ms = if me.scene.plan.has(Feature::Backup) { 15_000 } else { 0 };
@@ -123,7 +123,7 @@ pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     me.scene.world.crash();
     me.start(&[1]);
     await_start(me).await?;
-    me.scene.calm_since.set(Some(me.now()));
+    me.scene.fault_free_since.set(Some(me.now()));
     Ok(())
 }
 
@@ -136,10 +136,10 @@ pub(crate) async fn wipe(me: &mut Actor) -> Checked {
     scene.bucket.wipe();
     me.start(&[1]);
 
-    scene.truth.replace(Truth::new(&scene.plan));
+    scene.oracle.replace(Oracle::new(&scene.plan));
     scene.attempts.take();
-    scene.calm_since.take();
-    scene.is_held.set(false);
+    scene.fault_free_since.take();
+    scene.are_faults_paused.set(false);
     scene.is_ending.set(false);
     Ok(())
 }
@@ -159,15 +159,15 @@ fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
         let (path, size) = pick(rng, &files);
         let span = pick(rng, &[size, TAIL_BYTES.min(size)]);
         scene.world.flip_bit(&path, size - 1 - rng.below(span), rng.below(8) as u8)?;
-        note_damage(scene, Feature::Rot, &path);
+        record_damage(scene, Feature::Rot, &path);
     }
     Ok(())
 }
 
-fn note_damage(scene: &Scene, fault: Feature, file: &Path) {
+fn record_damage(scene: &Scene, fault: Feature, file: &Path) {
     tracing::info!("{fault:?} in {}", file.display());
     scene.count_fault(format!("{fault:?}"));
     scene.node(1).may_be_damaged = true;
     scene.node(1).disk_faults += 1;
-    scene.truth.borrow_mut().logs_with(file).for_each(|log| log.damage_at_rest(file));
+    scene.oracle.borrow_mut().logs_with(file).for_each(|log| log.damage_at_rest(file));
 }

@@ -47,13 +47,13 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     }
 
     // The other clients keep the disks busy, and segments here are so small that most writes wait for a roll.
-    let usual_ms = me.request_ms;
-    me.request_ms += 100 * flush_ms;
+    let usual_ms = me.request_timeout_ms;
+    me.request_timeout_ms += 100 * flush_ms;
     if !is_overloaded {
         let fault = format!("{fault:?} and a kill");
-        sickness::write_everywhere(me, victim, me.request_ms, me.request_ms as i32, &fault).await?;
+        sickness::write_everywhere(me, victim, me.request_timeout_ms, me.request_timeout_ms as i32, &fault).await?;
     }
-    me.request_ms = usual_ms;
+    me.request_timeout_ms = usual_ms;
     stay_unfenced(me, victim, if is_overloaded { 20 * flush_ms } else { 100 }).await?;
     me.scene.is_load_bounded.set(false);
 

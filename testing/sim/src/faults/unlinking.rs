@@ -1,7 +1,7 @@
 //! Deletes the active segment files of a running node. Its replicas must not stay in service with records that only an
 //! open descriptor holds.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::disasters::segments;
 use engine::io::sim::SimWorld;
@@ -26,12 +26,12 @@ pub(crate) async fn delete_active_segments(me: &mut Actor) -> Checked {
             deleted.push((key, name, offset));
         }
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
     // A replica is copied again once per run. After that it stays fenced, and the process exits with an error when it
     // is stopped.
-    me.scene.node(victim).is_troubled = true;
+    me.scene.node(victim).has_met_disk_fault = true;
 
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         for (key, name, offset) in &deleted {
             let is_local = scene.node(victim).local_start(*key).is_some_and(|start| start <= *offset);
             let is_served = is_local && scene.replica(victim, *key).is_some_and(|it| it.is_well);

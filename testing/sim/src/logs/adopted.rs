@@ -21,10 +21,10 @@ use protocol::compress::Codec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const FOLDER: &str = "/data/left-0";
+const PARTITION_DIR: &str = "/data/left-0";
 const NAME: &str = "left-0";
 /// How often the process starts and crashes in a run.
-const LIVES: u64 = 4;
+const INCARNATIONS: u64 = 4;
 /// The most turns that a start gets before a crash interrupts it.
 const START_TURNS_MAX: u64 = 200;
 
@@ -33,8 +33,9 @@ type Record = (Vec<u8>, Vec<u8>);
 /// Runs one such log from `seed`.
 pub fn run_adopted(seed: u64) -> Result<Summary, Box<Finding>> {
     let mut run = Run::new(seed);
-    for life in 0..LIVES {
-        run.live(life).map_err(|violation| Box::new(Finding { seed, step: life, violation }))?;
+    for incarnation in 0..INCARNATIONS {
+        run.run_incarnation(incarnation)
+            .map_err(|violation| Box::new(Finding { seed, step: incarnation, violation }))?;
     }
     let time = Duration::from_nanos(run.world.now().0);
     Ok(Summary { time, trace: run.world.trace(), ..run.summary })
@@ -45,7 +46,7 @@ pub(crate) fn crashes_around_compaction() -> Checked {
     let mut run = Run { targets_compaction: true, ..Run::new(1) };
     run.config.compact_policy = true;
     (run.limits.journal_bytes, run.limits.journal_flushes_min) = (1 << 20, 1);
-    Ok((0..100).try_for_each(|life| run.live(life))?)
+    Ok((0..100).try_for_each(|incarnation| run.run_incarnation(incarnation))?)
 }
 
 /// The log as Kafka wrote it, and its committed records.
@@ -168,8 +169,9 @@ impl Run {
         let mut rng = Rng::new(seed ^ 0x6164_6F70_7465_6421);
         let kafka = Kafka::write(&mut rng);
         let text = format!("version: 0\ntopic_id: {}\n", base64_url(b"left by a Kafka."));
-        let mut files = vec![(format!("{FOLDER}/partition.metadata"), text.into_bytes())];
-        files.extend(kafka.segments.into_iter().map(|(base, bytes)| (format!("{FOLDER}/{base:020}.log"), bytes)));
+        let mut files = vec![(format!("{PARTITION_DIR}/partition.metadata"), text.into_bytes())];
+        files
+            .extend(kafka.segments.into_iter().map(|(base, bytes)| (format!("{PARTITION_DIR}/{base:020}.log"), bytes)));
         for (path, bytes) in files {
             let Ok(()) = world.write_file(path, &bytes) else { unreachable!("an empty disk takes it") };
         }
@@ -198,7 +200,7 @@ impl Run {
     }
 
     /// Runs one process from its start to a crash. Crashes may interrupt some starts before that.
-    fn live(&mut self, life: u64) -> Result<(), Violation> {
+    fn run_incarnation(&mut self, incarnation: u64) -> Result<(), Violation> {
         while self.rng.below(3) == 0 {
             let turns = 1 + self.rng.below(START_TURNS_MAX) as usize;
             drop(Shard::boot(&self.world, (self.limits.clone(), Default::default()), 1, turns)?);
@@ -220,7 +222,7 @@ impl Run {
         self.check(&mut shard, id)?;
         let mut has_compacted = false;
         for _ in 0..10 + self.rng.below(40) {
-            self.append(&mut shard, id, life as i32 + 4)?;
+            self.append(&mut shard, id, incarnation as i32 + 4)?;
             if self.rng.below(30) == 0 {
                 let end = shard.set().offsets(id).end;
                 shard.set().write_snapshot(id, end, snapshot::encode(&self.producers));
@@ -284,8 +286,8 @@ impl Run {
         let from = at;
         let mut read = BTreeMap::new();
         while at < shard.set().offsets(id).end {
-            let most = self.rng.below(3000) as usize;
-            let slices = match fetch(shard, &mut self.producers.transactions, id, at, most)? {
+            let max_bytes = self.rng.below(3000) as usize;
+            let slices = match fetch(shard, &mut self.producers.transactions, id, at, max_bytes)? {
                 Err(ReadError::STALE_PLAN) => continue,
                 Err(error) => {
                     return Err(Violation::Read { log: NAME.to_owned(), offset: at, error: error.to_string() });
@@ -298,7 +300,7 @@ impl Run {
                 return Err(Violation::Hole { log: NAME.to_owned(), expected: at, got: None });
             };
             let next = last.next_offset();
-            as_client(&self.producers.transactions, &batches, at, &mut read);
+            collect_committed(&self.producers.transactions, &batches, at, &mut read);
             at = next;
         }
         let changed = |offset: i64| Violation::Changed { log: NAME.to_owned(), offset };
@@ -312,12 +314,17 @@ impl Run {
 }
 
 /// Adds the committed records at or above `from` to `read`, filtering as Kafka's consumer does.
-fn as_client(transactions: &Transactions, batches: &[BatchView<'_>], from: i64, read: &mut BTreeMap<i64, Record>) {
+fn collect_committed(
+    transactions: &Transactions,
+    batches: &[BatchView<'_>],
+    from: i64,
+    read: &mut BTreeMap<i64, Record>,
+) {
     let end = batches.last().map_or(from, BatchView::next_offset);
-    let mut told = transactions.aborted_in_range(from, end).into_iter().peekable();
+    let mut aborted_txns = transactions.aborted_in_range(from, end).into_iter().peekable();
     let mut aborting = BTreeSet::new();
     for batch in batches {
-        while let Some(transaction) = told.next_if(|transaction| transaction.first <= batch.last_offset()) {
+        while let Some(transaction) = aborted_txns.next_if(|transaction| transaction.first <= batch.last_offset()) {
             aborting.insert(transaction.producer_id);
         }
         let Ok(records) = batch.records(&Limits::default()) else { continue };
@@ -339,9 +346,9 @@ fn fetch(
     transactions: &mut Transactions,
     id: LogId,
     from: i64,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Result<Vec<Slice>, ReadError>, Violation> {
-    let slot = shard.read(id, from, most);
+    let slot = shard.read(id, from, max_bytes);
     for _ in 0..TURNS_MAX {
         if let Some(read) = slot.take() {
             return Ok(read);

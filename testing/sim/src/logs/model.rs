@@ -23,9 +23,9 @@ pub(crate) struct Model {
     pub(crate) durable: i64,
     pub(crate) end: i64,
     /// The target of a truncation that has not completed yet.
-    pub(crate) cutting: Option<i64>,
+    pub(crate) truncating_to: Option<i64>,
     /// If that truncation is a full one, the offset at which the log then starts.
-    emptying: Option<i64>,
+    full_truncation: Option<i64>,
     pub(crate) deleting: bool,
     /// The snapshots that recovery may return.
     snapshots: BTreeMap<i64, Vec<u8>>,
@@ -71,17 +71,17 @@ impl Model {
     }
 
     /// The log set was shut down cleanly: pending truncations are complete, and everything is durable.
-    pub(crate) fn was_stopped(&mut self) {
-        self.finish_emptying();
+    pub(crate) fn handle_shutdown(&mut self) {
+        self.finish_full_truncation();
         let end = self.end_after_stop();
-        self.take_back(end);
-        (self.cutting, self.durable) = (None, end);
+        self.truncate(end);
+        (self.truncating_to, self.durable) = (None, end);
     }
 
     /// Compares the offsets of a log in service with the model. All its events must have been handled.
     pub(crate) fn check_offsets(&self, got: LogOffsets) -> Result<(), Violation> {
         let log = self.name.clone();
-        match (self.deleting || self.cutting.is_some(), got.end == self.end) {
+        match (self.deleting || self.truncating_to.is_some(), got.end == self.end) {
             (true, _) => Ok(()),
             (false, false) => Err(Violation::Phantom { log, end: got.end, appended: self.end }),
             (false, true) if got.start != self.start => {
@@ -95,8 +95,10 @@ impl Model {
     }
 
     /// The log has reported a new durable offset.
-    pub(crate) fn became_durable(&mut self, upto: i64) -> Result<(), Violation> {
-        if upto < self.durable.min(self.cutting.map_or(i64::MAX, |to| self.end_when_cut(to))) || upto > self.end {
+    pub(crate) fn handle_durable(&mut self, upto: i64) -> Result<(), Violation> {
+        if upto < self.durable.min(self.truncating_to.map_or(i64::MAX, |to| self.end_after_truncation(to)))
+            || upto > self.end
+        {
             let log = self.name.clone();
             return Err(Violation::Durable { log, upto, durable: self.durable, end: self.end });
         }
@@ -105,42 +107,42 @@ impl Model {
     }
 
     /// The log has reported a completed truncation.
-    pub(crate) fn was_cut(&mut self, end: i64) -> Result<(), Violation> {
-        self.finish_emptying();
-        let expected = self.cutting.take().map_or(self.end, |to| self.end_when_cut(to));
+    pub(crate) fn handle_truncated(&mut self, end: i64) -> Result<(), Violation> {
+        self.finish_full_truncation();
+        let expected = self.truncating_to.take().map_or(self.end, |to| self.end_after_truncation(to));
         if end != expected {
             return Err(Violation::Cut { log: self.name.clone(), got: end, expected });
         }
-        self.take_back(end);
+        self.truncate(end);
         Ok(())
     }
 
     /// Where the log ends once every batch that reaches `to` is removed.
-    fn end_when_cut(&self, to: i64) -> i64 {
+    fn end_after_truncation(&self, to: i64) -> i64 {
         self.batches.iter().find(|batch| batch.last >= to).map_or(self.end, |batch| batch.follows)
     }
 
     /// A full truncation to `offset` was requested. Until it completes, the log may be truncated as far as its start.
-    pub(crate) fn begin_emptying(&mut self, offset: i64) {
-        (self.cutting, self.emptying) = (Some(self.start), Some(offset));
+    pub(crate) fn begin_full_truncation(&mut self, offset: i64) {
+        (self.truncating_to, self.full_truncation) = (Some(self.start), Some(offset));
     }
 
     /// After a crash, a pending full truncation has either completed, or counts as an ordinary truncation.
-    pub(crate) fn settle_emptying(&mut self, offsets: LogOffsets, found: &Recovered) {
-        self.emptying.take_if(|at| (offsets.start, offsets.end) != (*at, *at) || found.snapshot.is_some());
-        self.finish_emptying();
+    pub(crate) fn settle_full_truncation(&mut self, offsets: LogOffsets, found: &Recovered) {
+        self.full_truncation.take_if(|at| (offsets.start, offsets.end) != (*at, *at) || found.snapshot.is_some());
+        self.finish_full_truncation();
     }
 
-    fn finish_emptying(&mut self) {
-        let Some(at) = self.emptying.take() else { return };
+    fn finish_full_truncation(&mut self) {
+        let Some(at) = self.full_truncation.take() else { return };
         self.batches.clear();
         self.snapshots.clear();
-        (self.start, self.durable, self.end, self.cutting) = (at, at, at, None);
+        (self.start, self.durable, self.end, self.truncating_to) = (at, at, at, None);
     }
 
     /// A random offset in a readable batch or in the gap before it, and that batch's epoch. All batches are equally
     /// likely.
-    pub(crate) fn somewhere(&self, rng: &mut Rng) -> Option<(i64, i32)> {
+    pub(crate) fn random_offset(&self, rng: &mut Rng) -> Option<(i64, i32)> {
         let readable = &self.batches[self.batches.partition_point(|batch| batch.last < self.start)..];
         let batch = readable.get(rng.below(readable.len().max(1) as u64) as usize)?;
         let offset = batch.follows + rng.below((batch.last + 1 - batch.follows) as u64) as i64;
@@ -165,16 +167,16 @@ impl Model {
     }
 
     /// The log has dropped all records from `end` on, because a resource ran out.
-    pub(crate) fn was_rejected(&mut self, end: i64) -> Result<(), Violation> {
+    pub(crate) fn handle_dropped(&mut self, end: i64) -> Result<(), Violation> {
         if end < self.durable {
             return Err(Violation::Lost { log: self.name.clone(), promised: self.durable, end });
         }
-        self.take_back(end);
+        self.truncate(end);
         Ok(())
     }
 
     /// Forgets everything from `end` on.
-    fn take_back(&mut self, end: i64) {
+    fn truncate(&mut self, end: i64) {
         self.batches.retain(|batch| batch.last < end);
         self.snapshots.retain(|&upto, _| upto <= end);
         (self.end, self.durable, self.start) = (end, self.durable.min(end), self.start.min(end));
@@ -182,7 +184,7 @@ impl Model {
 
     /// The offset below which all records must survive a crash.
     pub(crate) fn promised(&self) -> i64 {
-        self.cutting.map_or(self.durable, |to| self.durable.min(self.end_when_cut(to)))
+        self.truncating_to.map_or(self.durable, |to| self.durable.min(self.end_after_truncation(to)))
     }
 
     /// Compares the result of recovery with the model. The caller reads and compares the batches afterwards.
@@ -215,7 +217,7 @@ impl Model {
     }
 
     fn end_after_stop(&self) -> i64 {
-        self.cutting.map_or(self.end, |to| self.end_when_cut(to))
+        self.truncating_to.map_or(self.end, |to| self.end_after_truncation(to))
     }
 
     fn check_snapshot(&self, offsets: LogOffsets, found: &Recovered) -> Result<(), Violation> {
@@ -235,9 +237,9 @@ impl Model {
 
     /// Adopts the recovered offsets as the model's new state.
     pub(crate) fn settle(&mut self, offsets: LogOffsets) {
-        self.cutting = None;
+        self.truncating_to = None;
         self.deleting = false;
-        self.take_back(offsets.end);
+        self.truncate(offsets.end);
         self.batches.retain(|batch| batch.last >= offsets.start);
         (self.start, self.durable) = (offsets.start, offsets.end);
     }
@@ -286,8 +288,8 @@ impl Model {
 impl fmt::Display for Model {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}..{}..{}", self.name, self.start, self.durable, self.end)?;
-        self.cutting.map_or(Ok(()), |to| write!(f, " cut to {to}"))?;
-        self.emptying.map_or(Ok(()), |at| write!(f, " emptied at {at}"))?;
+        self.truncating_to.map_or(Ok(()), |to| write!(f, " cut to {to}"))?;
+        self.full_truncation.map_or(Ok(()), |at| write!(f, " emptied at {at}"))?;
         f.write_str(if self.deleting { " deleted" } else { "" })
     }
 }

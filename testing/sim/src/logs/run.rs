@@ -49,35 +49,35 @@ pub struct Finding {
 
 /// Runs `steps` steps from `seed`, then cuts the power and checks once more. Before each step, `report` gets a line
 /// with the step and `name start..durable..end` of every log.
-pub fn run(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    run_in(seed, steps, 1, Role::Leader, &mut tell)
+pub fn run(seed: u64, steps: u64, mut report: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    run_in(seed, steps, 1, Role::Leader, &mut report)
 }
 
 /// As [`run`], with three log directories between which the logs keep moving.
-pub fn run_moving(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    run_in(seed, steps, DATA.len(), Role::Leader, &mut tell)
+pub fn run_moving(seed: u64, steps: u64, mut report: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    run_in(seed, steps, DATA.len(), Role::Leader, &mut report)
 }
 
 /// As [`run`], for a follower of compacted leaders. Every third seed also moves logs between directories.
-pub fn run_following(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    run_in(seed, steps, folders_of(seed), Role::Follower, &mut tell)
+pub fn run_following(seed: u64, steps: u64, mut report: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    run_in(seed, steps, dir_count_of(seed), Role::Follower, &mut report)
 }
 
 /// Runs a seed in which the system runs out of a resource for a while, or a flush fails.
-pub fn run_short(seed: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    super::shortages::run(seed, &mut tell)
+pub fn run_short(seed: u64, mut report: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    super::shortages::run(seed, &mut report)
 }
 
 /// Runs a seed as a campaign does. Every third seed moves logs between directories, and a quarter of the others test
 /// shortages. A quarter of all seeds run a follower.
-pub fn run_drawn(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+pub fn run_drawn(seed: u64, steps: u64, mut report: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     if !seed.is_multiple_of(3) && seed % 4 == 1 {
-        return run_short(seed, tell);
+        return run_short(seed, report);
     }
-    run_in(seed, steps, folders_of(seed), if seed % 4 == 2 { Role::Follower } else { Role::Leader }, &mut tell)
+    run_in(seed, steps, dir_count_of(seed), if seed % 4 == 2 { Role::Follower } else { Role::Leader }, &mut report)
 }
 
-fn folders_of(seed: u64) -> usize {
+fn dir_count_of(seed: u64) -> usize {
     if seed.is_multiple_of(3) { DATA.len() } else { 1 }
 }
 
@@ -90,34 +90,34 @@ enum Role {
 fn run_in(
     seed: u64,
     steps: u64,
-    folders: usize,
+    dir_count: usize,
     role: Role,
-    tell: &mut dyn FnMut(&str),
+    report: &mut dyn FnMut(&str),
 ) -> Result<Summary, Box<Finding>> {
     let found = |step, violation| Box::new(Finding { seed, step, violation });
-    let mut run = Run::new(seed, folders, role).map_err(|violation| found(0, violation))?;
+    let mut run = Run::new(seed, dir_count, role).map_err(|violation| found(0, violation))?;
     run.boot(Ended::Crashed).map_err(|violation| found(0, violation))?;
     run.create_with(log_config);
 
     for step in 1..=steps {
         if role == Role::Follower {
-            run.follow(tell).map_err(|violation| found(step, violation))?;
+            run.follow(report).map_err(|violation| found(step, violation))?;
         }
-        run.step(tell).map_err(|violation| found(step, violation))?;
+        run.step(report).map_err(|violation| found(step, violation))?;
     }
     run.crash(true).map_err(|violation| found(steps, violation))?;
     Ok(Summary { time: Duration::from_nanos(run.world.now().0), trace: run.world.trace(), ..run.summary })
 }
 
 /// The topic id that recovery reports for a directory without one.
-const NAMELESS: [u8; 16] = [0; 16];
+const NO_TOPIC_ID: [u8; 16] = [0; 16];
 
 struct Run {
     world: SimWorld,
     rng: Rng,
     /// A separate random stream for moves, so that they do not change runs with one log directory.
     moves: Rng,
-    folders: usize,
+    dir_count: usize,
     limits: LogLimits,
     policy: FlushPolicy,
     /// `None` only while the process is down.
@@ -125,7 +125,7 @@ struct Run {
     logs: BTreeMap<String, Model>,
     ids: BTreeMap<String, LogId>,
     /// The partition directories without a topic id, and the log directory of each.
-    nameless: BTreeMap<String, PathBuf>,
+    dirs_without_id: BTreeMap<String, PathBuf>,
     /// The leader epoch of appended batches. It rises with each start and each new leader.
     epoch: i32,
     serial: u64,
@@ -133,14 +133,14 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, folders: usize, role: Role) -> Result<Run, Violation> {
+    fn new(seed: u64, dir_count: usize, role: Role) -> Result<Run, Violation> {
         let world = SimWorld::new(seed);
-        for folder in &DATA[..folders] {
+        for log_dir in &DATA[..dir_count] {
             // Kafka has left these checkpoints behind, for logs with the same names.
             let lines: String = (0..LOGS_MAX).map(|partition| format!("t {partition} 5\n")).collect();
             let text = format!("0\n{LOGS_MAX}\n{lines}");
             for name in ["log-start-offset-checkpoint", "cleaner-offset-checkpoint"] {
-                let left = world.write_file(Path::new(folder).join(name), text.as_bytes());
+                let left = world.write_file(Path::new(log_dir).join(name), text.as_bytes());
                 left.map_err(|error| Violation::Boot(error.to_string()))?;
             }
         }
@@ -154,24 +154,38 @@ impl Run {
             // Segment files are recycled, and are kept long enough to be reused.
             (limits.spare_rate_min, limits.idle_ms) = (0, 10_000);
         }
-        if folders > 1 && moves.coin() {
+        if dir_count > 1 && moves.coin() {
             limits.relocate_bytes_per_s = 1 << (12 + moves.below(10));
         }
-        let (shard, logs, ids, nameless, summary) = Default::default();
+        let (shard, logs, ids, dirs_without_id, summary) = Default::default();
         let policy = crate::plan::flush_policy(seed);
-        Ok(Run { world, rng, moves, folders, limits, policy, shard, logs, ids, nameless, epoch: 0, serial: 0, summary })
+        Ok(Run {
+            world,
+            rng,
+            moves,
+            dir_count,
+            limits,
+            policy,
+            shard,
+            logs,
+            ids,
+            dirs_without_id,
+            epoch: 0,
+            serial: 0,
+            summary,
+        })
     }
 
-    fn step(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
+    fn step(&mut self, report: &mut dyn FnMut(&str)) -> Result<(), Violation> {
         let step = Step::choose(&mut self.rng);
-        tell(&format!("{step:?} {}", self.logs.values().map(Model::to_string).collect::<Vec<_>>().join(" ")));
+        report(&format!("{step:?} {}", self.logs.values().map(Model::to_string).collect::<Vec<_>>().join(" ")));
         self.summary.ops += 1;
         match step {
             Step::Create => self.create_with(log_config),
             Step::Append { batches } => self.append(batches)?,
-            Step::Read => self.read_somewhere()?,
+            Step::Read => self.read_random_offset()?,
             Step::FindTime => self.find_time()?,
-            Step::Cut => self.cut(),
+            Step::Cut => self.truncate(),
             Step::AdvanceStart => self.advance_start(),
             Step::Snapshot => self.snapshot(),
             Step::Delete => self.delete(),
@@ -181,7 +195,7 @@ impl Run {
             Step::PowerFails => self.crash(true)?,
         }
         self.relocate()?;
-        self.listen()?;
+        self.poll_events()?;
         for _ in 0..self.rng.below(5) {
             self.turn()?;
         }
@@ -195,13 +209,13 @@ impl Run {
 
     fn turn(&mut self) -> Result<(), Violation> {
         self.shard().turn();
-        self.listen()
+        self.poll_events()
     }
 
     /// Applies all pending events to the models, and compares each log's offsets with its model.
-    fn listen(&mut self) -> Result<(), Violation> {
+    fn poll_events(&mut self) -> Result<(), Violation> {
         while let Some(event) = self.shard().set().poll_storage_event() {
-            self.learn(event)?;
+            self.handle_event(event)?;
         }
         for (name, id) in self.ids.clone() {
             let offsets = self.shard().set().offsets(id);
@@ -221,15 +235,15 @@ impl Run {
         Err(Violation::Stuck(what.to_owned()))
     }
 
-    fn learn(&mut self, event: StorageEvent) -> Result<(), Violation> {
+    fn handle_event(&mut self, event: StorageEvent) -> Result<(), Violation> {
         let id = event.log();
         let Some(name) = self.ids.iter().find(|(_, known)| **known == id).map(|(name, _)| name.clone()) else {
             return Err(Violation::Stuck(format!("an owner of {event:?}")));
         };
         let Some(model) = self.logs.get_mut(&name) else { return Ok(()) };
         match event {
-            StorageEvent::Durable { upto, .. } => model.became_durable(upto),
-            StorageEvent::Truncated { end, .. } => model.was_cut(end),
+            StorageEvent::Durable { upto, .. } => model.handle_durable(upto),
+            StorageEvent::Truncated { end, .. } => model.handle_truncated(end),
             StorageEvent::LogStartAdvanced { start, .. } => {
                 model.start = model.start.max(start);
                 Ok(())
@@ -256,7 +270,7 @@ impl Run {
 
     /// Picks a log in service. With `settled`, it must have no pending truncation.
     fn pick(&mut self, settled: bool) -> Option<(String, LogId)> {
-        let usable = |model: &Model| !(model.deleting || settled && model.cutting.is_some());
+        let usable = |model: &Model| !(model.deleting || settled && model.truncating_to.is_some());
         let names: Vec<&String> = self.logs.iter().filter(|(_, model)| usable(model)).map(|(name, _)| name).collect();
         let name = (*names.get(self.rng.below(names.len().max(1) as u64) as usize)?).clone();
         let id = self.ids[&name];
@@ -271,28 +285,28 @@ impl Run {
         let mut uid = *b"a topic's id \0\0\0";
         uid[8..].copy_from_slice(&self.serial.to_be_bytes());
         let partition = name[2..].parse().unwrap_or_default();
-        let left = self.nameless.remove(&name);
-        let dir = left.unwrap_or_else(|| self.folder().to_owned()).join(&name);
+        let left = self.dirs_without_id.remove(&name);
+        let dir = left.unwrap_or_else(|| self.log_dir().to_owned()).join(&name);
         let id = self.shard().set().create(LogName { dir }, uid, partition, config.clone(), 0);
         self.logs.insert(name.clone(), Model::new(name.clone(), uid, config));
         self.ids.insert(name, id);
     }
 
     /// Picks a log directory.
-    fn folder(&mut self) -> &'static Path {
-        let at = if self.folders > 1 { self.moves.below(self.folders as u64) as usize } else { 0 };
+    fn log_dir(&mut self) -> &'static Path {
+        let at = if self.dir_count > 1 { self.moves.below(self.dir_count as u64) as usize } else { 0 };
         Path::new(DATA[at])
     }
 
     /// Sometimes begins to move a log, perhaps to its current directory.
     fn relocate(&mut self) -> Result<(), Violation> {
-        if self.folders == 1 || self.moves.below(12) > 0 {
+        if self.dir_count == 1 || self.moves.below(12) > 0 {
             return Ok(());
         }
         let names: Vec<&String> = self.logs.iter().filter(|(_, model)| !model.deleting).map(|(name, _)| name).collect();
         let at = self.moves.below(names.len().max(1) as u64) as usize;
         let Some(name) = names.get(at).copied().cloned() else { return Ok(()) };
-        let (to, id) = (self.folder(), self.ids[&name]);
+        let (to, id) = (self.log_dir(), self.ids[&name]);
         let moved = self.shard().set().relocate(id, to);
         moved.map_err(|error| Violation::OutOfService { log: name, reason: error.to_string() })?;
         // Later steps interrupt most moves. Some get the time to finish, or nearly.
@@ -330,7 +344,7 @@ impl Run {
         self.logs.get_mut(name).expect("the log has a model")
     }
 
-    fn read_somewhere(&mut self) -> Result<(), Violation> {
+    fn read_random_offset(&mut self) -> Result<(), Violation> {
         let Some((name, id)) = self.pick(true) else { return Ok(()) };
         let offsets = self.shard().set().offsets(id);
         if offsets.start < offsets.end {
@@ -383,13 +397,13 @@ impl Run {
         self.model(&name).check_time(start, timestamp, hit.map(|hit| hit.base_offset))
     }
 
-    fn cut(&mut self) {
+    fn truncate(&mut self) {
         let Some((name, id)) = self.pick(true) else { return };
         let offsets = self.shard().set().offsets(id);
         if offsets.start < offsets.end {
             let to = offsets.start + self.rng.below((offsets.end - offsets.start) as u64) as i64;
             self.shard().set().truncate_suffix(id, to);
-            self.model(&name).cutting = Some(to);
+            self.model(&name).truncating_to = Some(to);
         }
     }
 
@@ -421,32 +435,32 @@ impl Run {
     fn stop(&mut self, then_power_fails: bool) -> Result<(), Violation> {
         self.summary.stops += 1;
         self.shard.take().map_or(Ok(()), Shard::stop)?;
-        self.logs.values_mut().filter(|model| !model.deleting).for_each(Model::was_stopped);
+        self.logs.values_mut().filter(|model| !model.deleting).for_each(Model::handle_shutdown);
         end_process(&self.world, then_power_fails);
         self.boot(Ended::Cleanly)
     }
 
     fn crash(&mut self, power_fails: bool) -> Result<(), Violation> {
-        self.end_life(power_fails);
+        self.crash_process(power_fails);
         for _ in 0..self.rng.below(3) {
             let most = 1 + self.rng.below(RECOVERY_TURNS_MAX) as usize;
-            if let Some(booted) = Shard::boot(&self.world, (self.limits.clone(), self.policy), self.folders, most)? {
+            if let Some(booted) = Shard::boot(&self.world, (self.limits.clone(), self.policy), self.dir_count, most)? {
                 return self.adopt(booted, Ended::Crashed);
             }
             let power_fails = self.rng.coin();
-            self.end_life(power_fails);
+            self.crash_process(power_fails);
         }
         self.boot(Ended::Crashed)
     }
 
-    fn end_life(&mut self, power_fails: bool) {
+    fn crash_process(&mut self, power_fails: bool) {
         self.summary.crashes += 1;
         end_process(&self.world, power_fails);
         self.shard = None;
     }
 
     fn boot(&mut self, ended: Ended) -> Result<(), Violation> {
-        let booted = Shard::boot_fully(&self.world, (&self.limits, self.policy), self.folders)?;
+        let booted = Shard::boot_fully(&self.world, (&self.limits, self.policy), self.dir_count)?;
         self.adopt(booted, ended)
     }
 
@@ -455,10 +469,10 @@ impl Run {
         self.epoch += 1;
         self.ids.clear();
         for Found { name, recovered, log } in found {
-            if log.uid == NAMELESS {
+            if log.uid == NO_TOPIC_ID {
                 // A crash interrupted the creation of the directory. Without a topic id it is not removed, and a new
                 // log of that name reuses it.
-                self.nameless.insert(name, log.name.data_dir().to_owned());
+                self.dirs_without_id.insert(name, log.name.data_dir().to_owned());
                 continue;
             }
             let Some(model) = self.logs.get_mut(&name) else { return Err(Violation::Resurrected { log: name }) };
@@ -473,7 +487,7 @@ impl Run {
             }
             let offsets = LogOffsets { start: log.start, durable: log.end, end: log.end };
             let ended = if model.deleting { Ended::Crashed } else { ended };
-            model.settle_emptying(offsets, &recovered);
+            model.settle_full_truncation(offsets, &recovered);
             model.check_recovered(offsets, &recovered, ended)?;
             model.settle(offsets);
             model.check_epochs(&log.epochs)?;

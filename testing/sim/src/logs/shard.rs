@@ -36,11 +36,11 @@ impl Shard {
     pub(crate) fn boot(
         world: &SimWorld,
         (limits, policy): (LogLimits, FlushPolicy),
-        folders: usize,
+        dir_count: usize,
         turns: usize,
     ) -> Result<Option<(Shard, Vec<Found>)>, Violation> {
         let io = Io::new(Box::new(world.restart()));
-        let Some(opened) = block_on(&io, turns, open(io.clone(), &DATA[..folders])) else {
+        let Some(opened) = block_on(&io, turns, open(io.clone(), &DATA[..dir_count])) else {
             io.abandon_tasks();
             return Ok(None);
         };
@@ -56,9 +56,9 @@ impl Shard {
     pub(crate) fn boot_fully(
         world: &SimWorld,
         (limits, policy): (&LogLimits, FlushPolicy),
-        folders: usize,
+        dir_count: usize,
     ) -> Result<(Shard, Vec<Found>), Violation> {
-        Shard::boot(world, (limits.clone(), policy), folders, TURNS_MAX)?
+        Shard::boot(world, (limits.clone(), policy), dir_count, TURNS_MAX)?
             .ok_or_else(|| Violation::Stuck("recovery".to_owned()))
     }
 
@@ -122,10 +122,10 @@ impl Found {
     }
 }
 
-async fn open(io: Io, folders: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredLog>), String> {
+async fn open(io: Io, log_dirs: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredLog>), String> {
     let mut found = Vec::new();
-    for folder in folders {
-        found.push(scan_data_dir(&io, Path::new(folder)).await.map_err(|error| error.to_string())?);
+    for log_dir in log_dirs {
+        found.push(scan_data_dir(&io, Path::new(log_dir)).await.map_err(|error| error.to_string())?);
     }
     settle_moves(&io, &mut found).await.map_err(|error| error.to_string())?;
     let (mut dirs, mut logs) = (Vec::new(), Vec::new());

@@ -19,14 +19,14 @@ use std::path::Path;
 use std::time::Duration;
 
 /// ENOMEM, ENFILE, EMFILE, ENOSPC.
-const PASSING: [i32; 4] = [12, 23, 24, 28];
+const TRANSIENT_ERRORS: [i32; 4] = [12, 23, 24, 28];
 /// What a flush may fail with: EIO, ENOSPC, EDQUOT.
 const FLUSH_ERRORS: [i32; 3] = [5, 28, 122];
 
 /// The number of logs.
 const LOGS: usize = 4;
 /// How often the process starts and crashes in a run.
-const LIVES: u64 = 2;
+const INCARNATIONS: u64 = 2;
 /// The number of shortages between two restarts.
 const SHORTAGES: u64 = 3;
 
@@ -57,16 +57,16 @@ struct World {
 }
 
 /// Runs shortages, failed flushes and restarts from `seed`.
-pub(super) fn run(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+pub(super) fn run(seed: u64, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let mut step = 0;
-    let ended = live(seed, &mut |text| {
+    let ended = run_incarnations(seed, &mut |text| {
         step += 1;
-        tell(text);
+        report(text);
     });
     ended.map_err(|violation| Box::new(Finding { seed, step, violation }))
 }
 
-fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
+fn run_incarnations(seed: u64, report: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(DATA[0]).join(".keep"), b"").map_err(|error| Violation::Boot(error.to_string()))?;
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
@@ -80,22 +80,22 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     }
     let mut run = World { world, rng, limits, policy, shard, logs, unflushed, epoch: 1, serial: 0, summary };
     (0..LOGS).for_each(|at| run.create(at));
-    for life in 1..=LIVES {
+    for incarnation in 1..=INCARNATIONS {
         for _ in 0..SHORTAGES {
             run.work(30)?;
-            let code = pick(&mut run.rng, &PASSING);
-            tell(&format!("life {life}: {:?} errno {code}", run.world.now()));
+            let code = pick(&mut run.rng, &TRANSIENT_ERRORS);
+            report(&format!("life {incarnation}: {:?} errno {code}", run.world.now()));
             run.world.faults(|faults| faults.short_of = code);
             run.work(30)?;
             run.world.faults(|faults| faults.short_of = 0);
-            run.everything_answers()?;
+            run.check_all_writable()?;
         }
         let code = pick(&mut run.rng, &FLUSH_ERRORS);
         let nth = 1 + run.rng.below(4);
-        tell(&format!("life {life}: {:?} flush {nth} fails with errno {code}", run.world.now()));
+        report(&format!("life {incarnation}: {:?} flush {nth} fails with errno {code}", run.world.now()));
         run.world.faults(|faults| faults.fail_nth(OpKind::SyncData, nth, code));
         run.work(40)?;
-        run.failed_flushes_stay()?;
+        run.check_failed_flushes_persist()?;
         run.restart()?;
     }
     Ok(Summary { time: Duration::from_nanos(run.world.now().0), trace: run.world.trace(), ..run.summary })
@@ -119,7 +119,7 @@ impl World {
                 let _ = self.append(id)?;
             }
             let ms = self.rng.below(40);
-            self.pass(ms)?;
+            self.advance(ms)?;
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl World {
     }
 
     /// Advances time by `ms`, and applies the events to the models.
-    fn pass(&mut self, ms: u64) -> Result<(), Violation> {
+    fn advance(&mut self, ms: u64) -> Result<(), Violation> {
         let slot = self.shard.timer(ms);
         for _ in 0..TURNS_MAX {
             self.turn()?;
@@ -169,18 +169,18 @@ impl World {
             }
         }
         while let Some(event) = self.shard.set().poll_storage_event() {
-            self.learn(event)?;
+            self.handle_event(event)?;
         }
         Ok(())
     }
 
-    fn learn(&mut self, event: StorageEvent) -> Result<(), Violation> {
+    fn handle_event(&mut self, event: StorageEvent) -> Result<(), Violation> {
         match event {
             StorageEvent::Durable { id, upto } => {
-                self.logs.get_mut(&id).map_or(Ok(()), |model| model.became_durable(upto))
+                self.logs.get_mut(&id).map_or(Ok(()), |model| model.handle_durable(upto))
             }
             StorageEvent::NonDurableDropped { id, from, .. } => {
-                self.logs.get_mut(&id).map_or(Ok(()), |model| model.was_rejected(from))
+                self.logs.get_mut(&id).map_or(Ok(()), |model| model.handle_dropped(from))
             }
             StorageEvent::LogStartAdvanced { id, start } => {
                 if let Some(model) = self.logs.get_mut(&id) {
@@ -202,29 +202,29 @@ impl World {
 
     /// After a shortage, each log must accept a record and make it durable within a deadline, unless one of its flushes
     /// has failed.
-    fn everything_answers(&mut self) -> Result<(), Violation> {
+    fn check_all_writable(&mut self) -> Result<(), Violation> {
         let until = self.shard.io.now().plus_millis(HEALED_MS);
         for id in self.logs.keys().copied().collect::<Vec<_>>() {
             while let Err(refused) = self.append(id)? {
-                let is_given_up = refused == AppendError::Unwritable && self.unflushed.contains_key(&id);
-                if is_given_up {
+                let is_fenced = refused == AppendError::Unwritable && self.unflushed.contains_key(&id);
+                if is_fenced {
                     break;
                 }
                 if self.shard.io.now() > until {
                     let log = self.logs[&id].to_string();
                     return Err(Violation::OutOfService { log, reason: format!("still refuses: {refused}") });
                 }
-                self.pass(100)?;
+                self.advance(100)?;
             }
         }
         // The appends have taken time, so the deadline restarts.
         let until = self.shard.io.now().plus_millis(HEALED_MS);
-        let answering: Vec<LogId> = self.logs.keys().copied().filter(|id| !self.unflushed.contains_key(id)).collect();
-        while !answering.iter().all(|id| self.is_durable(*id)) {
+        let healthy: Vec<LogId> = self.logs.keys().copied().filter(|id| !self.unflushed.contains_key(id)).collect();
+        while !healthy.iter().all(|id| self.is_durable(*id)) {
             if self.shard.io.now() > until {
                 return Err(Violation::Stuck("records to become durable".to_owned()));
             }
-            self.pass(20)?;
+            self.advance(20)?;
         }
         Ok(())
     }
@@ -235,8 +235,8 @@ impl World {
     }
 
     /// A log with a failed flush of records must still refuse appends after a shortage would have healed.
-    fn failed_flushes_stay(&mut self) -> Result<(), Violation> {
-        self.pass(HEALED_MS / 2)?;
+    fn check_failed_flushes_persist(&mut self) -> Result<(), Violation> {
+        self.advance(HEALED_MS / 2)?;
         let records = self.unflushed.iter().filter(|(_, flush)| **flush == Flush::Records).map(|(id, _)| *id);
         for id in records.collect::<Vec<_>>() {
             if self.append(id)? != Err(AppendError::Unwritable) {

@@ -53,12 +53,12 @@ pub(crate) enum FollowerStep {
     Cut,
     CutByEpoch,
     Empty,
-    Aim(Moment),
+    Aim(CrashPoint),
 }
 
 /// A crash point that independently drawn steps hardly ever hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub(crate) enum CrashPoint {
     /// A base offset is written across two sectors, and still ascends without its leading bytes.
     TornOffset,
     /// A batch is written up to the end of a block, in a segment that was begun while files waited to be recycled.
@@ -76,11 +76,11 @@ impl FollowerStep {
         match rng.below(100) {
             0..30 => FollowerStep::Fetch { batches: 1 + rng.below(8) },
             30..48 => FollowerStep::FetchWithoutGaps { batches: 1 + rng.below(8) },
-            48..51 => FollowerStep::Aim(Moment::TornOffset),
-            51..55 => FollowerStep::Aim(Moment::OldBlockFollows),
-            55..56 => FollowerStep::Aim(Moment::AfterEmptying),
-            56..58 => FollowerStep::Aim(Moment::CheckpointInCut),
-            58..59 => FollowerStep::Aim(Moment::AfterKill),
+            48..51 => FollowerStep::Aim(CrashPoint::TornOffset),
+            51..55 => FollowerStep::Aim(CrashPoint::OldBlockFollows),
+            55..56 => FollowerStep::Aim(CrashPoint::AfterEmptying),
+            56..58 => FollowerStep::Aim(CrashPoint::CheckpointInCut),
+            58..59 => FollowerStep::Aim(CrashPoint::AfterKill),
             59..67 => FollowerStep::NewLeader,
             67..82 => FollowerStep::Read,
             82..89 => FollowerStep::AdvanceStart,
@@ -94,9 +94,9 @@ impl FollowerStep {
     pub(crate) fn turns_to_crash(self, rng: &mut Rng) -> Option<u64> {
         let (one_in, turns) = match self {
             FollowerStep::Fetch { .. } | FollowerStep::FetchWithoutGaps { .. } => (20, 30),
-            FollowerStep::Aim(Moment::TornOffset | Moment::OldBlockFollows | Moment::AfterKill) => (1, 2),
-            FollowerStep::Aim(Moment::AfterEmptying) => (1, 8),
-            FollowerStep::Aim(Moment::CheckpointInCut) => (1, 50),
+            FollowerStep::Aim(CrashPoint::TornOffset | CrashPoint::OldBlockFollows | CrashPoint::AfterKill) => (1, 2),
+            FollowerStep::Aim(CrashPoint::AfterEmptying) => (1, 8),
+            FollowerStep::Aim(CrashPoint::CheckpointInCut) => (1, 50),
             FollowerStep::Cut | FollowerStep::CutByEpoch | FollowerStep::Empty => (3, 120),
             FollowerStep::NewLeader | FollowerStep::Read | FollowerStep::AdvanceStart => return None,
         };

@@ -19,11 +19,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 /// The first stream id. The ids of the world's own connections stay below it.
-const FIRST_WIRE: u32 = 1 << 31;
+const FIRST_STREAM_ID: u32 = 1 << 31;
 
 /// The idle timeout. It is well below a client's request timeout, so the client learns of a dead connection before it
 /// blames the node.
-const SILENCE_MS: u32 = 10_000;
+const IDLE_TIMEOUT_MS: u32 = 10_000;
 
 /// How long a stream stays open after its client has left, in milliseconds.
 const LINGER_MS: u64 = 3_000;
@@ -36,7 +36,7 @@ pub(crate) struct Gateways {
     all: Vec<Rc<RefCell<Gateway>>>,
     /// How many of every four client connections use QUIC.
     quarters: u64,
-    next_wire: Cell<u32>,
+    next_stream_id: Cell<u32>,
 }
 
 /// A client's end of its stream.
@@ -44,7 +44,7 @@ pub(crate) struct Stream {
     gateway: Rc<RefCell<Gateway>>,
     /// Data that has arrived stays readable after the gateway has opened another connection.
     connection: Rc<RefCell<Client>>,
-    wire: u32,
+    stream_id: u32,
 }
 
 struct Gateway {
@@ -54,7 +54,7 @@ struct Gateway {
     rng: Rng,
     connection: Option<Rc<RefCell<Client>>>,
     /// The streams without a client, and when they are reset.
-    left: VecDeque<(Mono, u32)>,
+    abandoned: VecDeque<(Mono, u32)>,
     moves_at: Mono,
     closes_at: Mono,
     /// Event counts by name.
@@ -67,7 +67,7 @@ impl Gateways {
         let mut rng = plan.rng("gateways");
         let count = if plan.has(Feature::Quic) { 1 + rng.below(3) } else { 0 };
         let all = (0..count).map(|number| Rc::new(RefCell::new(Gateway::new(plan, node, number)))).collect();
-        Gateways { all, quarters: pick(&mut rng, &[1, 2, 4]), next_wire: Cell::new(FIRST_WIRE) }
+        Gateways { all, quarters: pick(&mut rng, &[1, 2, 4]), next_stream_id: Cell::new(FIRST_STREAM_ID) }
     }
 
     /// The gateway for a client's next connection; `None` for TCP. Draws no random number in a run without QUIC.
@@ -80,9 +80,9 @@ impl Gateways {
     pub(crate) fn open(&self, gateway: usize) -> Option<Stream> {
         let gateway = Rc::clone(&self.all[gateway]);
         let connection = gateway.borrow_mut().connect();
-        let wire = self.next_wire.replace(self.next_wire.get() + 1);
-        let is_open = connection.borrow_mut().open(wire);
-        is_open.then(|| Stream { gateway, connection, wire })
+        let stream_id = self.next_stream_id.replace(self.next_stream_id.get() + 1);
+        let is_open = connection.borrow_mut().open(stream_id);
+        is_open.then(|| Stream { gateway, connection, stream_id })
     }
 
     pub(crate) fn due(&self) -> Mono {
@@ -95,10 +95,10 @@ impl Gateways {
     }
 
     /// Ends all faults.
-    pub(crate) fn calm(&self) {
+    pub(crate) fn end_faults(&self) {
         for mut gateway in self.all.iter().map(|gateway| gateway.borrow_mut()) {
             (gateway.moves_at, gateway.closes_at) = (NEVER, NEVER);
-            gateway.socket.calm();
+            gateway.socket.end_faults();
         }
     }
 
@@ -125,10 +125,10 @@ impl Gateway {
             closes_at: first(Feature::Resets, 20_000),
             world: node.clone(),
             socket: Socket::new(plan, node, Rng::new(rng.next_u64())),
-            tuning: Tuning { congestion: plan.congestion(), window_bytes, silence_ms: SILENCE_MS },
+            tuning: Tuning { congestion: plan.congestion(), window_bytes, silence_ms: IDLE_TIMEOUT_MS },
             rng,
             connection: None,
-            left: VecDeque::new(),
+            abandoned: VecDeque::new(),
             counts: BTreeMap::new(),
         }
     }
@@ -141,8 +141,8 @@ impl Gateway {
 
     fn due(&self) -> Mono {
         let Some(connection) = &self.connection else { return NEVER };
-        let left_at = self.left.front().map_or(NEVER, |(at, _)| *at);
-        connection.borrow().due().unwrap_or(NEVER).min(left_at).min(self.moves_at).min(self.closes_at)
+        let reset_at = self.abandoned.front().map_or(NEVER, |(at, _)| *at);
+        connection.borrow().due().unwrap_or(NEVER).min(reset_at).min(self.moves_at).min(self.closes_at)
     }
 
     fn turn(&mut self, touched: &mut Vec<ConnId>) -> Result<(), Violation> {
@@ -153,10 +153,10 @@ impl Gateway {
         let Some(connection) = self.connection.clone() else { return Ok(()) };
         let mut connection = connection.borrow_mut();
         arrived.iter().for_each(|datagram| connection.receive(datagram, now));
-        while let Some((_, wire)) = self.left.pop_front_if(|(at, _)| *at <= now) {
-            connection.reset(wire);
+        while let Some((_, stream_id)) = self.abandoned.pop_front_if(|(at, _)| *at <= now) {
+            connection.reset(stream_id);
         }
-        self.strike(&mut connection, now);
+        self.inject_faults(&mut connection, now);
         connection.turn(now).into_iter().for_each(|datagram| self.socket.send(datagram));
         touched.extend(connection.take_touched().into_iter().map(ConnId));
         if let Some(loss) = connection.loss() {
@@ -166,7 +166,7 @@ impl Gateway {
         Ok(())
     }
 
-    fn strike(&mut self, connection: &mut Client, now: Mono) {
+    fn inject_faults(&mut self, connection: &mut Client, now: Mono) {
         if self.moves_at <= now {
             self.moves_at = now.plus_millis(1 + self.rng.below(5_000));
             self.socket.change_address();
@@ -197,27 +197,27 @@ fn name_of(loss: &ConnectionError) -> Result<&'static str, Violation> {
 
 impl Stream {
     pub(crate) fn id(&self) -> ConnId {
-        ConnId(self.wire)
+        ConnId(self.stream_id)
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.connection.borrow().is_closed(self.wire)
+        self.connection.borrow().is_closed(self.stream_id)
     }
 
     pub(crate) fn write(&self, bytes: &[u8]) {
-        self.connection.borrow_mut().write(self.wire, bytes);
+        self.connection.borrow_mut().write(self.stream_id, bytes);
     }
 
     pub(crate) fn read(&self) -> Vec<u8> {
-        self.connection.borrow_mut().read(self.wire)
+        self.connection.borrow_mut().read(self.stream_id)
     }
 
     pub(crate) fn close(&self) {
-        self.connection.borrow_mut().finish(self.wire);
+        self.connection.borrow_mut().finish(self.stream_id);
     }
 
     pub(crate) fn reset(&self) {
-        self.connection.borrow_mut().reset(self.wire);
+        self.connection.borrow_mut().reset(self.stream_id);
     }
 
     /// Drops all datagrams of its gateway until these times, towards the node and from it.
@@ -230,6 +230,6 @@ impl Drop for Stream {
     fn drop(&mut self) {
         let mut gateway = self.gateway.borrow_mut();
         let at = gateway.world.now().plus_millis(LINGER_MS);
-        gateway.left.push_back((at, self.wire));
+        gateway.abandoned.push_back((at, self.stream_id));
     }
 }

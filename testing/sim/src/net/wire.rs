@@ -7,11 +7,11 @@ use protocol::{ApiKey, Reader};
 use std::collections::VecDeque;
 
 /// Decodes the response to `in_flight`. Unlike a real client, the simulator allows no trailing bytes.
-pub(crate) fn decode<Q: Api>(asked: &InFlight, frame: Vec<u8>) -> Result<Answer<Q>, AnswerError> {
-    let mut reader = Reader::new(asked.body(&frame)?);
-    Q::decode_response(&mut reader, asked.version)?;
+pub(crate) fn decode<Q: Api>(in_flight: &InFlight, frame: Vec<u8>) -> Result<Answer<Q>, AnswerError> {
+    let mut reader = Reader::new(in_flight.body(&frame)?);
+    Q::decode_response(&mut reader, in_flight.version)?;
     reader.finish()?;
-    Answer::new(asked, frame)
+    Answer::new(in_flight, frame)
 }
 
 /// One connection of one client.
@@ -21,7 +21,7 @@ pub(crate) struct Link {
     incoming: Incoming,
     /// Responses that have arrived and were not polled yet.
     frames: VecDeque<Vec<u8>>,
-    next: i32,
+    next_correlation_id: i32,
     /// Requests that await their responses.
     pending: VecDeque<InFlight>,
 }
@@ -33,7 +33,7 @@ impl Link {
             client_id,
             incoming: Incoming::default(),
             frames: VecDeque::new(),
-            next: 0,
+            next_correlation_id: 0,
             pending: VecDeque::new(),
         }
     }
@@ -43,25 +43,25 @@ impl Link {
     }
 
     /// The API of the oldest pending request.
-    pub(crate) fn waits_for(&self) -> Option<ApiKey> {
-        self.pending.front().map(|asked| asked.key)
+    pub(crate) fn oldest_pending_api(&self) -> Option<ApiKey> {
+        self.pending.front().map(|in_flight| in_flight.key)
     }
 
     /// Sends a request that expects a response.
-    pub(crate) fn ask<Q: Api>(&mut self, version: i16, request: &Q) {
-        let asked = self.tell(version, request);
-        self.pending.push_back(asked);
+    pub(crate) fn send<Q: Api>(&mut self, version: i16, request: &Q) {
+        let in_flight = self.send_oneway(version, request);
+        self.pending.push_back(in_flight);
     }
 
     /// Sends a request without waiting for a response, as for `acks=0`.
-    pub(crate) fn tell<Q: Api>(&mut self, version: i16, request: &Q) -> InFlight {
-        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        self.next += 1;
+    pub(crate) fn send_oneway<Q: Api>(&mut self, version: i16, request: &Q) -> InFlight {
+        let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next_correlation_id };
+        self.next_correlation_id += 1;
         #[expect(clippy::expect_used, reason = "requests of ours are small and valid")]
         let frame =
-            asked.frame(self.client_id, |w| request.encode(w, version)).expect("a request of ours can be written");
+            in_flight.frame(self.client_id, |w| request.encode(w, version)).expect("a request of ours can be written");
         self.peer.write(&frame);
-        asked
+        in_flight
     }
 
     /// The next response's request and frame, once the frame is complete.
@@ -74,14 +74,14 @@ impl Link {
         }
         let Some(frame) = self.frames.pop_front() else { return Ok(None) };
         // An unsolicited response matches no correlation id, and so is reported as out of order.
-        let nothing = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: -2 };
-        let asked = self.pending.pop_front().unwrap_or(nothing);
-        match asked.body(&frame) {
-            Ok(_) => Ok(Some((asked, frame))),
+        let unsolicited = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: -2 };
+        let in_flight = self.pending.pop_front().unwrap_or(unsolicited);
+        match in_flight.body(&frame) {
+            Ok(_) => Ok(Some((in_flight, frame))),
             Err(AnswerError::OtherRequest { got, expected }) => {
                 Err(Violation::AnswersOutOfOrder { who: who.to_owned(), expected, got })
             }
-            Err(AnswerError::Unreadable(error)) => Err(bad(asked.key.name(), error.to_string())),
+            Err(AnswerError::Unreadable(error)) => Err(bad(in_flight.key.name(), error.to_string())),
         }
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use transport_quic::congestion::Congestion;
 
 const CONTROLLER_PORT: u16 = 9093;
-const GUESTS_PORT: u16 = 9094;
+const SASL_PORT: u16 = 9094;
 const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 /// The user name and password of the SASL client.
 pub(crate) const GUEST: &str = "guest";
@@ -155,7 +155,7 @@ impl Plan {
         // A single node starts as its users start it, without quorum settings.
         broker.cluster = (!self.is_single()).then_some(cluster);
         if self.has(Feature::Rules) {
-            add_guests(&mut broker, SocketAddr::new(ip, GUESTS_PORT));
+            add_sasl_listener(&mut broker, SocketAddr::new(ip, SASL_PORT));
         }
         broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
         // Each node has limits of its own, so the segments of replicas end at different offsets.
@@ -194,7 +194,7 @@ fn values<V: ToString>(entries: impl IntoIterator<Item = (&'static str, V)>) -> 
 }
 
 /// Adds a second listener, which requires SASL authentication.
-fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
+fn add_sasl_listener(broker: &mut BrokerSettings, bind: SocketAddr) {
     let users = format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{GUEST}={GUEST};");
     let settings = [
         ("sasl.enabled.mechanisms", "PLAIN".to_owned()),

@@ -42,12 +42,12 @@ pub struct Client {
     /// Represents the start of the simulated clock. Only differences from it matter.
     zero: Instant,
     due: Option<Mono>,
-    wires: BTreeMap<u32, Wire>,
+    streams: BTreeMap<u32, StreamState>,
     touched: Vec<u32>,
     loss: Option<ConnectionError>,
 }
 
-struct Wire {
+struct StreamState {
     on: StreamId,
     unsent: BytesMut,
     /// The stream is finished once `unsent` is empty.
@@ -76,7 +76,16 @@ impl Client {
         let connecting = endpoint.connect(zero + Duration::from_nanos(now.0), config, server, "node");
         #[expect(clippy::expect_used, reason = "a new endpoint has ids, and the stand-in refuses nothing")]
         let (handle, quic) = connecting.expect("the address has a host and a port");
-        Client { endpoint, handle, quic, zero, due: Some(now), wires: BTreeMap::new(), touched: Vec::new(), loss: None }
+        Client {
+            endpoint,
+            handle,
+            quic,
+            zero,
+            due: Some(now),
+            streams: BTreeMap::new(),
+            touched: Vec::new(),
+            loss: None,
+        }
     }
 
     /// When it needs a turn.
@@ -90,46 +99,46 @@ impl Client {
     }
 
     /// Whether no more bytes will arrive on a stream.
-    pub fn is_closed(&self, wire: u32) -> bool {
-        self.loss.is_some() || self.wires.get(&wire).is_none_or(|wire| wire.is_closed)
+    pub fn is_closed(&self, stream: u32) -> bool {
+        self.loss.is_some() || self.streams.get(&stream).is_none_or(|stream| stream.is_closed)
     }
 
     /// Opens the stream with this number unless it exists. Returns false without an established connection, or at the
     /// server's stream limit.
-    pub fn open(&mut self, wire: u32) -> bool {
-        if !self.wires.contains_key(&wire)
+    pub fn open(&mut self, stream: u32) -> bool {
+        if !self.streams.contains_key(&stream)
             && !self.quic.is_handshaking()
             && let Some(on) = self.quic.streams().open(Dir::Bi)
         {
             let (unsent, arrived) = (BytesMut::new(), Vec::new());
-            self.wires.insert(wire, Wire { on, unsent, is_finishing: false, arrived, is_closed: false });
+            self.streams.insert(stream, StreamState { on, unsent, is_finishing: false, arrived, is_closed: false });
         }
-        self.wires.contains_key(&wire)
+        self.streams.contains_key(&stream)
     }
 
     /// Queues bytes, which are sent as flow control allows.
-    pub fn write(&mut self, wire: u32, bytes: &[u8]) {
-        self.wires.entry(wire).and_modify(|wire| wire.unsent.extend_from_slice(bytes));
+    pub fn write(&mut self, stream: u32, bytes: &[u8]) {
+        self.streams.entry(stream).and_modify(|stream| stream.unsent.extend_from_slice(bytes));
         self.wake();
     }
 
     /// Takes all bytes that have arrived on a stream.
-    pub fn read(&mut self, wire: u32) -> Vec<u8> {
-        self.wires.get_mut(&wire).map(|wire| std::mem::take(&mut wire.arrived)).unwrap_or_default()
+    pub fn read(&mut self, stream: u32) -> Vec<u8> {
+        self.streams.get_mut(&stream).map(|stream| std::mem::take(&mut stream.arrived)).unwrap_or_default()
     }
 
     /// Finishes a stream after the bytes that were written.
-    pub fn finish(&mut self, wire: u32) {
-        self.wires.entry(wire).and_modify(|wire| wire.is_finishing = true);
+    pub fn finish(&mut self, stream: u32) {
+        self.streams.entry(stream).and_modify(|stream| stream.is_finishing = true);
         self.wake();
     }
 
     /// Resets a stream in both directions, and forgets it.
-    pub fn reset(&mut self, wire: u32) {
-        let Some(wire) = self.wires.remove(&wire) else { return };
+    pub fn reset(&mut self, stream: u32) {
+        let Some(stream) = self.streams.remove(&stream) else { return };
         // Each call fails if its direction has already ended.
-        let _ = self.quic.send_stream(wire.on).reset(CloseCode::NoError.into());
-        let _ = self.quic.recv_stream(wire.on).stop(CloseCode::NoError.into());
+        let _ = self.quic.send_stream(stream.on).reset(CloseCode::NoError.into());
+        let _ = self.quic.recv_stream(stream.on).stop(CloseCode::NoError.into());
         self.wake();
     }
 
@@ -172,15 +181,15 @@ impl Client {
             match event {
                 Event::ConnectionLost { reason } => self.lose(reason),
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    if let Some((number, wire)) = self.wires.iter_mut().find(|(_, wire)| wire.on == id) {
-                        wire.receive(&mut self.quic);
+                    if let Some((number, stream)) = self.streams.iter_mut().find(|(_, stream)| stream.on == id) {
+                        stream.receive(&mut self.quic);
                         self.touched.push(*number);
                     }
                 }
                 _ => {}
             }
         }
-        self.wires.values_mut().for_each(|wire| wire.send(&mut self.quic));
+        self.streams.values_mut().for_each(|stream| stream.send(&mut self.quic));
         let (mut datagrams, mut next) = (Vec::new(), Vec::new());
         while self.quic.poll_transmit(now, 1, &mut next).is_some() {
             datagrams.push(std::mem::take(&mut next));
@@ -196,7 +205,7 @@ impl Client {
 
     fn lose(&mut self, reason: ConnectionError) {
         self.loss.get_or_insert(reason);
-        self.touched.extend(self.wires.keys());
+        self.touched.extend(self.streams.keys());
     }
 
     fn wake(&mut self) {
@@ -208,7 +217,7 @@ impl Client {
     }
 }
 
-impl Wire {
+impl StreamState {
     fn receive(&mut self, quic: &mut Connection) {
         let mut stream = quic.recv_stream(self.on);
         let Ok(mut chunks) = stream.read(true) else { return };

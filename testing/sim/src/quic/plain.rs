@@ -147,9 +147,9 @@ struct Session {
     ours: Vec<u8>,
     theirs: Option<TransportParameters>,
     /// The received part of the peer's next message.
-    begun: Vec<u8>,
+    partial_message: Vec<u8>,
     /// The number of complete messages from the peer.
-    heard: usize,
+    received_count: usize,
     /// The number of our own steps. Each yields a message, keys, or both.
     steps: usize,
 }
@@ -158,31 +158,31 @@ impl Session {
     fn new(side: Side, parameters: &TransportParameters) -> Session {
         let mut ours = Vec::new();
         parameters.write(&mut ours);
-        Session { side, ours, theirs: None, begun: Vec::new(), heard: 0, steps: 0 }
+        Session { side, ours, theirs: None, partial_message: Vec::new(), received_count: 0, steps: 0 }
     }
 }
 
 impl crypto::Session for Session {
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
-        self.begun.extend_from_slice(bytes);
-        while let Some((len, rest)) = self.begun.split_first_chunk()
+        self.partial_message.extend_from_slice(bytes);
+        while let Some((len, rest)) = self.partial_message.split_first_chunk()
             && let Some((mut message, rest)) = rest.split_at_checked(usize::from(u16::from_be_bytes(*len)))
         {
-            match (self.side, self.steps, self.heard) {
+            match (self.side, self.steps, self.received_count) {
                 (Side::Server, 0, 0) | (Side::Client, 2, 1) => {
                     self.theirs = Some(TransportParameters::read(self.side, &mut message)?);
                 }
                 (Side::Client, 1, 0) | (Side::Server, 2, 1) => {}
                 _ => return Err(TransportErrorCode::PROTOCOL_VIOLATION.into()),
             }
-            self.heard += 1;
-            self.begun = rest.to_vec();
+            self.received_count += 1;
+            self.partial_message = rest.to_vec();
         }
         Ok(false)
     }
 
     fn write_handshake(&mut self, out: &mut Vec<u8>) -> Option<Keys> {
-        let (message, keys): (Option<&[u8]>, _) = match (self.side, self.steps, self.heard) {
+        let (message, keys): (Option<&[u8]>, _) = match (self.side, self.steps, self.received_count) {
             (Side::Client, 0, 0) => (Some(&self.ours), None),
             (Side::Client, 1, 1) => (None, Some(keys())),
             (Side::Server, 0, 1) | (Side::Client, 2, 2) => (Some(&[]), Some(keys())),
@@ -198,7 +198,7 @@ impl crypto::Session for Session {
     }
 
     fn is_handshaking(&self) -> bool {
-        self.heard < MESSAGES
+        self.received_count < MESSAGES
     }
 
     fn transport_parameters(&self) -> Result<Option<TransportParameters>, TransportError> {

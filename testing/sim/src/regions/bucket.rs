@@ -32,27 +32,27 @@ pub(super) fn waiting<'a>(scene: &Scene, request: FetchRequest<'a>) -> FetchRequ
 }
 
 /// The backup of an idle primary eventually has its `log`, and nothing of a tail that a failback has truncated.
-pub(super) async fn audit_backup(me: &Actor, side: usize, log: &Log) -> Checked {
+pub(super) async fn audit_backup(me: &Actor, region: usize, log: &Log) -> Checked {
     if !me.scene.plan.has(Feature::Backup) {
         return Ok(());
     }
-    let image = image(&me.scene, side).unwrap_or_default();
-    await_restore(me, &image, |restore| Ok(check_has(restore, side, log))).await.map(drop)
+    let image = image(&me.scene, region).unwrap_or_default();
+    await_restore(me, &image, |restore| Ok(check_has(restore, region, log))).await.map(drop)
 }
 
 /// Sometimes restores the primary into a new cluster while its jobs run. They must have their results exactly once
 /// there.
-pub(super) fn restore_running(me: &mut Actor, side: usize) -> Checked {
+pub(super) fn restore_running(me: &mut Actor, region: usize) -> Checked {
     if !me.scene.plan.has(Feature::Backup) || me.rng.coin() {
         return Ok(());
     }
-    let image = image(&me.scene, side).unwrap_or_default();
+    let image = image(&me.scene, region).unwrap_or_default();
     let restore = Restore::latest(&me.scene, &image)?;
     let Some(restore) = restore.filter(|it| !it.batches(pipeline::STATE, 0).is_empty()) else { return Ok(()) };
-    restore.carry_out(&me.scene, async |me| pipeline::check(me, 0).await?)
+    restore.restore_into_new_cluster(&me.scene, async |me| pipeline::check(me, 0).await?)
 }
 
-fn check_has(restore: &Restore, side: usize, log: &Log) -> Checked {
+fn check_has(restore: &Restore, region: usize, log: &Log) -> Checked {
     let mut restored = Log::new();
     for index in 0..PARTITIONS {
         for batch in iter_batches(restore.batches(TOPIC, index)) {
@@ -63,6 +63,6 @@ fn check_has(restore: &Restore, side: usize, log: &Log) -> Checked {
     // The marker of a transaction that times out can still follow the log.
     let wrong = log.iter().find(|(at, batch)| restored.get(at) != Some(batch));
     let found = wrong.and_then(|(at, _)| restored.get(at));
-    ensure!(wrong.is_none(), "backup differs: region {side} has {wrong:?}, and its backup {found:?}");
+    ensure!(wrong.is_none(), "backup differs: region {region} has {wrong:?}, and its backup {found:?}");
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Failbacks of a tiered primary that has committed a transaction which the failover aborted.
 
 use super::pipeline::{STATE, STREAM, STREAM_PARTITIONS, read_all};
-use super::{addresses, await_baseline, check_whole, fail_over, find_coordinator, line, role, send, set};
-use crate::actor::{Actor, PATIENCE_MS};
+use super::{addresses, await_baseline, change_wan_links, check_healthy, fail_over, find_coordinator, role, send, set};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::tiering::ENABLE;
 use crate::plan::{Feature, Links, Plan};
@@ -43,7 +43,7 @@ fn run_and(
     let scene = Rc::new(Scene::new(&plan));
     Actor::spawn(&scene, "the story", async move |mut me| {
         let producer = follow_with_open_transaction(&mut me, local_bytes, old_count).await?;
-        line(&me.scene, |link| link.is_cut = true);
+        change_wan_links(&me.scene, |link| link.is_cut = true);
         end(&mut me, producer).await?;
         write_segments(&mut me, PRIMARY, "tail", RECORDS).await?;
         fail_over(&mut me, 1).await?;
@@ -54,8 +54,8 @@ fn run_and(
             me.scene.node(id).paused_until = me.now().plus_millis(split_ms);
         }
         me.sleep(split_ms + 15_000).await;
-        line(&me.scene, |link| link.is_cut = false);
-        me.wait_for(PATIENCE_MS, "the old primary stays writable", |scene| {
+        change_wan_links(&me.scene, |link| link.is_cut = false);
+        me.wait_for(WAIT_TIMEOUT_MS, "the old primary stays writable", |scene| {
             role(scene, 0).is_some_and(RegionRole::follows)
         })
         .await?;
@@ -64,7 +64,7 @@ fn run_and(
         me.sleep(20_000).await;
 
         // Only a read from the bucket shows what its extents list as aborted.
-        me.ask(FOLLOWER, 1, &requests::set_configs(2, STREAM, &[("local.retention.bytes", "1")])).await?;
+        me.call(FOLLOWER, 1, &requests::set_configs(2, STREAM, &[("local.retention.bytes", "1")])).await?;
         me.sleep(15_000).await;
         check_same_records(&mut me, old_count).await?;
         finish(&mut me).await
@@ -74,13 +74,13 @@ fn run_and(
 
 /// Returns the producer, whose one record both regions have in a sealed segment.
 async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_count: usize) -> Checked<(i64, i16)> {
-    me.until(PATIENCE_MS, |scene| check_whole(scene, 0)).await?;
+    me.until(WAIT_TIMEOUT_MS, |scene| check_healthy(scene, 0)).await?;
     me.sleep(3_000).await;
     let configs = [(ENABLE, "true"), ("local.retention.bytes", local_bytes), ("segment.ms", "200")];
     let topics =
         [requests::create_topic(STREAM, STREAM_PARTITIONS, 1, &configs), requests::create_topic(STATE, 1, 1, &[])];
     let topics = topics.map(|request| request.topics).concat();
-    me.ask(PRIMARY, 7, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
+    me.call(PRIMARY, 7, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
     for key_type in [0, 1] {
         find_coordinator(me, 0, ID, key_type).await?;
         me.sleep(1_000).await;
@@ -91,7 +91,7 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_cou
     set(me, 1, &[(ROLE, "follower"), (PEER, &peer)], RegionRole::follows).await?;
     await_baseline(me, 1).await?;
 
-    let answer = me.ask(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
+    let answer = me.call(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
     let producer = (answer.read().producer_id, answer.read().producer_epoch);
     let builder = BatchBuilder::new().producer(producer.0, producer.1, 0).transactional();
     let batch = me.scene.batch(builder, None, Some(b"revoked"));
@@ -101,7 +101,7 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_cou
 
     let key = super::image(&me.scene, 0).and_then(|image| image.topic(STREAM)?.partition(0).map(key_of));
     let key = key.ok_or("no topic")?;
-    me.wait_for(PATIENCE_MS, "the follower lags", |scene| {
+    me.wait_for(WAIT_TIMEOUT_MS, "the follower lags", |scene| {
         let [primary, follower] = [PRIMARY, FOLLOWER].map(|id| scene.replica(id, key).map(|it| it.offsets.end));
         primary == follower
     })
@@ -110,7 +110,7 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_cou
 }
 
 async fn end(me: &mut Actor, producer: (i64, i16)) -> Checked {
-    let answer = me.ask(PRIMARY, 5, &Transactional(ID, producer).end(true)).await?.ok_or("no response to EndTxn")?;
+    let answer = me.call(PRIMARY, 5, &Transactional(ID, producer).end(true)).await?.ok_or("no response to EndTxn")?;
     ensure!(answer.read().error_code == 0, "the commit fails with {}", answer.read().error_code);
     Ok(())
 }
@@ -126,10 +126,10 @@ async fn write_segments(me: &mut Actor, to: i32, value: &str, count: usize) -> C
 
 async fn check_same_records(me: &mut Actor, old_count: usize) -> Checked {
     let expected = [vec!["old"; old_count], vec!["shared"; RECORDS], vec!["new"; RECORDS]].concat();
-    for side in [0, 1] {
-        let records = read_all(me, side, (STREAM, 0)).await?.ok_or("a region is unreadable")?;
+    for region in [0, 1] {
+        let records = read_all(me, region, (STREAM, 0)).await?.ok_or("a region is unreadable")?;
         let values = Vec::from_iter(records.iter().map(|record| &*record.value));
-        ensure!(values == expected, "region {side} has {values:?}");
+        ensure!(values == expected, "region {region} has {values:?}");
     }
     Ok(())
 }
@@ -169,7 +169,7 @@ mod tests {
             let has_caveat =
                 |is_consistent| if is_consistent { Err("the restore has no caveat".into()) } else { Ok(()) };
             let restore = await_restore(me, &image, |restore| Ok(has_caveat(restore.is_consistent()))).await?;
-            restore.carry_out(&me.scene, async |_| Ok(()))
+            restore.restore_into_new_cluster(&me.scene, async |_| Ok(()))
         })
         .unwrap();
     }

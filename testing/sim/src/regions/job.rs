@@ -16,9 +16,9 @@ const IDS: [&str; 2] = ["job-0", "job-1"];
 pub(super) async fn run(mut me: Actor, shared: Rc<Shared>) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(200).await;
-        if let Some(side) = shared.job_side.get().filter(|_| !shared.is_paused.get()) {
+        if let Some(region) = shared.job_region.get().filter(|_| !shared.is_paused.get()) {
             shared.writing.update(|count| count + 1);
-            transact(&mut me, side).await?;
+            transact(&mut me, region).await?;
             shared.writing.update(|count| count - 1);
         }
     }
@@ -28,21 +28,21 @@ pub(super) async fn run(mut me: Actor, shared: Rc<Shared>) -> Checked {
 pub(super) async fn audit(mut me: Actor, shared: Rc<Shared>) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(200).await;
-        if let Some(side) = shared.job_side.get() {
-            check(&mut me, IDS[side], 1 - side).await?;
+        if let Some(region) = shared.job_region.get() {
+            check(&mut me, IDS[region], 1 - region).await?;
         }
     }
     Ok(())
 }
 
 /// Each transaction has a new epoch, which aborts what the last one has left open.
-async fn transact(me: &mut Actor, side: usize) -> Checked {
-    let (id, index) = (IDS[side], me.rng.below(PARTITIONS as u64) as i32);
-    let nodes = (find_coordinator(me, side, id, 0).await?, find_coordinator(me, side, id, 1).await?);
-    let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, side, (TOPIC, index))) else {
+async fn transact(me: &mut Actor, region: usize) -> Checked {
+    let (id, index) = (IDS[region], me.rng.below(PARTITIONS as u64) as i32);
+    let nodes = (find_coordinator(me, region, id, 0).await?, find_coordinator(me, region, id, 1).await?);
+    let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, region, (TOPIC, index))) else {
         return Ok(());
     };
-    let Some(answer) = me.ask(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
+    let Some(answer) = me.call(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
     let producer = answer.read();
     let (0, producer_id, producer_epoch) = (producer.error_code, producer.producer_id, producer.producer_epoch) else {
         return Ok(());
@@ -50,8 +50,8 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
     let producer = Transactional(id, (producer_id, producer_epoch));
 
     // If an addition fails, the write that depends on it is rejected.
-    me.ask(to, 3, &producer.add_partitions(&[(TOPIC, &[index])])).await?;
-    me.ask(to, 3, &producer.add_offsets(id)).await?;
+    me.call(to, 3, &producer.add_partitions(&[(TOPIC, &[index])])).await?;
+    me.call(to, 3, &producer.add_offsets(id)).await?;
 
     let builder = BatchBuilder::new().producer(producer_id, producer_epoch, 0).transactional();
     let batch = me.scene.batch(builder, None, Some(b"output"));
@@ -60,28 +60,28 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
 
     let mut commit = producer.commit_offset(id, TOPIC, 0, 0);
     commit.topics[0].partitions[0].committed_metadata = Some(format!("{index} {output}").into());
-    me.ask(groups, 3, &commit).await?;
+    me.call(groups, 3, &commit).await?;
     me.sleep_about(100).await;
     let committed = me.rng.below(5) > 0;
-    me.ask(to, 3, &producer.end(committed)).await.map(drop)
+    me.call(to, 3, &producer.end(committed)).await.map(drop)
 }
 
-async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
-    let Some(to) = find_coordinator(me, side, group, 0).await? else { return Ok(()) };
-    let Some(answer) = me.ask(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
+async fn check(me: &mut Actor, group: &str, region: usize) -> Checked {
+    let Some(to) = find_coordinator(me, region, group, 0).await? else { return Ok(()) };
+    let Some(answer) = me.call(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
     let position = answer.read().topics.first().and_then(|topic| {
         let (index, offset) = topic.partitions.first()?.metadata.as_deref()?.split_once(' ')?;
         index.parse::<i32>().ok().zip(offset.parse::<i64>().ok())
     });
     let Some((partition_index, output)) = position else { return Ok(()) };
 
-    let Some(to) = leader(&me.scene, side, (TOPIC, partition_index)) else { return Ok(()) };
+    let Some(to) = leader(&me.scene, region, (TOPIC, partition_index)) else { return Ok(()) };
     let request = ListOffsetsRequest { isolation_level: 1, ..requests::list_offsets(TOPIC, partition_index, -1) };
-    let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(()) };
+    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(()) };
     let stable = &answer.read().topics[0].partitions[0];
     ensure!(
         stable.error_code != 0 || stable.offset > output,
-        "offset ahead: region {side} has the group offset for output {output}, but partition {partition_index} is stable only below {}",
+        "offset ahead: region {region} has the group offset for output {output}, but partition {partition_index} is stable only below {}",
         stable.offset
     );
     Ok(())

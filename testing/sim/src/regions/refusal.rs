@@ -1,7 +1,7 @@
 //! The primary denies its follower's nodes all access to the cluster resource, by their addresses.
 
 use super::{ids, image};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use broker::metadata::region::TROUBLE;
 use protocol::messages::create_acls::AclCreation;
@@ -23,11 +23,11 @@ pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
         permission_type: permission as i8,
     });
     let request = CreateAclsRequest { creations: creations.collect() };
-    let answer = me.ask(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
+    let answer = me.call(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
     let results = answer.read().results;
     ensure!(results.iter().all(|it| it.error_code == 0), "stuck: CreateAcls returns {results:?}");
 
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         let image = image(scene, 1 - primary).unwrap_or_default();
         let trouble = image.region_value(TROUBLE);
         ensure!(trouble.is_some_and(|it| it.contains("denies access")), "a refusal is reported as {trouble:?}");
@@ -46,5 +46,5 @@ pub(super) async fn allow(me: &mut Actor, primary: usize) -> Checked {
         operation: Operation::All as i8,
         permission_type: Permission::Deny as i8,
     }];
-    me.ask(ids(&me.scene, primary)[0], 2, &DeleteAclsRequest { filters }).await.map(drop)
+    me.call(ids(&me.scene, primary)[0], 2, &DeleteAclsRequest { filters }).await.map(drop)
 }

@@ -2,8 +2,8 @@
 //! seldom give such a partition a node of its own.
 
 use super::pipeline::{self, JOBS, STATE, STREAM, STREAM_PARTITIONS};
-use super::{Shared, addresses, await_baseline, check_whole, fail_over, find_coordinator, line, set};
-use crate::actor::{Actor, PATIENCE_MS};
+use super::{Shared, addresses, await_baseline, change_wan_links, check_healthy, fail_over, find_coordinator, set};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::Checked;
 use crate::plan::{Links, Plan};
 use crate::scene::Scene;
@@ -26,7 +26,7 @@ pub(crate) fn compacted_state_overtakes_its_output() -> Checked {
     run(STATE, async |me, node| {
         me.scene.change_link([node, FOLLOWER], |link| link.is_cut = true);
         me.sleep(2_000).await;
-        line(&me.scene, |link| link.is_cut = true);
+        change_wan_links(&me.scene, |link| link.is_cut = true);
         me.sleep(4_000).await;
         me.scene.change_link([node, FOLLOWER], |link| link.is_cut = false);
         me.sleep(6_000).await;
@@ -46,12 +46,12 @@ fn run(topic: &'static str, outage: impl AsyncFnOnce(&Actor, i32) + 'static) -> 
         let (node, peer) = (create_topics(&mut me, topic).await?, addresses(&me.scene, 0));
         set(&mut me, 1, &[(ROLE, "follower"), (PEER, &peer)], RegionRole::follows).await?;
         await_baseline(&mut me, 1).await?;
-        let shared = Rc::new(Shared { pipeline_side: Some(0).into(), ..Shared::default() });
+        let shared = Rc::new(Shared { pipeline_region: Some(0).into(), ..Shared::default() });
         Actor::spawn(&me.scene, "the job", |me| pipeline::run(me, JOBS[0], shared));
         me.sleep(3_000).await;
 
         outage(&me, node).await;
-        line(&me.scene, |link| link.is_cut = true);
+        change_wan_links(&me.scene, |link| link.is_cut = true);
         me.scene.is_ending.set(true);
         me.sleep(200).await;
         fail_over(&mut me, 1).await
@@ -60,7 +60,7 @@ fn run(topic: &'static str, outage: impl AsyncFnOnce(&Actor, i32) + 'static) -> 
 }
 
 async fn create_topics(me: &mut Actor, separate: &str) -> Checked<i32> {
-    me.until(PATIENCE_MS, |scene| check_whole(scene, 0)).await?;
+    me.until(WAIT_TIMEOUT_MS, |scene| check_healthy(scene, 0)).await?;
     let mut coordinators = Vec::new();
     for key_type in [0, 1] {
         // The first request creates the coordinator's topic.
@@ -76,6 +76,6 @@ async fn create_topics(me: &mut Actor, separate: &str) -> Checked<i32> {
         let configs = [("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0"), ("min.insync.replicas", "1")];
         requests::create_assigned_topic(name, (0..count).map(assign), &configs).topics
     });
-    me.ask(1, 7, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
+    me.call(1, 7, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
     Ok(node)
 }

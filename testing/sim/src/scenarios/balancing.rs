@@ -1,9 +1,9 @@
 //! Jobs that change the set of nodes, which seeds do not draw.
 
 use super::steps::{create, play, produce};
-use crate::actor::PATIENCE_MS;
+use crate::actor::WAIT_TIMEOUT_MS;
 use crate::checks::{Checked, ensure};
-use crate::clients::balancing::{JOB, check_done, insist};
+use crate::clients::balancing::{JOB, alter_with_retries, check_done};
 use crate::scene::Scene;
 
 #[test]
@@ -14,15 +14,15 @@ fn a_decommission_keeps_the_vote_while_the_quorum_needs_it() {
         me.stop(&[3]).await?;
         me.sleep(3_000).await;
 
-        insist(&mut me, &[(JOB, Some("decommission 1"))]).await?;
-        me.until(PATIENCE_MS, |scene| check_replicas(scene, &[2])).await?;
+        alter_with_retries(&mut me, &[(JOB, Some("decommission 1"))]).await?;
+        me.until(WAIT_TIMEOUT_MS, |scene| check_replicas(scene, &[2])).await?;
         me.sleep(3_000).await;
         // This commits only if node 1 still votes.
-        insist(&mut me, &[("balancer.interval.ms", Some("5000"))]).await?;
+        alter_with_retries(&mut me, &[("balancer.interval.ms", Some("5000"))]).await?;
         ensure!(check_done(&me.scene).is_err(), "the job has ended early");
 
         me.start(&[3]);
-        me.until(PATIENCE_MS, check_done).await?;
+        me.until(WAIT_TIMEOUT_MS, check_done).await?;
         let voters = Vec::from_iter(me.scene.image().quorum().voters().into_iter().map(|(id, _)| id));
         ensure!(voters == [2, 3], "the voters are {voters:?}");
         Ok(())
@@ -34,11 +34,14 @@ fn the_balancer_replaces_the_replica_of_a_node_that_stays_down() {
     play(async |mut me| {
         create(&mut me, &[1, 2], &[]).await?;
         produce(&mut me, 0, 0, Some(b"copied")).await?;
-        insist(&mut me, &[("balancer.enable", Some("true")), ("balancer.dead.broker.timeout.ms", Some("2000"))])
-            .await?;
+        alter_with_retries(
+            &mut me,
+            &[("balancer.enable", Some("true")), ("balancer.dead.broker.timeout.ms", Some("2000"))],
+        )
+        .await?;
         me.stop(&[2]).await?;
-        me.until(PATIENCE_MS, |scene| check_replicas(scene, &[1, 3])).await?;
-        me.until(PATIENCE_MS, check_done).await
+        me.until(WAIT_TIMEOUT_MS, |scene| check_replicas(scene, &[1, 3])).await?;
+        me.until(WAIT_TIMEOUT_MS, check_done).await
     });
 }
 

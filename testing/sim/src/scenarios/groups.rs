@@ -32,8 +32,9 @@ pub(crate) fn held_heartbeat_returns_the_new_assignment() -> Checked {
     run(&[Feature::Groups], async |mut me| {
         let [owner, mut successor] = join(&mut me).await?;
         let (client_software_name, client_software_version) = ("apache-kafka-java".into(), "4.3.1".into());
-        me.hang_up();
-        me.ask(successor.coordinator, 3, &ApiVersionsRequest { client_software_name, client_software_version }).await?;
+        me.disconnect();
+        me.call(successor.coordinator, 3, &ApiVersionsRequest { client_software_name, client_software_version })
+            .await?;
 
         Actor::spawn(&me.scene, "the owner", async move |mut me| {
             me.sleep(200).await;
@@ -49,7 +50,7 @@ pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
     run(&[Feature::Groups], async |mut me| {
         create(&mut me, &[1], &[]).await?;
         let first = await_coordinator(&mut me, GROUP, 0).await?;
-        me.ask(first, 8, &requests::offset_commit(GROUP, "t0", 0, 7)).await?;
+        me.call(first, 8, &requests::offset_commit(GROUP, "t0", 0, 7)).await?;
         let image = me.scene.image();
         let partitions = &image.topic("__consumer_offsets").ok_or("no offsets topic")?.partitions;
         let next = partitions.iter().find(|it| it.leader == first).ok_or("no leader")?.replicas[1];
@@ -120,7 +121,7 @@ impl Member {
             topic_partitions: Some(Vec::from_iter(self.owns.then_some(owned))),
             ..Default::default()
         };
-        let answer = me.ask(self.coordinator, 1, &request).await?.ok_or("no response")?;
+        let answer = me.call(self.coordinator, 1, &request).await?.ok_or("no response")?;
         let response = answer.read();
         ensure!(response.error_code == 0, "the {} gets {response:?}", self.id);
 

@@ -105,13 +105,13 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
     permit_loss(&me.scene);
     match loss {
         Loss::Retention => {
-            me.ask(FIRST, 1, &requests::set_configs(2, "t0", &[("retention.ms", "7")])).await?;
+            me.call(FIRST, 1, &requests::set_configs(2, "t0", &[("retention.ms", "7")])).await?;
             restart(me, &[SECOND]).await?;
             until_exactly(me, |scene| replica(scene, FIRST).is_some_and(|it| it.offsets.start == end)).await?;
         }
         Loss::DeleteRecords => {
             let request = requests::delete_records("t0", 0, end - 1);
-            me.ask(FIRST, 2, &DeleteRecordsRequest { timeout_ms: 2_000, ..request }).await?;
+            me.call(FIRST, 2, &DeleteRecordsRequest { timeout_ms: 2_000, ..request }).await?;
             until_exactly(me, |scene| replica(scene, FIRST).is_some_and(|it| it.offsets.start > 0)).await?;
             write(me, FIRST, 4..8).await?;
         }
@@ -129,7 +129,7 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
             elect_unclean(me, key).await?;
         }
         Loss::TopicDeletion => {
-            me.ask(FIRST, 5, &DeleteTopicsRequest { timeout_ms: 2_000, ..requests::delete_topic("t0") }).await?;
+            me.call(FIRST, 5, &DeleteTopicsRequest { timeout_ms: 2_000, ..requests::delete_topic("t0") }).await?;
             until_exactly(me, |scene| !scene.exists(key)).await?;
         }
     }
@@ -142,7 +142,7 @@ async fn lose_and_restore(me: &mut Actor, loss: Loss) -> Checked {
     let batches = iter_batches(restore.batches("t0", 0)).flatten();
     let found = Batches::from_iter(batches.map(|batch| (batch.base_offset(), batch.crc())));
     ensure!(found == written, "past lost: a restore has the offsets and checksums {found:?} instead of {written:?}");
-    restore.carry_out(&me.scene, async |_| Ok(()))
+    restore.restore_into_new_cluster(&me.scene, async |_| Ok(()))
 }
 
 /// The bucket is down, so no replica may remove a superseded value, although both have sealed its segment.
@@ -190,7 +190,7 @@ pub(super) fn run_purge(seed: u64) -> Checked {
         let start = kept.len() as i64 - 3;
         me.scene.log(key).permit_deletion(start);
         let request = DeleteRecordsRequest { timeout_ms: 5_000, ..requests::delete_records("t0", 0, start) };
-        me.ask(FIRST, 2, &request).await?;
+        me.call(FIRST, 2, &request).await?;
         me.sleep(AFTERMATH_MS).await;
         send_step(&mut me, &BucketStep::EndPurge).await?;
 

@@ -2,7 +2,7 @@
 //! their few partitions busy.
 
 use super::steps::{create, play, produce, rejoin, state, until_exactly};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
 use broker::metadata::shard_of;
@@ -29,7 +29,7 @@ fn followers_of_an_idle_partition_stay_in_the_isr_when_it_is_written_again() {
 #[test]
 fn the_leader_of_an_idle_partition_hands_over_when_its_follower_cannot_reach_it() {
     play(async |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         let controller = me.scene.image().controller_id().ok_or("no controller")?;
         let (leader, follower) = (controller % 3 + 1, (controller + 1) % 3 + 1);
         create(&mut me, &[leader, follower], &[]).await?;
@@ -44,11 +44,11 @@ fn the_leader_of_an_idle_partition_hands_over_when_its_follower_cannot_reach_it(
 #[test]
 fn a_restart_spreads_the_partitions_that_a_node_prefers_to_lead() {
     play(async |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
-        me.ask(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..requests::create_topic("t0", 9, 3, &[]) }).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
+        me.call(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..requests::create_topic("t0", 9, 3, &[]) }).await?;
         me.sleep(1_000).await;
         restart_with(&me, 3).await?;
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
 
         let (image, mut keys) = (me.scene.image(), me.scene.partitions());
         keys.retain(|key| image.topic("t0").unwrap().partitions[key.index as usize].replicas[0] == 1);
@@ -98,11 +98,11 @@ fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
 #[test]
 fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it() {
     play(async |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         me.stop(&[1]).await?;
         me.sleep(5_000).await;
         let request = requests::create_assigned_topic("t0", (0..4).map(|index| vec![2 + index % 2, 1]), &[]);
-        me.ask(2, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
+        me.call(2, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
 
         let topic = me.scene.image().topic("t0").ok_or("no topic")?.id;
         let marker = format!("/data/.ringlog/new-segment-{:032x}-1-0", u128::from_be_bytes(topic.0));

@@ -1,7 +1,7 @@
 //! `ringlog cluster recover` runs on a node that has missed the creation of a topic.
 
 use super::steps::{produce, replica, run_on};
-use crate::actor::PATIENCE_MS;
+use crate::actor::WAIT_TIMEOUT_MS;
 use crate::checks::{Checked, ensure};
 use crate::faults::metadata_loss::leave_behind;
 use crate::faults::recovery::{await_metadata, recover_on};
@@ -21,11 +21,11 @@ pub(crate) fn stale_survivor_takes_the_newest_metadata() -> Checked {
 
 fn check(survivor: i32, lost: &'static [i32]) -> Checked {
     run_on(5, async move |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         leave_behind(&me, survivor).await?;
         me.sleep(5_000).await;
         let request = requests::create_assigned_topic("t0", [REPLICAS.to_vec()], &[("retention.ms", "-1")]);
-        me.ask(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
+        me.call(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
         me.sleep(1_000).await;
         for offset in 0..RECORDS {
             produce(&mut me, offset, 0, Some(b"stays")).await?;
@@ -33,7 +33,7 @@ fn check(survivor: i32, lost: &'static [i32]) -> Checked {
 
         await_metadata(&me, survivor).await?;
         recover_on(&mut me, survivor, lost).await?;
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         ensure!(me.scene.image().topic("t0").is_some(), "lost: the recovered metadata lacks the topic");
         for id in REPLICAS {
             let end = replica(&me.scene, id).map(|it| it.offsets.end);

@@ -3,7 +3,7 @@
 //! service.
 
 use super::steps::{COMPACTED, create, play, produce};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
 use crate::scene::Scene;
@@ -41,7 +41,7 @@ fn a_replica_is_not_set_aside_while_its_leader_needs_it() {
         me.scene.node(1).may_be_damaged = true;
         machine.flip_bit(&files_of(&machine, "t0-0")[0], 2_500, 0)?;
         damage_tombstone(&me, |machine, path| machine.remove_file(path)).await?;
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         check_keys(&mut me, 1).await?;
         check_keys(&mut me, 2).await
     });
@@ -52,7 +52,7 @@ fn a_replica_whose_active_segment_is_deleted_is_restored() {
     play(async |mut me| {
         fill(&mut me, &[1, 2, 3]).await?;
         delete_active_segments(&mut me).await?;
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         for id in me.scene.ids() {
             check_keys(&mut me, id).await?;
         }
@@ -75,19 +75,19 @@ async fn damage_tombstone(me: &Actor, damage: fn(&SimWorld, &Path) -> io::Result
     let machine = me.scene.node(2).machine.clone();
     let files = files_of(&machine, "t0-0");
     damage(&machine, files.iter().rfind(|path| base_of(path) <= TOMBSTONE).ok_or("no segment")?)?;
-    me.scene.node(2).note_data_loss();
+    me.scene.node(2).record_data_loss();
     me.start(&[2]);
     Ok(())
 }
 
 /// The replica on node `id` has a value for every key but the deleted one.
 async fn check_keys(me: &mut Actor, id: i32) -> Checked {
-    let (topic_id, deadline) = (me.scene.partitions()[0].topic, me.now().plus_millis(PATIENCE_MS));
+    let (topic_id, deadline) = (me.scene.partitions()[0].topic, me.now().plus_millis(WAIT_TIMEOUT_MS));
     let (mut offset, mut has_value) = (0, [false; UNIQUE_END as usize + 1]);
     while offset < END {
         ensure!(me.now() < deadline, "node {id} does not serve offset {offset}");
         me.sleep(20).await;
-        let Some(response) = me.ask(id, 13, &requests::fetch_by_id(topic_id, 0, offset, 1 << 20)).await? else {
+        let Some(response) = me.call(id, 13, &requests::fetch_by_id(topic_id, 0, offset, 1 << 20)).await? else {
             continue;
         };
         let part = &response.read().responses[0].partitions[0];

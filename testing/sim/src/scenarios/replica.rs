@@ -2,11 +2,11 @@
 //! `t0-0`.
 
 use super::steps::{create, play, play_with, produce, rejoin, replica, state, until_exactly};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::operator::reassignment;
 use crate::faults::disasters::blackout;
-use crate::faults::sickness::{Sickness, switch, write_everywhere};
+use crate::faults::sickness::{Sickness, set_sickness, write_everywhere};
 use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
 use protocol::ErrorCode;
@@ -22,12 +22,12 @@ const END: i64 = 30;
 #[test]
 fn a_forwarded_change_is_applied_before_the_response_although_the_controller_dies() {
     play(async |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         let controller = me.scene.image().controller_id().ok_or("no controller")?;
         let broker = controller % 3 + 1;
         me.scene.change_link([controller, broker], |link| link.latency_ns = 100_000_000..100_000_001);
 
-        me.request_ms = PATIENCE_MS;
+        me.request_timeout_ms = WAIT_TIMEOUT_MS;
         me.send(broker, 7, &CreateTopicsRequest { timeout_ms: 30_000, ..requests::create_topic("t0", 1, 1, &[]) });
         until_exactly(&me, |scene| scene.image().topic("t0").is_some()).await?;
         // The response has reached the broker by then, and the commit has not.
@@ -50,7 +50,7 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
         builder.append(0, None, Some(b"v"), &[]);
         let batch = builder.build();
         let request = ProduceRequest { timeout_ms: 10_000, ..requests::produce("t0", 0, &batch) };
-        let response = me.ask(node, 7, &request).await?.ok_or("no response")?;
+        let response = me.call(node, 7, &request).await?.ok_or("no response")?;
         let code = response.read().responses[0].partition_responses[0].error_code;
         ensure!(ErrorCode::try_from(code).ok() == Some(expected), "sequence {sequence} got {code}, not {expected:?}");
         Ok(())
@@ -77,7 +77,7 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
 fn repairs_do_not_use_up_the_replication_throttle() {
     play(async |mut me| {
         fill(&mut me, &[1, 2], &[("leader.replication.throttled.replicas", "*")]).await?;
-        me.ask(1, 1, &requests::set_configs(4, "1", &[("leader.replication.throttled.rate", "1000")])).await?;
+        me.call(1, 1, &requests::set_configs(4, "1", &[("leader.replication.throttled.rate", "1000")])).await?;
         me.stop(&[2]).await?;
         produce(&mut me, END, 0, Some(b"missed")).await?;
 
@@ -85,7 +85,7 @@ fn repairs_do_not_use_up_the_replication_throttle() {
         let repair = FetchRequest { replica_id: -7_001, ..requests::fetch_by_id(topic_id, 0, 0, 1 << 20) };
         // Charged to the throttle, these would hold the follower back for minutes.
         for _ in 0..200 {
-            let response = me.ask(1, 13, &repair).await?.ok_or("no response")?;
+            let response = me.call(1, 13, &repair).await?.ok_or("no response")?;
             let records = &response.read().responses[0].partitions[0].records;
             ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
         }
@@ -144,12 +144,12 @@ fn only_a_verified_reassignment_deletes_a_replica() {
         play(async |mut me| {
             fill(&mut me, &[1], &[]).await?;
             me.stop(&[3]).await?;
-            me.ask(1, 0, &reassignment("t0", 0, Some(vec![1, 2, 3]))).await?;
+            me.call(1, 0, &reassignment("t0", 0, Some(vec![1, 2, 3]))).await?;
             until_exactly(&me, |scene| state(scene).isr.contains(&2)).await?;
 
             let is_verified = plans.len() > 1;
             for plan in plans {
-                me.ask(1, 0, &reassignment("t0", 0, plan.clone())).await?;
+                me.call(1, 0, &reassignment("t0", 0, plan.clone())).await?;
                 let target = plan.unwrap_or(vec![1]);
                 until_exactly(&me, |scene| state(scene).replicas == target).await?;
                 me.sleep(2_000).await;
@@ -189,7 +189,7 @@ fn a_log_without_a_checkpoint_gets_its_oldest_segment_back() {
             blackout(&me).await?;
             let machine = me.scene.node(1).machine.clone();
             machine.remove_file(&files_of(&machine, "t0-0")[0])?;
-            me.scene.node(1).note_data_loss();
+            me.scene.node(1).record_data_loss();
             restart_all(&me).await?;
 
             me.sleep(3_000).await;
@@ -205,7 +205,7 @@ fn an_unreachable_node_that_is_elected_after_a_power_cut_steps_aside() {
     play(async |mut me| {
         fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
         blackout(&me).await?;
-        switch(&me, 1, Sickness::Unreachable, true);
+        set_sickness(&me, 1, Sickness::Unreachable, true);
         me.start(&[1, 2, 3]);
         write_everywhere(&mut me, 1, 15_000, 1_000, "a power cut and a firewall").await
     });
@@ -215,13 +215,13 @@ fn an_unreachable_node_that_is_elected_after_a_power_cut_steps_aside() {
 fn an_unreachable_node_that_is_elected_again_steps_aside_again() {
     play(async |mut me| {
         fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
-        switch(&me, 1, Sickness::Unreachable, true);
+        set_sickness(&me, 1, Sickness::Unreachable, true);
         write_everywhere(&mut me, 1, 10_000, 1_000, "a firewall").await?;
         me.sleep(2_000).await;
 
         let before = state(&me.scene).leader_epoch;
         let request = ElectLeadersRequest { topic_partitions: None, timeout_ms: 2_000, ..Default::default() };
-        me.ask(1, 2, &request).await?;
+        me.call(1, 2, &request).await?;
         ensure!(state(&me.scene).leader_epoch > before, "there was no election");
         write_everywhere(&mut me, 1, 10_000, 1_000, "a preferred election and a firewall").await
     });
@@ -230,10 +230,10 @@ fn an_unreachable_node_that_is_elected_again_steps_aside_again() {
 #[test]
 fn the_active_controller_gives_up_its_partitions_when_it_cannot_connect_to_its_peers() {
     play(async |mut me| {
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         let mute = me.scene.image().controller_id().ok_or("no controller")?;
         create(&mut me, &[mute, mute % 3 + 1], &[]).await?;
-        switch(&me, mute, Sickness::Mute, true);
+        set_sickness(&me, mute, Sickness::Mute, true);
         me.wait_for(10_000, &format!("node {mute} still leads"), |scene| state(scene).leader == mute % 3 + 1).await
     });
 }
@@ -248,14 +248,14 @@ async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     let oldest = &files_of(&machine, "t0-0")[0];
     machine.flip_bit(oldest, 2_500, 0)?;
     machine.remove_file(oldest.with_extension("ridx"))?;
-    me.scene.node(1).note_data_loss();
+    me.scene.node(1).record_data_loss();
     Ok(())
 }
 
 async fn restart_all(me: &Actor) -> Checked {
     me.start(&[1, 2, 3]);
     me.sleep(1_000).await;
-    me.until(PATIENCE_MS, Scene::check_whole).await
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await
 }
 
 async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {

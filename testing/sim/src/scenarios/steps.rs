@@ -1,6 +1,6 @@
 //! The cluster of three nodes that scenarios run on, and the steps that they share.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::plan::{Feature, Links, Plan};
 use crate::scene::Scene;
@@ -65,12 +65,12 @@ pub(super) fn run_plan(
 
 /// Creates `t0` with one partition and, unless `configs` has it, `min.insync.replicas=1`.
 pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     let default = Some(("min.insync.replicas", "1")).filter(|(key, _)| configs.iter().all(|it| it.0 != *key));
     let configs = Vec::from_iter(configs.iter().copied().chain(default));
     let request = requests::create_assigned_topic("t0", [replicas.to_vec()], &configs);
-    me.ask(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
-    me.until(PATIENCE_MS, Scene::check_whole).await
+    me.call(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await
 }
 
 /// Writes one record to node 1, which must get `offset`.
@@ -78,7 +78,7 @@ pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<
     let batch = me.scene.batch(BatchBuilder::new(), Some(&[key]), value);
     let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, &batch) };
     request.topic_data[0].topic_id = me.scene.partitions()[0].topic;
-    let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
+    let response = me.call(1, 13, &request).await?.ok_or("no response")?;
     let base_offset = response.read().responses[0].partition_responses[0].base_offset;
     ensure!(base_offset == offset, "offset {offset} is not written");
     me.sleep(50).await;
@@ -88,12 +88,12 @@ pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<
 /// Starts a node, and waits until every replica is in sync.
 pub(super) async fn rejoin(me: &Actor, id: i32) -> Checked {
     me.start(&[id]);
-    me.until(PATIENCE_MS, Scene::check_whole).await
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await
 }
 
 /// Returns within a millisecond of the condition coming true.
 pub(super) async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     while !holds(&me.scene) {
         ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
         me.sleep(1).await;
@@ -112,7 +112,7 @@ pub(super) fn state(scene: &Scene) -> PartitionImage {
 
 /// Creates the coordinator's topic if necessary, and waits until it is loaded.
 pub(super) async fn await_coordinator(me: &mut Actor, key: &str, key_type: i8) -> Checked<i32> {
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
     me.find_coordinator(key, key_type).await?;
     me.sleep(1_000).await;
     Ok(me.find_coordinator(key, key_type).await?.ok_or("no coordinator")?)

@@ -5,8 +5,8 @@
 use super::histories::{LOSSES, run_loss, run_purge};
 use super::steps::{create, replica, run_plan, state, until_exactly};
 use super::tiering::{TIERED, VALUE, local_start, send};
-use crate::actor::{Actor, PATIENCE_MS};
-use crate::bucket::fault::{Episode, Fault, Trouble};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
+use crate::bucket::fault::{Episode, FailureMode, Fault};
 use crate::checks::{Checked, ensure};
 use crate::faults::last_copy::{elect_unclean, restart};
 use crate::faults::unlinking::{base_of, files_of};
@@ -105,8 +105,8 @@ async fn elect_stale_leader(me: &mut Actor, reaches_bucket: bool) -> Checked {
     permit_loss(&me.scene);
     let outage_end = me.now().plus_millis(CATCH_UP_MS_MAX + OUTAGE_MS);
     if !reaches_bucket {
-        let trouble = Trouble::Outage(Fault::Unavailable);
-        me.scene.bucket.begin(Episode { until: outage_end, node: Some(SECOND), trouble });
+        let mode = FailureMode::Outage(Fault::Unavailable);
+        me.scene.bucket.begin(Episode { until: outage_end, node: Some(SECOND), mode });
     }
     restart(me, &[SECOND]).await?;
     elect_unclean(me, key).await?;
@@ -152,7 +152,7 @@ async fn consumers_skip_only_missing_segments(me: &mut Actor) -> Checked {
     let (key, mut kept) = (me.scene.partitions()[0], write(me, FIRST, 5..6).await?);
     until_exactly(me, |scene| local_start(scene, FIRST) == 4).await?;
     // The segments after the gap are to stay on disk once they are uploaded.
-    me.ask(FIRST, 1, &requests::set_configs(2, "t0", &[("local.retention.bytes", "1000000")])).await?;
+    me.call(FIRST, 1, &requests::set_configs(2, "t0", &[("local.retention.bytes", "1000000")])).await?;
     begin_outage(me);
     kept.extend(write(me, FIRST, 8..12).await?);
 
@@ -186,11 +186,11 @@ async fn searches_follow_their_records(me: &mut Actor) -> Checked {
 
     for n in 0..SEARCHER_COUNT {
         Actor::spawn(&me.scene, &format!("searcher {n}"), async |mut me| {
-            let deadline = me.now().plus_millis(PATIENCE_MS);
+            let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
             while local_start(&me.scene, FIRST) == 0 {
                 ensure!(me.now() < deadline, "stuck: the backlog is not deleted");
                 me.sleep_about(2).await;
-                let Some(answer) = me.ask(FIRST, 7, &requests::list_offsets("t0", 0, 1)).await? else { continue };
+                let Some(answer) = me.call(FIRST, 7, &requests::list_offsets("t0", 0, 1)).await? else { continue };
                 let found = &answer.read().topics[0].partitions[0];
                 ensure!(found.error_code != 0 || found.offset == 0, "a search for the first record finds {found:?}");
             }
@@ -216,7 +216,7 @@ async fn uploads_continue_after_deleted_records(me: &mut Actor) -> Checked {
         let offset = (tiered_end.max(me.scene.log(key).start) + 8).min(end - 4);
         me.scene.log(key).permit_deletion(offset);
         let request = DeleteRecordsRequest { timeout_ms: 5_000, ..requests::delete_records("t0", 0, offset) };
-        me.ask(FIRST, 2, &request).await?;
+        me.call(FIRST, 2, &request).await?;
         me.scene.inspect(key)?;
     }
 
@@ -231,7 +231,7 @@ pub(super) async fn write(me: &mut Actor, to: i32, counts: std::ops::Range<u64>)
     let mut written = Batches::new();
     for _ in 0..counts.start + me.rng.below(counts.end - counts.start) {
         let batch = me.scene.batch(BatchBuilder::new(), Some(&me.rng.next_u64().to_be_bytes()), Some(&VALUE));
-        let (deadline, mut offset) = (me.now().plus_millis(PATIENCE_MS), send(me, to, &batch).await?);
+        let (deadline, mut offset) = (me.now().plus_millis(WAIT_TIMEOUT_MS), send(me, to, &batch).await?);
         // A new leader rejects writes while it catches up from the bucket.
         while offset < 0 && written.is_empty() && me.now() < deadline {
             me.sleep(100).await;
@@ -249,7 +249,7 @@ async fn check_serves(me: &mut Actor, id: i32, wanted: &Batches) -> Checked {
 }
 
 async fn check_serves_from(me: &mut Actor, id: i32, mut offset: i64, wanted: &Batches) -> Checked {
-    let (deadline, mut found) = (me.now().plus_millis(PATIENCE_MS), Batches::new());
+    let (deadline, mut found) = (me.now().plus_millis(WAIT_TIMEOUT_MS), Batches::new());
     while wanted.range(offset..).next().is_some() {
         ensure!(
             me.now() < deadline,
@@ -258,7 +258,7 @@ async fn check_serves_from(me: &mut Actor, id: i32, mut offset: i64, wanted: &Ba
         );
         me.sleep(20).await;
         let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, ..requests::fetch_many([("t0", 0, offset)], 1) };
-        let Some(answer) = me.ask(id, 12, &request).await? else { continue };
+        let Some(answer) = me.call(id, 12, &request).await? else { continue };
         let records = &answer.read().responses[0].partitions[0].records;
         for batch in iter_batches(records.bytes().unwrap_or_default()).map_while(Result::ok) {
             found.extend((!batch.is_control() && batch.record_count() > 0).then(|| (batch.base_offset(), batch.crc())));
@@ -277,8 +277,8 @@ pub(super) fn permit_loss(scene: &Scene) {
 }
 
 fn begin_outage(me: &Actor) {
-    let trouble = Trouble::Outage(Fault::Unavailable);
-    me.scene.bucket.begin(Episode { until: me.now().plus_millis(OUTAGE_MS), node: None, trouble });
+    let mode = FailureMode::Outage(Fault::Unavailable);
+    me.scene.bucket.begin(Episode { until: me.now().plus_millis(OUTAGE_MS), node: None, mode });
 }
 
 #[cfg(test)]

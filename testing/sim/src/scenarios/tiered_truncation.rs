@@ -7,7 +7,7 @@ use crate::bucket::fault::Fault;
 use crate::checks::{Checked, ensure};
 use crate::cluster::process::NEVER;
 use crate::faults::last_copy::{await_set_aside, elect_unclean, find_batches, reassign, restart};
-use crate::faults::sickness::{Sickness, switch};
+use crate::faults::sickness::{Sickness, set_sickness};
 use crate::plan::Feature;
 use crate::scene::Scene;
 use protocol::batch::BatchBuilder;
@@ -29,13 +29,13 @@ fn a_kill_during_a_truncation_keeps_the_producers_of_uploaded_records() {
             fill(&mut me, 1..5).await?;
             until_exactly(&me, |scene| local_start(scene, 1) >= uploaded_end).await?;
 
-            switch(&me, 1, Sickness::Isolated, true);
+            set_sickness(&me, 1, Sickness::Isolated, true);
             let batch = me.scene.batch(BatchBuilder::new(), None, Some(&VALUE));
             for _ in 0..8 {
-                me.ask(1, 7, &ProduceRequest { acks: 1, ..requests::produce("t0", 0, &batch) }).await?;
+                me.call(1, 7, &ProduceRequest { acks: 1, ..requests::produce("t0", 0, &batch) }).await?;
             }
             until_exactly(&me, |scene| state(scene).leader > 1).await?;
-            switch(&me, 1, Sickness::Isolated, false);
+            set_sickness(&me, 1, Sickness::Isolated, false);
             until_exactly(&me, |scene| snapshots(scene, 1).is_empty()).await?;
             kill(&me, 1).await?;
 
@@ -71,7 +71,7 @@ fn a_replica_without_snapshots_takes_the_producers_of_uploaded_records_from_the_
         me.stop(&[2]).await?;
         rejoin(&me, 2).await?;
         me.sleep(3 * OUTAGE_MS).await;
-        me.hang_up();
+        me.disconnect();
 
         for (offset, batch) in (0_i64..).zip(&batches) {
             let retried = send(&mut me, 2, batch).await?;
@@ -91,7 +91,7 @@ fn a_kill_after_a_restart_at_the_leaders_log_start_does_not_look_like_missing_se
         fill(&mut me, 4..8).await?;
         let key = me.scene.partitions()[0];
         me.scene.log(key).permit_deletion(7);
-        me.ask(1, 2, &DeleteRecordsRequest { timeout_ms: 100, ..requests::delete_records("t0", 0, 7) }).await?;
+        me.call(1, 2, &DeleteRecordsRequest { timeout_ms: 100, ..requests::delete_records("t0", 0, 7) }).await?;
 
         me.scene.node(3).machine.faults(|faults| faults.flush_delay_ms = 20);
         me.start(&[3]);
@@ -132,8 +132,8 @@ fn the_last_copy_of_a_record_is_set_aside_although_its_segment_is_uploaded() {
                     machine.flip_bit(&path, bytes.end - 1, 0)?;
                     machine.remove_file(path.with_extension("ridx"))?;
                 }
-                [4, 5].into_iter().for_each(|id| me.scene.node(id).note_data_loss());
-                me.scene.log(key).given_up.push(1);
+                [4, 5].into_iter().for_each(|id| me.scene.node(id).record_data_loss());
+                me.scene.log(key).discarded_offsets.push(1);
                 restart(&me, &[4]).await?;
                 elect_unclean(&mut me, key).await?;
 

@@ -1,12 +1,12 @@
 //! Tiered storage: what must not depend on the bucket, what a new replica learns from it, and who may write to it.
 
 use super::steps::{create, produce, replica, run, state, until_exactly};
-use crate::actor::{Actor, PATIENCE_MS};
-use crate::bucket::fault::{Episode, Fault, Trouble};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
+use crate::bucket::fault::{Episode, FailureMode, Fault};
 use crate::checks::{Checked, ensure};
 use crate::clients::tiering::{self, ENABLE};
 use crate::faults::last_copy::reassign;
-use crate::faults::sickness::{Sickness, switch};
+use crate::faults::sickness::{Sickness, set_sickness};
 use crate::plan::Feature;
 use crate::scene::Scene;
 use protocol::batch::BatchBuilder;
@@ -57,11 +57,11 @@ pub(crate) fn trim_waits_for_in_sync_followers() -> Checked {
         fill(&mut me, 0..6).await?;
         until_exactly(&me, |scene| local_start(scene, 1) > 2).await?;
 
-        switch(&me, 3, Sickness::Isolated, true);
+        set_sickness(&me, 3, Sickness::Isolated, true);
         let key = me.scene.partitions()[0];
         me.scene.log(key).permit_deletion(2);
         // The request times out, because node 3 does not confirm the new log start offset.
-        me.ask(1, 2, &DeleteRecordsRequest { timeout_ms: 100, ..requests::delete_records("t0", 0, 2) }).await?;
+        me.call(1, 2, &DeleteRecordsRequest { timeout_ms: 100, ..requests::delete_records("t0", 0, 2) }).await?;
         until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.offsets.start == 2)).await?;
         ensure!(state(&me.scene).isr.contains(&3), "node 3 has left the ISR before the deletion");
 
@@ -72,7 +72,7 @@ pub(crate) fn trim_waits_for_in_sync_followers() -> Checked {
             me.sleep(1).await;
         }
 
-        switch(&me, 3, Sickness::Isolated, false);
+        set_sickness(&me, 3, Sickness::Isolated, false);
         until_exactly(&me, |scene| manifest_start(scene) == 2).await
     })
 }
@@ -84,7 +84,7 @@ pub(crate) fn deposed_leader_leaves_the_manifest_alone() -> Checked {
         create(&mut me, &[1, 2, 3], &TIERED).await?;
         begin_outage(&me, Some(1), Fault::Stalled);
         fill(&mut me, 0..6).await?;
-        switch(&me, 1, Sickness::Isolated, true);
+        set_sickness(&me, 1, Sickness::Isolated, true);
         until_exactly(&me, |scene| state(scene).leader > 1).await?;
 
         let leader = state(&me.scene).leader;
@@ -96,8 +96,8 @@ pub(crate) fn deposed_leader_leaves_the_manifest_alone() -> Checked {
         until_exactly(&me, |scene| local_start(scene, leader) > 6).await?;
 
         me.sleep(OUTAGE_MS).await;
-        switch(&me, 1, Sickness::Isolated, false);
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        set_sickness(&me, 1, Sickness::Isolated, false);
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
         tiering::audit(&mut me).await
     })
 }
@@ -126,13 +126,13 @@ pub(super) async fn fill(me: &mut Actor, offsets: Range<i64>) -> Checked {
 pub(super) async fn send(me: &mut Actor, to: i32, batch: &[u8]) -> Checked<i64> {
     let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, batch) };
     request.topic_data[0].topic_id = me.scene.partitions()[0].topic;
-    let response = me.ask(to, 13, &request).await?.ok_or("no response")?;
+    let response = me.call(to, 13, &request).await?.ok_or("no response")?;
     let base_offset = response.read().responses[0].partition_responses[0].base_offset;
     Ok(base_offset)
 }
 
 pub(super) fn begin_outage(me: &Actor, node: Option<i32>, fault: Fault) {
-    me.scene.bucket.begin(Episode { until: me.now().plus_millis(OUTAGE_MS), node, trouble: Trouble::Outage(fault) });
+    me.scene.bucket.begin(Episode { until: me.now().plus_millis(OUTAGE_MS), node, mode: FailureMode::Outage(fault) });
 }
 
 pub(super) fn local_start(scene: &Scene, id: i32) -> i64 {

@@ -2,7 +2,7 @@
 //! different nodes.
 
 use super::steps::{await_coordinator, create, replica, run, state, until_exactly};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, name_of};
 use crate::scene::Scene;
 use broker::metadata::Coordinated;
@@ -68,12 +68,12 @@ pub(crate) fn truncated_marker_reopens_its_transaction() -> Checked {
             WritableTxnMarker { producer_id, producer_epoch, transaction_result: true, topics, ..Default::default() };
         me.send(old, 1, &WriteTxnMarkersRequest { markers: vec![marker] });
         until_exactly(&me, |scene| replica(scene, old).is_some_and(|it| it.offsets.end == 2)).await?;
-        me.hang_up();
+        me.disconnect();
 
         until_exactly(&me, |scene| state(scene).leader != old).await?;
         me.sleep(500).await;
         change_links(&me, old, |link| link.is_cut = false);
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
 
         let offsets = stable_offset_and_end(&mut me, old).await?;
         ensure!(offsets == (0, 1), "dirty read: {offsets:?} are the stable offset and the end of an open transaction");
@@ -106,9 +106,9 @@ impl Transaction {
     /// Gets a new epoch, and adds the partition.
     async fn begin(me: &mut Actor, coordinator: i32) -> Checked<Transaction> {
         let request = requests::init_producer_id(ID, 60_000);
-        let deadline = me.now().plus_millis(PATIENCE_MS);
+        let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
         let (producer_id, producer_epoch) = loop {
-            let answer = me.ask(coordinator, 4, &request).await?.ok_or("no response")?;
+            let answer = me.call(coordinator, 4, &request).await?.ok_or("no response")?;
             let response = answer.read();
             if me.succeeded(response.error_code)? {
                 break (response.producer_id, response.producer_epoch);
@@ -118,7 +118,7 @@ impl Transaction {
         };
 
         let request = Transactional(ID, (producer_id, producer_epoch)).add_partitions(&[("t0", &[0])]);
-        me.ask(coordinator, 3, &request).await?.ok_or("no response")?;
+        me.call(coordinator, 3, &request).await?.ok_or("no response")?;
         Ok(Transaction { coordinator, producer_id, producer_epoch })
     }
 
@@ -134,15 +134,15 @@ impl Transaction {
     async fn end(self, me: &mut Actor) -> Checked<ErrorCode> {
         let Transaction { coordinator, producer_id, producer_epoch } = self;
         let request = Transactional(ID, (producer_id, producer_epoch)).end(true);
-        let Some(answer) = me.ask(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
+        let Some(answer) = me.call(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
         Ok(answer.read().error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
     }
 }
 
 async fn stable_offset_and_end(me: &mut Actor, id: i32) -> Checked<(i64, i64)> {
     let request = FetchRequest { isolation_level: 1, ..requests::fetch_many([("t0", 0, 0)], 0) };
-    me.hang_up();
-    let answer = me.ask(id, 12, &request).await?.ok_or("no response")?;
+    me.disconnect();
+    let answer = me.call(id, 12, &request).await?.ok_or("no response")?;
     let partition = &answer.read().responses[0].partitions[0];
     Ok((partition.last_stable_offset, partition.high_watermark))
 }

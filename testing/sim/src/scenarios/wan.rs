@@ -1,7 +1,7 @@
 //! A follower region behind a saturated link with a round-trip time of 100 ms. A quiet partition must stay current, the
 //! link must stay full, and the busy partitions must get fair shares.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::cluster::process::{PORT, Phase};
 use crate::node::Node;
@@ -118,13 +118,13 @@ fn check(case: Case) {
 
 async fn set_up(me: &mut Actor, case: Case) -> Checked {
     let is_up = |node: &Node| node.process.as_ref().is_some_and(|it| it.phase() == Phase::Serving);
-    me.wait_for(PATIENCE_MS, "a node has not started", |scene| scene.nodes.borrow().iter().all(is_up)).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, "a node has not started", |scene| scene.nodes.borrow().iter().all(is_up)).await?;
     let topics = [("quiet", 1), ("busy", case.busy as i32)]
         .map(|(name, count)| requests::create_topic(name, count, 1, &[]).topics);
-    me.ask(1, 5, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
+    me.call(1, 5, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
 
     let peer = format!("{}:{PORT}", me.scene.node(1).machine.address());
-    me.ask(case.leaders as i32 + 1, 1, &requests::set_configs(4, "", &[(ROLE, "follower"), (PEER, &peer)])).await?;
+    me.call(case.leaders as i32 + 1, 1, &requests::set_configs(4, "", &[(ROLE, "follower"), (PEER, &peer)])).await?;
     me.sleep(8_000).await;
     Ok(())
 }
@@ -209,7 +209,7 @@ async fn produce(me: &mut Actor, topic: &str, parts: &[(usize, &[u8])]) -> Check
         let led = parts.iter().filter(|(index, _)| partitions[*index].leader == leader);
         let entries = led.map(|&(index, batch)| (topic, index as i32, batch));
         let request = ProduceRequest { acks: 1, timeout_ms: 2_000, ..requests::produce_many(entries) };
-        let response = me.ask(leader, 9, &request).await?.ok_or("a produce request has timed out")?;
+        let response = me.call(leader, 9, &request).await?.ok_or("a produce request has timed out")?;
         let results = &response.read().responses[0].partition_responses;
         ensure!(results.iter().all(|it| it.error_code == 0), "a produce request has failed: {results:?}");
     }

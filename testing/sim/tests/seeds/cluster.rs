@@ -27,7 +27,7 @@ fn run_twice(plan: &Plan) {
 }
 
 #[test]
-fn other_seeds_run_other_ways() {
+fn different_seeds_have_different_traces() {
     let trace = |seed| {
         simulate(&Plan { seconds: 2, ..brief(seed) }, &mut |_| ())
             .map(|summary| summary.trace)
@@ -38,7 +38,7 @@ fn other_seeds_run_other_ways() {
 
 #[test]
 #[ignore = "full tier: the quick tier's simulator run has the first seeds"]
-fn a_dozen_seeds_break_no_promise() {
+fn a_dozen_seeds_violate_no_invariant() {
     let findings: Vec<String> = (1..=12).filter_map(|seed| caught_nodes(&brief(seed)).err()).map(|f| f.text).collect();
     assert!(findings.is_empty(), "{}", findings.join("\n"));
     assert!(marks::reached().contains(&"quorum: a single node trimmed its metadata log"));

@@ -18,7 +18,7 @@ use transport_quic::QuicDialer;
 use transport_quic::congestion::Congestion;
 
 #[test]
-fn a_link_fails_if_its_peer_never_says_whether_it_serves_quic() {
+fn a_link_fails_if_its_peer_never_responds_to_the_quic_probe() {
     let world = SimWorld::new(1);
     let peer = world.add_machine();
     let mut silent = peer.driver();

@@ -22,7 +22,7 @@ fn a_seed_runs_the_same_way_twice() {
 }
 
 #[test]
-fn logs_survive_their_moves_between_folders() {
+fn logs_survive_moves_between_log_directories() {
     check_moves(6, 1);
 }
 
@@ -45,29 +45,29 @@ fn followers_keep_offsets_and_epochs_as_given() {
 
 /// A log must recover from a transient error without a restart, and must not recover from a failed flush.
 #[test]
-fn shortages_pass_and_failed_flushes_do_not() {
+fn logs_recover_from_shortages_but_not_from_failed_flushes() {
     check_all(15, |seed| run_short(seed, |_| ()));
 }
 
 #[test]
-fn what_a_kafka_left_is_read_as_it_was_meant() {
+fn a_log_written_by_kafka_keeps_its_committed_records() {
     check_all(30, run_adopted);
 }
 
 #[test]
-fn other_seeds_run_other_ways() {
+fn different_seeds_have_different_traces() {
     let trace = |seed| run(seed, 30, |_| ()).map(|summary| summary.trace).map_err(|finding| finding.to_string());
     assert_ne!(trace(2), trace(4));
 }
 
 #[test]
-fn eight_seeds_break_no_promise() {
+fn eight_seeds_violate_no_invariant() {
     check_seeds(8);
 }
 
 #[test]
 #[ignore = "full tier: more seeds"]
-fn fifty_seeds_break_no_promise() {
+fn fifty_seeds_violate_no_invariant() {
     check_seeds(50);
 }
 
@@ -80,7 +80,7 @@ fn check_seeds(seeds: u64) {
 /// beside an incomplete truncation (7246), and a search by timestamp that began after the written data and reported
 /// that as corruption (65).
 #[test]
-fn what_was_found_stays_mended() {
+fn regression_seeds_pass() {
     for (seed, steps) in [(1134, 250), (141, 300), (300, 300), (2063, 250), (7246, 200), (65, 300)] {
         let outcome = run(seed, steps, |_| ()).map_err(|finding| finding.to_string());
         assert!(outcome.is_ok(), "{outcome:?}");

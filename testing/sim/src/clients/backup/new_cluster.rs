@@ -4,7 +4,7 @@
 //! middle of its work, and the old one's run goes on.
 
 use super::{Restore, RestoredLog, await_restore, complete, service_of};
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of, name_of};
 use crate::clients::ledger::{self, Attempt, LEDGER_TOPIC};
 use crate::clients::offsets::fetch_one;
@@ -45,22 +45,26 @@ struct Committed<'a> {
 impl Restore {
     /// Restores the bucket of `old`, which must not have changed since `self` was computed. `audit` checks the
     /// transactions of the new cluster, if they are promised to be whole.
-    pub(crate) fn carry_out(self, old: &Scene, audit: impl AsyncFnOnce(&mut Actor) -> Checked + 'static) -> Checked {
+    pub(crate) fn restore_into_new_cluster(
+        self,
+        old: &Scene,
+        audit: impl AsyncFnOnce(&mut Actor) -> Checked + 'static,
+    ) -> Checked {
         tracing::info!("the backup is restored into a new cluster");
         old.count_fault("Restore".to_owned());
         let scene = new_scene(old)?;
         Actor::spawn(&scene, "the restore", async move |mut me| {
             me.client_id = RESTORE_CLIENT_ID;
-            me.until(PATIENCE_MS, Scene::check_whole).await?;
-            Actor::spawn(&me.scene, "the nemesis", nemesis::strike);
+            me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
+            Actor::spawn(&me.scene, "the nemesis", nemesis::inject);
             Actor::spawn(&me.scene, "the truces", hold_faults_at_times);
             self.write(&mut me).await?;
 
-            me.scene.is_held.set(true);
+            me.scene.are_faults_paused.set(true);
             me.scene.is_ending.set(true);
             me.client_id = "sim";
-            me.hang_up();
-            me.until(PATIENCE_MS, check_level).await?;
+            me.disconnect();
+            me.until(WAIT_TIMEOUT_MS, check_caught_up).await?;
             self.read_back(&mut me).await?;
             if self.is_consistent() {
                 audit(&mut me).await?;
@@ -84,7 +88,7 @@ impl Restore {
         for ((key, log), inherited_end) in self.user_logs().zip(inherited_ends) {
             let has_adopted = |scene: &Scene| leader(scene, key).is_some_and(|(_, it)| it.offsets.end >= inherited_end);
             let missing = format!("no leader of {}-{} begins at {inherited_end}", log.topic, key.index);
-            me.wait_for(PATIENCE_MS, &missing, has_adopted).await?;
+            me.wait_for(WAIT_TIMEOUT_MS, &missing, has_adopted).await?;
             append_all(me, key, &log.topic, |end, leader_epoch| Ok(log.batches_from(end, leader_epoch))).await?;
             set_log_start(me, key, log).await?;
         }
@@ -154,7 +158,7 @@ impl Restore {
             }
         }
 
-        let deadline = me.now().plus_millis(PATIENCE_MS);
+        let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
         for Committed { group, topic, index, offset } in self.offsets() {
             let found = loop {
                 if let Some(to) = me.find_coordinator(group, 0).await?
@@ -172,7 +176,7 @@ impl Restore {
 
     /// The new cluster accepts writes, and its own backup eventually has the old records, including the inherited ones.
     async fn continue_and_back_up(&self, me: &mut Actor) -> Checked {
-        let (deadline, mut router) = (me.now().plus_millis(PATIENCE_MS), Router::new(1));
+        let (deadline, mut router) = (me.now().plus_millis(WAIT_TIMEOUT_MS), Router::new(1));
         for (key, log) in self.user_logs() {
             while !router.write(me, key, TIMEOUT_MS).await? {
                 ensure!(me.now() < deadline, "stuck: {}-{} takes no writes", log.topic, key.index);
@@ -250,7 +254,7 @@ fn new_scene(old: &Scene) -> Checked<Rc<Scene>> {
 
     let scene = Scene::new(&plan);
     scene.set_clocks(old.world.wall_ms());
-    scene.truth.borrow_mut().has_foreign_logs = true;
+    scene.oracle.borrow_mut().has_foreign_logs = true;
     // The restore may lack any transaction, but it must not add one.
     scene.attempts.replace(old.attempts.borrow().iter().map(|it| Attempt { counts: false, ..*it }).collect());
     for node in scene.nodes.borrow_mut().iter_mut() {
@@ -269,8 +273,8 @@ fn new_scene(old: &Scene) -> Checked<Rc<Scene>> {
 async fn hold_faults_at_times(me: Actor) -> Checked {
     let began = me.now();
     while !me.scene.is_ending.get() {
-        let phase = me.now().since(began).as_millis() as u64 / (PATIENCE_MS / 3);
-        me.scene.is_held.set(phase % 2 == 1);
+        let phase = me.now().since(began).as_millis() as u64 / (WAIT_TIMEOUT_MS / 3);
+        me.scene.are_faults_paused.set(phase % 2 == 1);
         me.sleep(100).await;
     }
     Ok(())
@@ -283,10 +287,10 @@ async fn send(me: &mut Actor, steps: &[RestoreStep]) -> Checked {
 
 /// Repeats a request to the controller until all its steps have succeeded.
 pub(crate) async fn send_steps(me: &mut Actor, request: &IncrementalAlterConfigsRequest<'_>) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     loop {
         let to = me.any_node();
-        let answer = me.ask(to, 1, request).await?;
+        let answer = me.call(to, 1, request).await?;
         let results = answer.as_ref().map(|it| it.read().responses);
         if results.as_ref().is_some_and(|all| all.iter().all(|it| it.error_code == 0)) {
             return Ok(());
@@ -304,7 +308,7 @@ async fn append_all(
     topic: &str,
     next: impl Fn(i64, i32) -> Checked<Vec<u8>>,
 ) -> Checked {
-    let (mut deadline, mut refusal) = (me.now().plus_millis(PATIENCE_MS), None);
+    let (mut deadline, mut refusal) = (me.now().plus_millis(WAIT_TIMEOUT_MS), None);
     loop {
         ensure!(me.now() < deadline, "stuck: {topic}-{} is not written: {refusal:?}", key.index);
         if let Some((to, replica)) = leader(&me.scene, key) {
@@ -318,11 +322,11 @@ async fn append_all(
                 ProduceRequest { timeout_ms: TIMEOUT_MS, ..requests::produce(topic, key.index, &batches) };
             request.topic_data[0].partition_data[0].mirror_at = end;
             if !batches.is_empty()
-                && let Some(answer) = me.ask(to, 12, &request).await?
+                && let Some(answer) = me.call(to, 12, &request).await?
             {
                 let result = &answer.read().responses[0].partition_responses[0];
                 if result.error_code == 0 {
-                    deadline = me.now().plus_millis(PATIENCE_MS);
+                    deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
                     continue;
                 }
                 refusal = Some(format!("{} at offset {end}, {:?}", name_of(result.error_code), result.error_message));
@@ -336,12 +340,12 @@ async fn append_all(
 async fn set_log_start(me: &mut Actor, key: PartitionKey, log: &RestoredLog) -> Checked {
     let request = requests::delete_records(&log.topic, key.index, log.offsets.start);
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..request };
-    let (deadline, mut code) = (me.now().plus_millis(PATIENCE_MS), None);
+    let (deadline, mut code) = (me.now().plus_millis(WAIT_TIMEOUT_MS), None);
     while log.offsets.start > 0 && code != Some(0) && code != Some(ErrorCode::PolicyViolation.code()) {
         ensure!(me.now() < deadline, "stuck: {request:?} gets {:?}", code.map(name_of));
         me.sleep(50).await;
         if let Some((to, _)) = leader(&me.scene, key) {
-            code = me.ask(to, 2, &request).await?.map(|it| it.read().topics[0].partitions[0].error_code);
+            code = me.call(to, 2, &request).await?.map(|it| it.read().topics[0].partitions[0].error_code);
         }
     }
     Ok(())
@@ -349,10 +353,10 @@ async fn set_log_start(me: &mut Actor, key: PartitionKey, log: &RestoredLog) -> 
 
 async fn commit(me: &mut Actor, Committed { group, topic, index, offset }: &Committed<'_>) -> Checked {
     let request = requests::offset_commit(group, topic, *index, *offset);
-    let (deadline, mut code) = (me.now().plus_millis(PATIENCE_MS), None);
+    let (deadline, mut code) = (me.now().plus_millis(WAIT_TIMEOUT_MS), None);
     loop {
         if let Some(to) = me.find_coordinator(group, 0).await? {
-            code = me.ask(to, 8, &request).await?.map(|it| it.read().topics[0].partitions[0].error_code);
+            code = me.call(to, 8, &request).await?.map(|it| it.read().topics[0].partitions[0].error_code);
         }
         if code == Some(0) {
             return Ok(());
@@ -365,7 +369,7 @@ async fn commit(me: &mut Actor, Committed { group, topic, index, offset }: &Comm
 /// The batches that node `id` serves for the offsets of `log`.
 async fn fetch_all(me: &mut Actor, id: i32, key: PartitionKey, log: &RestoredLog) -> Checked<Vec<u8>> {
     let (mut offset, mut batches) = (log.offsets.start, Vec::new());
-    let (mut deadline, mut code) = (me.now().plus_millis(PATIENCE_MS), None);
+    let (mut deadline, mut code) = (me.now().plus_millis(WAIT_TIMEOUT_MS), None);
     while offset < log.offsets.end {
         ensure!(
             me.now() < deadline,
@@ -374,7 +378,7 @@ async fn fetch_all(me: &mut Actor, id: i32, key: PartitionKey, log: &RestoredLog
             key.index
         );
         let request = requests::fetch_by_id(key.topic, key.index, offset, 1 << 20);
-        let answer = me.ask(id, 13, &FetchRequest { max_wait_ms: 200, min_bytes: 1, ..request }).await?;
+        let answer = me.call(id, 13, &FetchRequest { max_wait_ms: 200, min_bytes: 1, ..request }).await?;
         let response = answer.as_ref().map(|it| it.read());
         let part = response.as_ref().and_then(|it| it.responses.first()?.partitions.first());
         code = part.map(|it| name_of(it.error_code));
@@ -386,7 +390,7 @@ async fn fetch_all(me: &mut Actor, id: i32, key: PartitionKey, log: &RestoredLog
             offset = batch.next_offset();
         }
         if offset > before {
-            deadline = me.now().plus_millis(PATIENCE_MS);
+            deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
         } else {
             me.sleep(50).await;
         }
@@ -406,9 +410,9 @@ fn leader(scene: &Scene, key: PartitionKey) -> Option<(i32, ReplicaState)> {
 }
 
 /// The faults are over, and all replicas of each partition serve the same offsets.
-fn check_level(scene: &Scene) -> Checked {
-    ensure!(scene.deeds.get() == 0, "a fault is under way");
-    scene.check_whole()?;
+fn check_caught_up(scene: &Scene) -> Checked {
+    ensure!(scene.disruption_count.get() == 0, "a fault is under way");
+    scene.check_healthy()?;
     for state in scene.image().partitions() {
         let end = leader(scene, key_of(state)).map(|(_, replica)| replica.offsets.end);
         let high_watermark = |id: &i32| scene.replica(*id, key_of(state)).map(|replica| replica.high_watermark);

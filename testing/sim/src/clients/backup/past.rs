@@ -77,15 +77,15 @@ impl Timeline {
         for (key, earlier) in before {
             let Some(wanted) = after.get(key).map(|later| later.start..earlier.end) else { continue };
             // A deletion takes effect at some time between its request and its commit.
-            let deletion_ms = scene.truth.borrow().catalog.deletions_ms.get(&key.topic).copied();
+            let deletion_ms = scene.oracle.borrow().catalog.deletions_ms.get(&key.topic).copied();
             if deletion_ms.is_some_and(|ms| ms <= at_ms) && !restore.logs.contains_key(key) {
                 continue;
             }
-            let truth = scene.log(*key);
-            let log = restore.logs.get(key).ok_or_else(|| format!("past lost: it lacks {}", truth.name))?;
+            let model = scene.log(*key);
+            let log = restore.logs.get(key).ok_or_else(|| format!("past lost: it lacks {}", model.name))?;
             let mut checkpoint = restore.backup.checkpoint.partitions.iter();
             let is_waived = checkpoint.any(|it| (it.topic_id, it.index) == (key.topic.0, key.index) && it.is_waived);
-            if is_waived || truth.may_have_lost_records() || wanted.is_empty() {
+            if is_waived || model.may_have_lost_records() || wanted.is_empty() {
                 continue;
             }
 
@@ -95,12 +95,12 @@ impl Timeline {
                     && wanted.end <= offsets.end
                     && log.gaps().iter().all(|gap| gap.end <= wanted.start || wanted.end <= gap.start),
                 "past lost: {} had the offsets {wanted:?}, and gets {offsets:?} without {:?}",
-                truth.name,
+                model.name,
                 log.gaps()
             );
             if log.is_plain() {
-                truth.check_restored(offsets, log.gaps(), &log.batches)?;
-                truth.check_restored_values(&wanted, &log.batches)?;
+                model.check_restored(offsets, log.gaps(), &log.batches)?;
+                model.check_restored_values(&wanted, &log.batches)?;
             }
         }
         Ok(())

@@ -41,7 +41,7 @@ pub(crate) async fn produce(mut me: Actor) -> Checked {
             }
             send(&mut me, &mut cursors).await?;
         }
-        me.hang_up();
+        me.disconnect();
     }
     Ok(())
 }
@@ -61,7 +61,7 @@ async fn send(me: &mut Actor, cursors: &mut [Cursor]) -> Checked {
         let entries = parts.iter().map(|(cursor, batch, _)| ("", cursor.session.key.index, &batch.bytes[..]));
         let mut request = ProduceRequest { timeout_ms: 5_000, ..requests::produce_many(entries) };
         request.topic_data[0].topic_id = parts[0].0.session.key.topic;
-        me.ask(to, BY_ID, &request).await?
+        me.call(to, BY_ID, &request).await?
     };
 
     let mut offsets = Vec::new();

@@ -2,7 +2,7 @@
 //! Now and then it closes its session, drops its connection, or lets its locks expire.
 
 use super::{GROUP, LEDGER_TOPIC, Member, check, is_reliable, is_running};
-use crate::actor::{Actor, LONG_REQUEST_MS};
+use crate::actor::{Actor, LONG_REQUEST_TIMEOUT_MS};
 use crate::checks::{Checked, Exchange, LOCK_MS, ensure};
 use broker::PartitionKey;
 use protocol::batch::{Limits, iter_batches};
@@ -44,7 +44,7 @@ struct Session {
 }
 
 pub(super) async fn run(mut me: Actor, member: Rc<Member>, node: i32) -> Checked {
-    me.request_ms = LONG_REQUEST_MS;
+    me.request_timeout_ms = LONG_REQUEST_TIMEOUT_MS;
     while is_running(&me.scene) {
         me.sleep_about(150).await;
         if led_partitions(&me, &member, node).is_empty() {
@@ -55,7 +55,7 @@ pub(super) async fn run(mut me: Actor, member: Rc<Member>, node: i32) -> Checked
         while session.epoch != FINAL_EPOCH {
             session.step(&mut me).await?;
         }
-        me.vanish();
+        me.abandon_connection();
         Actor::spawn(&me.scene, &format!("the end of session {}", session.number), |me| session.expire(me));
     }
     Ok(())
@@ -70,11 +70,11 @@ fn led_partitions(me: &Actor, member: &Member, node: i32) -> Vec<PartitionKey> {
 impl Session {
     fn new(me: &mut Actor, member: Rc<Member>, node: i32) -> Session {
         let (version, acquire_mode) = me.pick(&[(1, 0), (2, 0), (2, 1)]);
-        let mut truth = me.scene.truth.borrow_mut();
-        truth.session_count += 1;
+        let mut oracle = me.scene.oracle.borrow_mut();
+        oracle.session_count += 1;
 
         let (held, sent, exchanges) = Default::default();
-        Session { member, node, number: truth.session_count, epoch: 0, version, acquire_mode, held, sent, exchanges }
+        Session { member, node, number: oracle.session_count, epoch: 0, version, acquire_mode, held, sent, exchanges }
     }
 
     async fn step(&mut self, me: &mut Actor) -> Checked {
@@ -83,10 +83,10 @@ impl Session {
             return self.fetch(me, &keys).await;
         }
 
-        let whim = (!me.scene.is_ending.get()).then(|| me.rng.below(100));
-        me.sleep_about(if whim == Some(0) { LOCK_MS } else { whim.map_or(5, |_| 50) }).await;
-        match whim {
-            _ if whim == Some(1) || keys.is_empty() || !is_running(&me.scene) => {
+        let dice_roll = (!me.scene.is_ending.get()).then(|| me.rng.below(100));
+        me.sleep_about(if dice_roll == Some(0) { LOCK_MS } else { dice_roll.map_or(5, |_| 50) }).await;
+        match dice_roll {
+            _ if dice_roll == Some(1) || keys.is_empty() || !is_running(&me.scene) => {
                 self.epoch = FINAL_EPOCH;
                 self.acknowledge(me, ACCEPT).await?;
             }
@@ -237,7 +237,7 @@ impl Session {
         let before = Vec::from_iter(self.held.keys().map(|key| (*key, epoch_of(*key).unwrap_or(-1))));
         tracing::info!(self.epoch, "{}, session {session}: {:?} with {:?}", me.name, Q::KEY, self.sent.values());
 
-        let answer = me.ask(self.node, self.version, request).await?;
+        let answer = me.call(self.node, self.version, request).await?;
         self.exchanges.clear();
         for (key, epoch_min) in before {
             let epoch_max = epoch_of(key).filter(|epoch| *epoch >= epoch_min.max(0)).unwrap_or(i32::MAX);

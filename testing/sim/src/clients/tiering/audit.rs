@@ -42,7 +42,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
 /// an extent at a time of its own. So each must fall silent, but not all at once.
 pub(crate) async fn audit_idle_partitions(me: &Actor) -> Checked {
     let count_of = |tier: &Tier| tier.call_count() + tier.download_count();
-    let mut busy = Vec::from_iter(me.scene.truth.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
+    let mut busy = Vec::from_iter(me.scene.oracle.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
     let deadline = me.now().plus_millis(SETTLE_MS + BACKUP_SETTLE_INTERVALS * me.scene.plan.backup_interval_ms());
     while let Some(&(key, _)) = busy.first() {
         ensure!(me.now() < deadline, "polling: an idle partition keeps calling the bucket; {}", *me.scene.tier(key));
@@ -89,7 +89,7 @@ fn check_settled(scene: &Scene) -> Checked {
         }
     }
 
-    let deleted = Vec::from_iter(scene.truth.borrow().tiers.keys().copied().filter(|key| !scene.exists(*key)));
+    let deleted = Vec::from_iter(scene.oracle.borrow().tiers.keys().copied().filter(|key| !scene.exists(*key)));
     for key in deleted {
         let checked = scene.tier(key).check_deleted(&scene.bucket.objects());
         checked.map_err(|error| in_context(key, error))?;
@@ -141,7 +141,7 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let files = files_of(&scene.node(id).machine, &scene.log(key).name);
     let leftover = files.iter().find(|path| base_of(path) < oldest.base);
     // After a disk error, the next start removes the file.
-    ensure!(leftover.is_none() || scene.node(id).is_troubled, "node {id} keeps {leftover:?}");
+    ensure!(leftover.is_none() || scene.node(id).has_met_disk_fault, "node {id} keeps {leftover:?}");
     Ok(())
 }
 
@@ -152,14 +152,14 @@ fn check_call_counts(scene: &Scene) -> Checked {
         DOWNLOADS_PER_RESPONSE_MAX * summary.answers + summary.read
     };
 
-    let truth = scene.truth.borrow();
-    for (log, tier) in truth.tiered_logs() {
+    let oracle = scene.oracle.borrow();
+    for (log, tier) in oracle.tiered_logs() {
         let (count, calls_max) = (tier.call_count(), tier.calls_max(log, start_count));
         tracing::info!("{} has made {count} of {calls_max} calls, and {} downloads", log.name, tier.download_count());
         ensure!(count <= calls_max, "too many calls: {count} instead of at most {calls_max} for {}; {tier}", log.name);
         downloads_max += calls_max;
     }
-    let count: u64 = truth.tiers.values().map(Tier::download_count).sum();
+    let count: u64 = oracle.tiers.values().map(Tier::download_count).sum();
     ensure!(count <= downloads_max, "too many downloads: {count} instead of at most {downloads_max}");
     Ok(())
 }

@@ -5,7 +5,7 @@ mod audit;
 
 pub(crate) use audit::{audit, audit_idle_partitions};
 
-use super::admin::{self, LASTING_TOPIC, PASSING_TOPIC};
+use super::admin::{self, PERMANENT_TOPIC, RECREATED_TOPIC};
 use super::configs;
 use super::consumer::{BULK, Fetcher};
 use super::ledger::LEDGER_TOPIC;
@@ -29,11 +29,11 @@ pub(crate) const HEAD_START_MS: u64 = 3_000;
 
 /// The settings that make a topic tiered, now or later; none for some topics. They override the usual ones.
 pub(super) fn draw_configs(me: &mut Actor, name: &str) -> Vec<(&'static str, &'static str)> {
-    if ![LASTING_TOPIC, LEDGER_TOPIC].contains(&name) && me.rng.below(4) == 0 {
+    if ![PERMANENT_TOPIC, LEDGER_TOPIC].contains(&name) && me.rng.below(4) == 0 {
         return Vec::new();
     }
     // The administrator alters only the topics of its catalog.
-    let is_altered = ![PASSING_TOPIC, LEDGER_TOPIC].contains(&name);
+    let is_altered = ![RECREATED_TOPIC, LEDGER_TOPIC].contains(&name);
     let mut configs = vec![
         (ENABLE, if is_altered && me.rng.below(4) == 0 { "false" } else { "true" }),
         ("file.delete.delay.ms", me.pick(&["0", "100", "1000"])),
@@ -74,7 +74,7 @@ pub(crate) async fn read_history(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(400).await;
         let key = me.any_partition();
-        let Some(state) = me.look_up(key).filter(|_| me.scene.log(key).is_tiered()) else { continue };
+        let Some(state) = me.lookup_partition(key).filter(|_| me.scene.log(key).is_tiered()) else { continue };
         let (from, known) = (me.pick(&state.replicas), me.scene.log(key).bounds());
         let skipped = me.rng.below(2) * me.rng.below((known.end - known.start).max(1) as u64);
 
@@ -101,21 +101,21 @@ async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Chec
     };
     let partitions = vec![OffsetForLeaderPartition { partition: key.index, current_leader_epoch, leader_epoch }];
     let topics = vec![OffsetForLeaderTopic { topic: topic.into(), partitions }];
-    let Some(answer) = me.ask(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
+    let Some(answer) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
         return Ok(());
     };
     let result = &answer.read().topics[0].partitions[0];
 
     me.scene.inspect(key)?;
     // The oracle does not follow the log start offsets of a new history, whose bucket may lack all tiered records.
-    let start = if me.scene.truth.borrow().has_foreign_logs {
+    let start = if me.scene.oracle.borrow().has_foreign_logs {
         me.scene.node(to).local_start(key).unwrap_or(0)
     } else {
         me.scene.replica(to, key).map_or(0, |replica| replica.offsets.start)
     };
     let is_kept = {
         let log = me.scene.log(key);
-        offset >= log.start.max(start) && !log.is_in_doubt() && !log.was_weak && log.given_up.is_empty()
+        offset >= log.start.max(start) && !log.is_in_doubt() && !log.was_weak && log.discarded_offsets.is_empty()
     };
     let is_right = result.leader_epoch == leader_epoch && ends.contains(&result.end_offset);
     ensure!(

@@ -12,51 +12,51 @@ use engine::log::LogId;
 use protocol::batch::BatchView;
 
 impl Run {
-    pub(super) fn follow(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
+    pub(super) fn follow(&mut self, report: &mut dyn FnMut(&str)) -> Result<(), Violation> {
         let Some((name, id)) = self.pick(true) else { return Ok(()) };
         let (step, model) = (FollowerStep::choose(&mut self.rng), &self.logs[&name]);
-        tell(&format!("{step:?} {model}"));
+        report(&format!("{step:?} {model}"));
         let (start, end) = (model.start, model.end);
-        let (offset, _) = model.somewhere(&mut self.rng).unwrap_or((end, 0));
+        let (offset, _) = model.random_offset(&mut self.rng).unwrap_or((end, 0));
         match step {
             FollowerStep::Fetch { batches } => {
                 for _ in 0..batches {
                     let gap = gap(&mut self.rng);
-                    self.take(&name, id, |next, rng| next.any(rng, gap))?;
+                    self.append_as_follower(&name, id, |next, rng| next.any(rng, gap))?;
                 }
             }
             FollowerStep::FetchWithoutGaps { batches } => {
-                (0..batches).try_for_each(|_| self.take(&name, id, |next, rng| next.any(rng, 0)))?;
+                (0..batches).try_for_each(|_| self.append_as_follower(&name, id, |next, rng| next.any(rng, 0)))?;
             }
-            FollowerStep::Aim(moment) => self.aim(moment, &name, id)?,
+            FollowerStep::Aim(point) => self.prepare_crash_point(point, &name, id)?,
             FollowerStep::NewLeader => self.epoch += 1,
             FollowerStep::Read if offset < end => _ = self.read(&name, id, offset, READ_BYTES_MAX as usize)?,
             FollowerStep::Cut if offset < end => {
                 self.shard().set().truncate_suffix(id, offset);
-                self.model(&name).cutting = Some(offset);
+                self.model(&name).truncating_to = Some(offset);
             }
             FollowerStep::Read | FollowerStep::Cut => {}
             FollowerStep::AdvanceStart => self.shard().set().advance_log_start(id, offset),
             FollowerStep::CutByEpoch => {
-                let told_end = [offset, offset, end, end + 5, start / 2][self.rng.below(5) as usize];
-                self.cut_by_epoch(&name, id, told_end)?;
+                let leader_end = [offset, offset, end, end + 5, start / 2][self.rng.below(5) as usize];
+                self.truncate_by_epoch(&name, id, leader_end)?;
             }
             FollowerStep::Empty => {
                 let at = [0, 0, start / 2, offset, end, end + 1 + gap(&mut self.rng)][self.rng.below(6) as usize];
-                self.empty(&name, id, at)?;
+                self.truncate_fully(&name, id, at)?;
             }
         }
-        self.listen()?;
+        self.poll_events()?;
         if let Some(turns) = step.turns_to_crash(&mut self.rng) {
             (0..turns).try_for_each(|_| self.turn())?;
-            tell(&format!("Crash after {turns} turns"));
+            report(&format!("Crash after {turns} turns"));
             let power_fails = self.rng.below(4) > 0;
             self.crash(power_fails)?;
         }
         Ok(())
     }
 
-    pub(super) fn take(
+    pub(super) fn append_as_follower(
         &mut self,
         name: &str,
         id: LogId,
@@ -77,20 +77,20 @@ impl Run {
         Ok(())
     }
 
-    pub(super) fn empty(&mut self, name: &str, id: LogId, at: i64) -> Result<(), Violation> {
-        if is_taken(name, self.shard().set().truncate_fully_and_start_at(id, at))? {
-            self.model(name).begin_emptying(at);
+    pub(super) fn truncate_fully(&mut self, name: &str, id: LogId, at: i64) -> Result<(), Violation> {
+        if is_accepted(name, self.shard().set().truncate_fully_and_start_at(id, at))? {
+            self.model(name).begin_full_truncation(at);
         }
         Ok(())
     }
 
-    fn cut_by_epoch(&mut self, name: &str, id: LogId, told_end: i64) -> Result<(), Violation> {
-        let Some((_, epoch)) = self.logs[name].somewhere(&mut self.rng) else { return Ok(()) };
-        if is_taken(name, self.shard().set().truncate_to_epoch_end(id, epoch, told_end))? {
+    fn truncate_by_epoch(&mut self, name: &str, id: LogId, leader_end: i64) -> Result<(), Violation> {
+        let Some((_, epoch)) = self.logs[name].random_offset(&mut self.rng) else { return Ok(()) };
+        if is_accepted(name, self.shard().set().truncate_to_epoch_end(id, epoch, leader_end))? {
             let model = self.model(name);
-            match told_end.min(model.end_of_epoch(epoch)) {
-                to if to < model.start => model.begin_emptying(to),
-                to => model.cutting = Some(to),
+            match leader_end.min(model.end_of_epoch(epoch)) {
+                to if to < model.start => model.begin_full_truncation(to),
+                to => model.truncating_to = Some(to),
             }
         }
         Ok(())
@@ -99,8 +99,8 @@ impl Run {
 
 /// Whether the log accepted the operation. It may be busy while it switches directories; any other error is a
 /// violation.
-fn is_taken(name: &str, answer: Result<(), AppendError>) -> Result<bool, Violation> {
-    match answer {
+fn is_accepted(name: &str, result: Result<(), AppendError>) -> Result<bool, Violation> {
+    match result {
         Ok(()) => Ok(true),
         Err(AppendError::Busy) => Ok(false),
         Err(error) => Err(refused(name, &error)),

@@ -3,7 +3,7 @@
 
 use super::{Role, Run};
 use crate::checks::Checked;
-use crate::logs::step::Moment;
+use crate::logs::step::CrashPoint;
 use crate::logs::violation::Violation;
 use engine::log::{LogConfig, LogLimits};
 
@@ -22,7 +22,7 @@ pub(crate) fn power_cut_after_truncating_journaled_batches() -> Checked {
         append_slowly(&mut run, count)?;
         let (id, to) = (run.ids[NAME], run.logs[NAME].end - 1);
         run.shard().set().truncate_suffix(id, to);
-        run.model(NAME).cutting = Some(to);
+        run.model(NAME).truncating_to = Some(to);
         run.wait(500)?;
         run.crash(true)?;
     }
@@ -39,7 +39,7 @@ pub(crate) fn power_cuts_before_a_new_segment_has_its_name() -> Checked {
         let id = run.ids[NAME];
         let segments = run.shard().set().segments(id).len();
         while run.shard().set().segments(id).len() == segments {
-            run.take(NAME, id, |next, _| next.of_decoys(0, 0, 0))?;
+            run.append_as_follower(NAME, id, |next, _| next.of_decoys(0, 0, 0))?;
             while run.logs[NAME].durable < run.logs[NAME].end {
                 run.turn()?;
             }
@@ -80,7 +80,7 @@ pub(crate) fn power_cuts_in_recycled_files() -> Checked {
     for seed in 1..=4 {
         let mut run = start(seed, LogLimits { synced_writes: seed % 2 == 0, ..limits.clone() }, config.clone())?;
         for round in 0..30 {
-            run.aim(Moment::OldBlockFollows, NAME, run.ids[NAME])?;
+            run.prepare_crash_point(CrashPoint::OldBlockFollows, NAME, run.ids[NAME])?;
             (0..=round % 2).try_for_each(|_| run.turn())?;
             run.crash(true)?;
         }
@@ -103,7 +103,7 @@ fn start(seed: u64, limits: LogLimits, config: LogConfig) -> Result<Run, Violati
 /// Appends small batches, so that each gets its own flush or journal block.
 fn append_slowly(run: &mut Run, count: u32) -> Result<(), Violation> {
     for _ in 0..count {
-        run.take(NAME, run.ids[NAME], |next, _| next.of_decoys(0, 0, 0))?;
+        run.append_as_follower(NAME, run.ids[NAME], |next, _| next.of_decoys(0, 0, 0))?;
         run.wait(100)?;
     }
     Ok(())

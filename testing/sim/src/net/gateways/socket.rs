@@ -19,7 +19,7 @@ pub(super) struct Socket {
     id: UdpId,
     rng: Rng,
     /// How many datagrams per million are truncated.
-    cut_ppm: u64,
+    truncated_ppm: u64,
     /// All datagrams are dropped until these times, towards the node and from it.
     pub(super) held: (Mono, Mono),
     /// Event counts by name.
@@ -33,9 +33,9 @@ impl Socket {
         let usual_ns = [50_000, 500_000, 3_000_000][rng.below(3) as usize];
         let mut pick = |values: [u64; 3]| values[rng.below(3) as usize] * u64::from(plan.has(Feature::BadDatagrams));
         let latency_ns = usual_ns..usual_ns + pick([0, usual_ns / 10, usual_ns]);
-        let [lost_ppm, doubled_ppm, cut_ppm] = [[500, 3_000, 20_000]; 3].map(pick);
+        let [lost_ppm, doubled_ppm, truncated_ppm] = [[500, 3_000, 20_000]; 3].map(pick);
         let (held, counts) = ((Mono(0), Mono(0)), BTreeMap::new());
-        let socket = Socket { node: node.clone(), machines, driver, id, rng, cut_ppm, held, counts };
+        let socket = Socket { node: node.clone(), machines, driver, id, rng, truncated_ppm, held, counts };
         socket.change_links(|link| {
             (link.latency_ns, link.lost_ppm, link.doubled_ppm) = (latency_ns.clone(), lost_ppm, doubled_ppm);
         });
@@ -43,8 +43,8 @@ impl Socket {
     }
 
     /// From now on every datagram arrives whole, once and in order.
-    pub(super) fn calm(&mut self) {
-        (self.cut_ppm, self.held) = (0, (Mono(0), Mono(0)));
+    pub(super) fn end_faults(&mut self) {
+        (self.truncated_ppm, self.held) = (0, (Mono(0), Mono(0)));
         self.change_links(|link| {
             (link.latency_ns.end, link.lost_ppm, link.doubled_ppm) = (link.latency_ns.start, 0, 0)
         });
@@ -61,7 +61,7 @@ impl Socket {
         if self.node.now() < self.held.0 {
             return;
         }
-        datagram.truncate(self.what_arrives(datagram.len()));
+        datagram.truncate(self.delivered_len(datagram.len()));
         let peer = SocketAddr::new(self.node.address(), PORT);
         let datagrams = Box::new(Datagrams { peer, local: None, ecn: Ecn::NotCapable, each: datagram.len() });
         let op = Op::UdpSend { socket: self.id, datagrams, bufs: vec![Slice::from(datagram)] };
@@ -76,7 +76,7 @@ impl Socket {
                 let Op::UdpRecv { socket, mut buf, datagrams: Some(datagrams) } = done.op else { continue };
                 if self.held.1 <= self.node.now() {
                     let each = buf.as_slice().chunks(datagrams.each);
-                    arrived.extend(each.map(|datagram| datagram[..self.what_arrives(datagram.len())].to_vec()));
+                    arrived.extend(each.map(|datagram| datagram[..self.delivered_len(datagram.len())].to_vec()));
                 }
                 buf.clear();
                 self.driver.submit(done.token, Op::UdpRecv { socket, buf, datagrams: None });
@@ -86,8 +86,8 @@ impl Socket {
     }
 
     /// How many bytes arrive of a datagram of `len` bytes.
-    fn what_arrives(&mut self, len: usize) -> usize {
-        if self.rng.below(1_000_000) >= self.cut_ppm {
+    fn delivered_len(&mut self, len: usize) -> usize {
+        if self.rng.below(1_000_000) >= self.truncated_ppm {
             return len;
         }
         *self.counts.entry("CutDatagram").or_default() += 1;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tiering::memory::MemoryBucket;
 
 #[derive(Default)]
-pub(crate) struct Truth {
+pub(crate) struct Oracle {
     /// The newest metadata that any node has acted on.
     pub(crate) newest: Arc<MetadataImage>,
     pub(crate) producer_ids: BTreeSet<i64>,
@@ -48,20 +48,20 @@ pub(crate) fn key_of(state: &PartitionImage) -> PartitionKey {
     PartitionKey { topic: state.topic_id, index: state.partition_id }
 }
 
-impl Truth {
-    pub(crate) fn new(plan: &Plan) -> Truth {
-        Truth {
+impl Oracle {
+    pub(crate) fn new(plan: &Plan) -> Oracle {
+        Oracle {
             is_single: plan.is_single(),
             has_clock_faults: plan.has_clock_faults(),
             has_backup: plan.has(Feature::Backup),
-            ..Truth::default()
+            ..Oracle::default()
         }
     }
 
     /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the
     /// original's.
-    pub(crate) fn fork(&self) -> Truth {
-        Truth {
+    pub(crate) fn fork(&self) -> Oracle {
+        Oracle {
             newest: Arc::clone(&self.newest),
             controllers: self.controllers.clone(),
             logs: self.logs.clone(),
@@ -70,7 +70,7 @@ impl Truth {
             is_single: self.is_single,
             has_clock_faults: self.has_clock_faults,
             has_backup: self.has_backup,
-            ..Truth::default()
+            ..Oracle::default()
         }
     }
 
@@ -82,11 +82,11 @@ impl Truth {
 
         self.recovering = self.newest.partitions().map(key_of).collect();
         self.logs.values_mut().for_each(|log| log.recovers_from = log.recovers_from.max(Some(ended)));
-        self.note_damage(node);
+        self.record_damage(node);
     }
 
     /// Marks the logs whose files the disk has silently corrupted.
-    pub(crate) fn note_damage(&mut self, node: &Node) {
+    pub(crate) fn record_damage(&mut self, node: &Node) {
         for path in node.machine.damaged() {
             self.logs_with(&path).for_each(|log| log.is_damaged = true);
         }
@@ -142,7 +142,7 @@ impl Truth {
             for key in std::mem::take(&mut self.recovering) {
                 match node.replica(key).filter(|it| it.is_well) {
                     Some(replica) => {
-                        self.note_damage(node);
+                        self.record_damage(node);
                         self.log(key).recovered(replica.offsets.end)?;
                     }
                     None => self.recovering.push(key),
@@ -204,7 +204,7 @@ impl Truth {
     pub(crate) fn observe_last_starts(&mut self, node: &Node) {
         for (key, log) in &mut self.logs {
             if let Some(replica) = node.replica(*key).filter(|it| it.is_well && it.leads) {
-                log.note_undone_start(replica.offsets.start);
+                log.record_undone_start(replica.offsets.start);
             }
         }
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use crate::cluster::{caught_plan, shrink};
 
-/// One seed in this many runs the log level.
+/// One seed in this many runs at [`Level::Logs`].
 const LOGS_EVERY: u64 = 5;
 
 /// Which part of the product a run drives.
@@ -84,7 +84,7 @@ pub struct Tally {
     pub runs: u64,
     /// The totals of all runs with nodes.
     pub sum: Done,
-    /// The totals of all runs of the log level.
+    /// The totals of all runs at [`Level::Logs`].
     pub logs: Done,
     /// The seeds that failed.
     pub failed: Vec<(Level, u64, Found)>,
@@ -144,7 +144,7 @@ pub struct Campaign {
     pub twice: bool,
     /// Overrides the virtual seconds of each plan until its faults stop.
     pub seconds: Option<u64>,
-    /// The level of all seeds. With `None`, they are divided between a single node and the log level.
+    /// The level of all seeds. With `None`, they are divided between [`Level::Cluster`] and [`Level::Logs`].
     pub level: Option<Level>,
     /// Seeds whose cluster has a different number of nodes are skipped.
     pub size: Option<usize>,

@@ -302,7 +302,7 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     let only = BUGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only).filter(|only| !only.is_empty());
-    // The log level runs no broker, so it can detect only the engine's bugs.
+    // `Level::Logs` runs no broker, so it can detect only the engine's bugs.
     let levels = match bug.split(':').next() {
         Some("engine") => &[Level::Logs, Level::Cluster][..],
         Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => &[Level::Nodes, Level::Cluster],

@@ -65,7 +65,7 @@ struct State {
     rng: Rng,
     episodes: Vec<Episode>,
     sent: VecDeque<Call>,
-    /// By the time of their execution, and their number.
+    /// The calls that have yet to take effect, by execution time and number.
     in_flight: BTreeMap<(Mono, u64), (Call, Effect)>,
     call_count: u64,
     last_call: Option<Call>,

@@ -268,7 +268,7 @@ impl Clock for SimClock {
 
 struct Timers {
     world: SimWorld,
-    /// By their time, and then in the order of their creation.
+    /// The sleeping tasks, by deadline and then in the order of their creation.
     waiting: RefCell<BTreeMap<(Mono, u64), Waker>>,
     count: Cell<u64>,
 }

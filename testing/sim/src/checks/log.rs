@@ -25,10 +25,10 @@ pub(crate) struct Log {
     pub(crate) start: i64,
     /// Everything below was acknowledged, read, or below a high watermark.
     pub(crate) committed: i64,
-    /// Offsets that were corrupt on every replica.
+    /// Offsets that were corrupt on every replica, and that the cluster may therefore discard.
     pub(crate) discarded_offsets: Vec<i64>,
     sent: BTreeMap<BatchKey, Sent>,
-    /// By base offset.
+    /// The batches that were acknowledged or read, by base offset.
     stored: BTreeMap<i64, Stored>,
     bases: BTreeMap<BatchKey, i64>,
     keys: Keys,

@@ -30,7 +30,7 @@ pub(crate) struct SharePartition {
     pub(crate) start: i64,
     records: BTreeMap<i64, Record>,
     /// By session: fetches without a response, each of which may be a delivery that no member has seen. Once one can
-    /// have no further effect, it has the time and the high watermark.
+    /// have no further effect, its entry has that time and the high watermark then.
     unanswered: BTreeMap<u32, Option<(Mono, i64)>>,
     /// By session: when a record that it held was delivered again. That is legal only if the session had ended.
     overlaps: BTreeMap<u32, (Mono, i64)>,

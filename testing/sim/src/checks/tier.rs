@@ -33,9 +33,9 @@ pub(crate) struct Tier {
     /// Every log start offset and segment base offset that a replica has had.
     log_starts: BTreeSet<i64>,
     segment_bases: BTreeSet<i64>,
-    /// Unlisted objects that were there when a later leader or the topic's deletion first wrote the manifest. Their
-    /// deletion is promised, once. An upload that arrives after that waits for the next leader, if there is one. So
-    /// does a delayed attempt that stores a deleted object again.
+    /// Unlisted objects that were there when a later leader or the topic's deletion first wrote the manifest. One sweep
+    /// must delete them. An upload that arrives after that waits for the next leader, if there is one. So does a
+    /// delayed attempt that stores a deleted object again.
     orphans: BTreeSet<String>,
     /// All calls but the downloads.
     call_count: u64,

@@ -2,7 +2,7 @@
 //! whole transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
 //!
 //! The restore is computed from the bucket alone, by the code of `ringlog restore`. It takes no virtual time.
-//! `past` checks restores at earlier times, and `new_cluster` carries some restores out.
+//! `past` checks restores at earlier times, and `new_cluster` performs some restores.
 
 mod new_cluster;
 mod past;
@@ -140,8 +140,8 @@ pub(crate) async fn await_restore(
 }
 
 impl Restore {
-    /// Of the cluster that has `image`; `None` before its first restore point, and while a failback has left it
-    /// incomplete.
+    /// The latest restore of the cluster that has `image`; `None` before its first restore point, and while a failback
+    /// has left it incomplete.
     pub(crate) fn latest(scene: &Scene, image: &MetadataImage) -> Checked<Option<Restore>> {
         let (service, directory) = (service_of(scene), History::of(image).directory);
         let Some(backup) = complete(service.read_backup(&directory, &scene.cipher))? else { return Ok(None) };

@@ -78,7 +78,7 @@ pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     let end = |id: i32| me.scene.replica(id, key).map(|replica| replica.offsets.end);
     let is_offline = me.until(ABSENCE_MS, |scene| check_led(scene, key)).await.is_err();
     if is_offline && end(victim) > end(witness) {
-        // The victim gives up those of its further records that were in the lost segment, and keeps any later ones.
+        // The victim discards those of its further records that were in the lost segment, and keeps any later ones.
         let uncommitted = me.scene.log(key).committed..end(victim).unwrap_or(0);
         me.scene.log(key).discarded_offsets.extend(uncommitted);
         elect_unclean(me, key).await?;
@@ -137,7 +137,7 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
     // The bucket may have repaired the batch, or have it instead of the disks.
     let is_kept = me.scene.plan.has(Feature::Tiered) && !has_discarded(&me.scene, key, offset)?;
     restart(me, &[id]).await?;
-    // All replicas must serve the same records, and the one that was given up must stay on some disk.
+    // All replicas must serve the same records, and the one that was discarded must stay on some disk.
     if is_kept { Ok(()) } else { await_set_aside(me, id, key, offset).await }
 }
 

@@ -29,7 +29,7 @@ const TAG_BYTES: usize = 16;
 /// The number of messages that each side sends in a handshake.
 const MESSAGES: usize = 2;
 
-/// The configuration of either side, and every key.
+/// The crypto configuration of either side. It also serves as every key.
 #[derive(Clone, Copy, Debug)]
 pub struct Plain;
 

@@ -107,7 +107,7 @@ fn a_kill_after_a_restart_at_the_leaders_log_start_does_not_look_like_missing_se
     outcome.unwrap();
 }
 
-/// Node 4 gives up a corrupt record while node 5, which has it intact, is down. The segment is uploaded without it.
+/// Node 4 discards a corrupt record while node 5, which has it intact, is down. The segment is uploaded without it.
 /// Node 5 then finds its own segment due for deletion before it can fetch, or finds that its whole log has moved to the
 /// bucket.
 #[test]

@@ -1,4 +1,4 @@
-//! Short runs of the log level. They test the log's guarantees under random crashes, and that a seed determines its
+//! Short runs of one shard's logs. They test the log's guarantees under random crashes, and that a seed determines its
 //! run.
 
 use sim::logs::{run, run_adopted, run_following, run_moving, run_short};

@@ -1,4 +1,4 @@
-//! Carries a restore out, with the requests of `ringlog restore`, and reads the new cluster back.
+//! Performs a restore with the requests of `ringlog restore`, and reads the new cluster back.
 //!
 //! The new cluster is a scene of its own, with a copy of the bucket. So it sees an old cluster that has vanished in the
 //! middle of its work, and the old one's run goes on.
@@ -44,7 +44,7 @@ struct Committed<'a> {
 
 impl Restore {
     /// Restores the bucket of `old`, which must not have changed since `self` was computed. `audit` checks the
-    /// transactions of the new cluster, if they are promised to be whole.
+    /// transactions of the new cluster, if the restore guarantees that they are atomic.
     pub(crate) fn restore_into_new_cluster(
         self,
         old: &Scene,

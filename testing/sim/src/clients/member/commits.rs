@@ -8,7 +8,7 @@ use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequest
 use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use std::collections::BTreeMap;
 
-/// By partition.
+/// Offsets by partition index.
 type Offsets = BTreeMap<i32, i64>;
 
 impl Member {

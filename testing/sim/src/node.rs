@@ -1,4 +1,4 @@
-//! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
+//! One machine of the cluster, and the supervisor that restarts its process whenever it ends.
 
 use crate::bucket::SimBucket;
 use crate::bucket::service::ServiceHost;
@@ -40,25 +40,26 @@ pub(crate) enum Step {
 
 pub(crate) struct Node {
     pub(crate) id: i32,
-    /// What the bucket and the trace call it: its id, unless it belongs to a second cluster.
+    /// Its id in the bucket and the trace. It equals `id` unless the node belongs to a second cluster.
     pub(crate) host_id: i32,
     pub(crate) machine: SimWorld,
     pub(crate) dns: Rc<Dns>,
     pub(crate) process: Option<Process>,
-    /// The ids of its data folders.
+    /// The ids of its log directories.
     pub(crate) directories: Vec<Uuid>,
-    /// No process starts before.
+    /// No process starts before this time.
     pub(crate) down_until: Mono,
     pub(crate) paused_until: Mono,
-    /// Faults of its disk that are under way.
+    /// The number of active disk faults.
     pub(crate) disk_faults: u32,
-    /// This process has met one, and may give up.
-    pub(crate) is_troubled: bool,
-    /// Its disk has had one, or rot, so that a replica may be out of service.
+    /// The current process has met a disk fault, and may exit with an error.
+    pub(crate) has_met_disk_fault: bool,
+    /// Its disk has had a fault or bit rot, so a replica may be out of service.
     pub(crate) may_be_damaged: bool,
-    /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in an ISR.
+    /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in
+    /// an ISR.
     pub(crate) has_lost_data: bool,
-    /// Since they were last counted.
+    /// The turns that its processes have taken.
     pub(crate) turns: u64,
     /// The last process that started has served clients.
     pub(crate) has_served: bool,
@@ -87,7 +88,7 @@ impl Node {
             down_until: Mono(0).plus_millis(rng.below(2) * rng.below(1_000)),
             paused_until: Mono(0),
             disk_faults: 0,
-            is_troubled: false,
+            has_met_disk_fault: false,
             may_be_damaged: false,
             has_lost_data: false,
             turns: 0,
@@ -103,7 +104,7 @@ impl Node {
         node
     }
 
-    /// Lets the process act, start or end.
+    /// Starts the process, gives it a turn, or discards it if it has ended.
     pub(crate) fn step(&mut self, now: Mono) -> Checked<Step> {
         let Some(process) = &mut self.process else {
             if now >= self.down_until {
@@ -111,14 +112,14 @@ impl Node {
             }
             return Ok(if self.process.is_some() { Step::Ran } else { Step::Idle });
         };
-        let ended = if !process.lives(&self.machine) {
+        let ended = if !process.is_alive(&self.machine) {
             tracing::info!("ended by {:?}", self.machine.last_end());
             if self.machine.last_end() == Some(End::PowerCut) { Ended::PowerCut } else { Ended::Killed }
         } else if process.phase() == Phase::Ended {
             tracing::info!("ended by itself: {:?}", process.failure());
             if let Some(reason) = process.failure() {
                 let violation = if self.has_served { Violation::Stop } else { Violation::NoStart };
-                ensure!(self.is_troubled, violation(format!("node {}: {reason}", self.id)));
+                ensure!(self.has_met_disk_fault, violation(format!("node {}: {reason}", self.id)));
                 self.down_until = self.down_until.max(now.plus_millis(500));
             }
             self.machine.kill();
@@ -135,7 +136,7 @@ impl Node {
 
     /// The next step discards its process.
     pub(crate) fn is_ending(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| !process.lives(&self.machine) || process.phase() == Phase::Ended)
+        self.process.as_ref().is_some_and(|process| !process.is_alive(&self.machine) || process.phase() == Phase::Ended)
     }
 
     pub(crate) fn request_stop(&mut self) {
@@ -143,7 +144,9 @@ impl Node {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.phase() == Phase::Serving && process.lives(&self.machine))
+        self.process
+            .as_ref()
+            .is_some_and(|process| process.phase() == Phase::Serving && process.is_alive(&self.machine))
     }
 
     fn start(&mut self) {
@@ -157,14 +160,14 @@ impl Node {
             (cluster.has_quic_links, self.setup.quic) = (has_quic, has_quic.then_some(Congestion::Rate));
         }
         tracing::info!(has_quic, "starts with {} shards", self.setup.shards);
-        self.is_troubled = self.disk_faults > 0;
+        self.has_met_disk_fault = self.disk_faults > 0;
         let mut process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
         process.tiering =
             self.bucket.as_ref().map(|bucket| ServiceHost::new(bucket, self.host_id, Rng::new(self.rng.next_u64())));
         self.process.insert(process).resolver = Some(Rc::clone(&self.dns).resolver());
     }
 
-    /// When it acts although nothing happens in the world.
+    /// The next time at which it must run even without an I/O event.
     pub(crate) fn due(&self, now: Mono) -> Mono {
         let due = match &self.process {
             None => self.down_until,
@@ -179,7 +182,7 @@ impl Node {
         Some(self.process.as_ref()?.brokers().find(|broker| broker.is_ready())?.image())
     }
 
-    /// The version of the metadata that all its shards act on.
+    /// The lowest metadata version among its shards.
     pub(crate) fn version(&self) -> i64 {
         self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().version()).min().unwrap_or(-1)
     }
@@ -201,7 +204,7 @@ impl Node {
         self.process.as_ref()?.brokers().find_map(|broker| broker.local_log_start(&key))
     }
 
-    /// Oldest first; none if it has no replica.
+    /// The replica's segments, oldest first; empty if it has no replica.
     pub(crate) fn segments(&self, key: PartitionKey) -> Vec<SegmentInfo> {
         self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.local_segments(&key)).collect()
     }
@@ -211,22 +214,22 @@ impl Node {
         self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.region_reports()).collect()
     }
 
-    pub(crate) fn note_data_loss(&mut self) {
+    pub(crate) fn record_data_loss(&mut self) {
         (self.has_lost_data, self.may_be_damaged) = (true, true);
     }
 
     /// Deletes all files. The directory ids stay.
     pub(crate) fn erase(&self) {
-        let folders = &DATA[..self.setup.folders];
-        self.restore(&folders.iter().map(|folder| (Path::new(folder).join(".keep"), Vec::new())).collect());
+        let dirs = &DATA[..self.setup.folders];
+        self.restore(&dirs.iter().map(|dir| (Path::new(dir).join(".keep"), Vec::new())).collect());
     }
 
     /// Gives it an empty disk.
     pub(crate) fn wipe(&mut self) {
         self.erase();
-        let folders = &DATA[..self.setup.folders];
+        let dirs = &DATA[..self.setup.folders];
         self.directories =
-            folders.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
+            dirs.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
         self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids.clone_from(&self.directories));
     }
 

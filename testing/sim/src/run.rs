@@ -1,4 +1,4 @@
-//! The loop: nodes and scripts take turns, and time passes when all of them wait.
+//! The event loop. Nodes and scripts take turns, and virtual time advances when all of them are waiting.
 
 use crate::actor::{Actor, Task};
 use crate::checks::{Checked, Violation, ensure, key_of};
@@ -18,19 +18,20 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tracing_subscriber::fmt::format::Writer;
 
-/// Milliseconds between two looks at all replicas.
+/// The interval between two inspections of all replicas, in milliseconds.
 const INSPECT_MS: u64 = 50;
-/// Turns of a node within a virtual second before it counts as spinning.
+/// A node that takes more turns in one virtual second is spinning.
 pub(crate) const TURNS_MAX: u64 = 20_000;
 
-/// Further turns for each record that a replica has appended in that second. A follower that catches up costs itself and its
-/// leader a fetch and an acknowledgement for every few records, as fast as its disk allows.
+/// Further turns for each record that a replica has appended in that second. A follower that catches up costs itself
+/// and its leader a fetch and an acknowledgement for every few records, as fast as its disk allows.
 const TURNS_PER_RECORD: u64 = 20;
 
-/// [`TURNS_MAX`] for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
+/// [`TURNS_MAX`] for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may
+/// take a turn.
 const BUSY_TURNS_MAX: u64 = 1_000_000;
 
-/// What a run did.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Virtual time that passed.
@@ -43,7 +44,7 @@ pub struct Summary {
     pub crashes_at_start: u64,
     /// Clean restarts.
     pub restarts: u64,
-    /// Requests of clients that were answered.
+    /// Client requests that got a response.
     pub answers: u64,
     /// Batches acknowledged.
     pub acknowledged: u64,
@@ -51,11 +52,11 @@ pub struct Summary {
     pub read: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Hash over everything that happened.
+    /// The hash of all events.
     pub trace: u64,
 }
 
-/// A violation, and when it showed.
+/// A violation, and when it was detected.
 #[derive(Debug, thiserror::Error)]
 #[error("seed {seed} at {at:.3?}: {violation}")]
 pub struct Finding {
@@ -63,16 +64,16 @@ pub struct Finding {
     pub seed: u64,
     /// Virtual time.
     pub at: Duration,
-    /// What was wrong.
+    /// The invariant that was violated.
     pub violation: Violation,
 }
 
 thread_local! {
-    /// The time and the node that acts, 0 for a script.
+    /// The current time, and the id of the node that is running, or 0 for a script.
     static ACTING: Cell<(Mono, i32)> = const { Cell::new((Mono(0), 0)) };
 }
 
-/// From now on the process prints what nodes log and what is done to them, with virtual times.
+/// Prints the nodes' logs and the injected faults from now on, with virtual timestamps.
 pub fn print_events() {
     let stamp: fn(&mut Writer<'_>) -> fmt::Result = |w| {
         let (now, id) = ACTING.get();
@@ -81,20 +82,20 @@ pub fn print_events() {
     tracing_subscriber::fmt().with_timer(stamp).with_target(false).with_ansi(false).init();
 }
 
-/// Runs a plan to its end. `tell` gets a line whenever a process ends.
-pub fn simulate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+/// Runs a plan to its end. `report` gets a line whenever a process ends.
+pub fn simulate(plan: &Plan, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let features = plan.features.iter().copied().filter(|it| it.applies_to(plan.nodes)).collect();
     let plan = &Plan { features, ..plan.clone() };
     let scene = Rc::new(Scene::new(plan));
     if plan.far_nodes > 0 {
-        Actor::spawn(&scene, "the story", regions::tell);
+        Actor::spawn(&scene, "the story", regions::run);
     } else {
-        Actor::spawn(&scene, "the story", story::tell);
+        Actor::spawn(&scene, "the story", story::run);
     }
-    let outcome = play(&scene, tell);
+    let outcome = play(&scene, report);
     let time = Duration::from_nanos(scene.world.now().0);
     if let Err(error) = outcome {
-        let tiered = Vec::from_iter(scene.truth.borrow().tiers.keys().copied());
+        let tiered = Vec::from_iter(scene.oracle.borrow().tiers.keys().copied());
         tiered.into_iter().for_each(|key| tracing::info!("{}", scene.describe_tier(key)));
         let violation = error.downcast().map_or_else(|other| Violation::Invariant(other.to_string()), |it| *it);
         return Err(Box::new(Finding { seed: plan.seed, at: time, violation }));
@@ -115,9 +116,9 @@ pub(crate) fn step_ns(plan: &Plan) -> u64 {
     (pick(&mut plan.rng("steps"), steps_ms) * 1_000_000).max(1)
 }
 
-pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
+pub(crate) fn play(scene: &Scene, report: &mut dyn FnMut(&str)) -> Checked {
     let end = if scene.plan.is_garbled { Mono(0).plus_millis(scene.plan.seconds * 1_000) } else { NEVER };
-    Loop::new(scene).play_until(scene, end, tell)
+    Loop::new(scene).run_until(scene, end, report)
 }
 
 /// The state of one scene's loop. A script can advance a second scene with its own.
@@ -142,7 +143,7 @@ impl Progress {
         Progress { turns: node.turns, log_ends }
     }
 
-    /// The records that the node has appended since, to the logs that it had then.
+    /// The number of records that the node has appended since this sample, to the logs that it had then.
     fn appended_since(&self, node: &Node) -> u64 {
         let growth = |(key, end): (&PartitionKey, &i64)| u64::try_from(node.replica(*key)?.offsets.end - end).ok();
         self.log_ends.iter().filter_map(growth).sum()
@@ -164,12 +165,12 @@ impl Loop {
     }
 
     /// Returns at `end`, or once all scripts have ended.
-    pub(crate) fn play_until(&mut self, scene: &Scene, end: Mono, tell: &mut dyn FnMut(&str)) -> Checked {
+    pub(crate) fn run_until(&mut self, scene: &Scene, end: Mono, report: &mut dyn FnMut(&str)) -> Checked {
         let step_ns = step_ns(&scene.plan);
         while !self.has_ended() && scene.world.now() < end {
             let now = scene.world.now();
             observe_bucket(scene)?;
-            let ran = self.step_nodes(scene, tell)? | resume(scene, &mut self.tasks)?;
+            let ran = self.step_nodes(scene, report)? | resume(scene, &mut self.tasks)?;
 
             if now >= self.inspect_at && !scene.plan.is_garbled {
                 self.inspect_at = now.plus_millis(INSPECT_MS);
@@ -185,8 +186,8 @@ impl Loop {
         Ok(())
     }
 
-    /// Gives each node a turn; true if one had something to do.
-    fn step_nodes(&mut self, scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked<bool> {
+    /// Gives each node a turn. Returns true if any node had work.
+    fn step_nodes(&mut self, scene: &Scene, report: &mut dyn FnMut(&str)) -> Checked<bool> {
         let is_busy =
             scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
         let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
@@ -197,15 +198,15 @@ impl Loop {
 
         for node in scene.nodes.borrow_mut().iter_mut() {
             ACTING.set((now, node.host_id));
-            node.is_troubled |= scene.plan.is_garbled;
+            node.has_met_disk_fault |= scene.plan.is_garbled;
             if node.is_ending() && scene.plan.far_nodes == 0 {
-                scene.truth.borrow_mut().observe_last_starts(node);
+                scene.oracle.borrow_mut().observe_last_starts(node);
             }
             match node.step(now)? {
                 Step::Idle => continue,
                 Step::Ran => {}
                 Step::Ended(ended) => {
-                    tell(&format!("{now:?} node {} ended: {ended:?}", node.id));
+                    report(&format!("{now:?} node {} ended: {ended:?}", node.id));
                     let summary = &mut *scene.summary.borrow_mut();
                     summary.crashes_at_start += u64::from(ended >= Ended::Killed && !node.has_served);
                     match ended {
@@ -217,9 +218,9 @@ impl Loop {
                 }
             }
             ran = true;
-            // The truth is that of one cluster.
+            // The oracle models only a single cluster.
             if scene.plan.far_nodes == 0 {
-                promised(scene, scene.truth.borrow_mut().observe(node))?;
+                unless_garbled(scene, scene.oracle.borrow_mut().observe(node))?;
             }
         }
 
@@ -240,19 +241,19 @@ impl Loop {
     }
 }
 
-/// Executes the calls that are due. Those of a copy are executed by the loop of its original.
+/// Executes the bucket calls that are due. The calls of a copied cluster are executed by the loop of its original.
 fn observe_bucket(scene: &Scene) -> Checked {
     while !scene.is_copy
         && let Some(event) = scene.bucket.poll_event()
     {
         ACTING.set((scene.world.now(), 0));
-        let checked = scene.truth.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow());
-        promised(scene, checked)?;
+        let checked = scene.oracle.borrow_mut().observe_bucket(&event, &scene.bucket.objects(), &scene.nodes.borrow());
+        unless_garbled(scene, checked)?;
     }
     Ok(())
 }
 
-/// Goes on with the scripts whose wait is over; true if there was one.
+/// Polls the scripts whose wait is over. Returns true if there was one.
 fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
     let (now, mut touched, mut ran) = (scene.world.now(), scene.world.take_touched(), false);
     scene.gateways.turn(&mut touched)?;
@@ -265,7 +266,7 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
         let poll = tasks[at].script.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         tasks.append(&mut scene.spawned.borrow_mut());
         if let Poll::Ready(outcome) = poll {
-            promised(scene, outcome)?;
+            unless_garbled(scene, outcome)?;
             let name = tasks.remove(at).name;
             scene.running.borrow_mut().retain(|other| *other != name);
         }
@@ -273,7 +274,7 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
     Ok(ran)
 }
 
-/// A broken promise counts only among nodes that hear each other right.
-fn promised(scene: &Scene, checked: Checked) -> Checked {
+/// No invariant holds if the traffic between nodes is corrupted.
+fn unless_garbled(scene: &Scene, checked: Checked) -> Checked {
     if scene.plan.is_garbled { Ok(()) } else { checked }
 }

@@ -1,5 +1,5 @@
-//! Runs one process's tiering service in virtual time. It stands for the thread beside a real node's shards, and wakes a
-//! shard only when it has a result for it.
+//! Runs one process's tiering service in virtual time. It stands for the thread beside a real node's shards, and wakes
+//! a shard only when it has a result for it.
 
 use super::fault::Fault;
 use super::{Effect, Method, SimBucket};
@@ -59,8 +59,8 @@ impl ServiceHost {
     pub(crate) fn new(bucket: &Rc<SimBucket>, node: i32, mut rng: Rng) -> ServiceHost {
         let timers = Rc::new(Timers { world: bucket.world.clone(), waiting: RefCell::default(), count: Cell::new(0) });
         let upload_bytes = pick(&mut rng, &[64 << 10, 64 << 20]);
-        // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit falls ever
-        // further behind the producers.
+        // No node has less. In a cache below one block, each miss waits for all read-ahead to expire, and an audit
+        // falls ever further behind the producers.
         let cache_bytes = pick(&mut rng, &[4 << 20, 32 << 20]);
         // Each process has a place of its own, as if every restart were a move to another machine.
         let place = rng.clone().next_u64() | 1;
@@ -187,7 +187,7 @@ impl Client {
     ) -> Call<T> {
         let response: Rc<Cell<Option<Result<T, BucketError>>>> = Rc::new(Cell::new(None));
         let slot = Rc::clone(&response);
-        let fate = self.bucket.send(self.node, method, keys, move |fault| -> Effect {
+        let outcome = self.bucket.send(self.node, method, keys, move |fault| -> Effect {
             Box::new(move |objects: &MemoryBucket, rng: &mut Rng| {
                 let result = execute(objects, fault, rng);
                 let outcome = result.as_ref().map(drop).map_err(BucketError::clone);
@@ -196,10 +196,10 @@ impl Client {
             })
         });
 
-        let sleep = Sleep::new(&self.timers, fate.response_at);
+        let sleep = Sleep::new(&self.timers, outcome.response_at);
         Box::pin(async move {
             sleep.await;
-            match (fate.error, response.take()) {
+            match (outcome.error, response.take()) {
                 (Some(error), _) => Err(error),
                 (None, Some(result)) => result,
                 (None, None) => unreachable!("the loop executes a call before its response is due"),
@@ -268,7 +268,7 @@ impl Clock for SimClock {
 
 struct Timers {
     world: SimWorld,
-    /// By their time, and then in the order of their creation.
+    /// The sleeping tasks, by deadline and then in the order of their creation.
     waiting: RefCell<BTreeMap<(Mono, u64), Waker>>,
     count: Cell<u64>,
 }

@@ -1,8 +1,8 @@
-//! What must be true of a backup. If all disks were wiped at any moment, a restore would find a prefix of each log, with whole
-//! transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
+//! The invariants of a backup. If all disks were wiped at any moment, a restore would find a prefix of each log, with
+//! whole transactions and the offsets that belong to them. After the faults, that prefix becomes the whole log.
 //!
 //! The restore is computed from the bucket alone, by the code of `ringlog restore`. It takes no virtual time.
-//! `past` checks restores at earlier times, and `new_cluster` carries some restores out.
+//! `past` checks restores at earlier times, and `new_cluster` performs some restores.
 
 mod new_cluster;
 mod past;
@@ -48,7 +48,7 @@ const SETTLE_MS: u64 = 150_000;
 
 /// What a new cluster would get.
 pub(crate) struct Restore {
-    /// That of the backup in the bucket.
+    /// The backup's directory in the bucket.
     directory: String,
     backup: Backup,
     logs: BTreeMap<PartitionKey, RestoredLog>,
@@ -82,7 +82,7 @@ impl Disaster {
 }
 
 /// Checks the backup and its past now and then, while the faults last.
-pub(super) async fn rehearse(mut me: Actor) -> Checked {
+pub(super) async fn verify_periodically(mut me: Actor) -> Checked {
     let (plan, mut timeline) = (&me.scene.plan, Timeline::default());
     let after_ms = HEAD_START_MS + plan.rng("time of the disaster").below(plan.seconds * 1_000 + 1);
     let mut disaster_at = (Disaster::of(plan) == Disaster::DuringFaults).then(|| me.now().plus_millis(after_ms));
@@ -97,7 +97,9 @@ pub(super) async fn rehearse(mut me: Actor) -> Checked {
         let past = timeline.restore_any(&me.scene, &mut me.rng)?;
 
         if disaster_at.take_if(|at| *at <= me.now()).is_some() {
-            past.filter(|_| me.rng.coin()).unwrap_or(latest).carry_out(&me.scene, new_cluster::audit_ledger)?;
+            past.filter(|_| me.rng.coin())
+                .unwrap_or(latest)
+                .restore_into_new_cluster(&me.scene, new_cluster::audit_ledger)?;
         }
     }
     Ok(())
@@ -111,12 +113,13 @@ pub(crate) async fn audit(me: &Actor) -> Checked {
     })
     .await?;
     if Disaster::of(&me.scene.plan) == Disaster::AtEnd {
-        restore.carry_out(&me.scene, new_cluster::audit_ledger)?;
+        restore.restore_into_new_cluster(&me.scene, new_cluster::audit_ledger)?;
     }
     Ok(())
 }
 
-/// Waits until the backup of the cluster that has `image` passes `check`. `Ok(Err(_))` is a violation that time may still fix.
+/// Waits until the backup of the cluster that has `image` passes `check`. `Ok(Err(_))` is a violation that time may
+/// still fix.
 pub(crate) async fn await_restore(
     me: &Actor,
     image: &MetadataImage,
@@ -137,7 +140,8 @@ pub(crate) async fn await_restore(
 }
 
 impl Restore {
-    /// Of the cluster that has `image`; `None` before its first restore point, and while a failback has left it incomplete.
+    /// The latest restore of the cluster that has `image`; `None` before its first restore point, and while a failback
+    /// has left it incomplete.
     pub(crate) fn latest(scene: &Scene, image: &MetadataImage) -> Checked<Option<Restore>> {
         let (service, directory) = (service_of(scene), History::of(image).directory);
         let Some(backup) = complete(service.read_backup(&directory, &scene.cipher))? else { return Ok(None) };
@@ -178,12 +182,12 @@ impl Restore {
         found.map_or(&[], |(_, log)| &log.batches)
     }
 
-    /// Whether it promises whole transactions.
+    /// Whether the restore guarantees atomic transactions.
     pub(crate) fn is_consistent(&self) -> bool {
         self.cut.caveats.is_empty()
     }
 
-    /// What holds at every moment.
+    /// The invariants that hold at every moment.
     fn check(&self, scene: &Scene) -> Checked {
         let end_of = |id, index| self.logs.get(&PartitionKey { topic: Uuid(id), index }).map(|log| log.offsets.end);
         for expected in self.backup.checkpoint.partitions.iter().filter(|it| !it.is_waived) {
@@ -201,10 +205,10 @@ impl Restore {
         }
 
         for (key, log) in self.logs.iter().filter(|(key, log)| log.is_plain() && scene.exists(**key)) {
-            let (truth, gaps) = (scene.log(*key), log.gaps());
-            truth.check_restored(&log.offsets, gaps, &log.batches)?;
+            let (model, gaps) = (scene.log(*key), log.gaps());
+            model.check_restored(&log.offsets, gaps, &log.batches)?;
             // A deletion waits for the backup, but only for a limited time.
-            ensure!(gaps.is_empty() || scene.plan.has_faults(), "past lost: {} lacks {gaps:?}", truth.name);
+            ensure!(gaps.is_empty() || scene.plan.has_faults(), "past lost: {} lacks {gaps:?}", model.name);
         }
         // A restore that cannot keep transactions whole says so.
         if self.is_consistent() { self.check_transactions(scene) } else { Ok(()) }
@@ -234,23 +238,23 @@ impl Restore {
         Ok(())
     }
 
-    /// What holds once the backup has caught up.
+    /// The invariants that hold once the backup has caught up.
     fn check_complete(&self, scene: &Scene) -> Checked {
         // A partition that stays damaged is waived.
-        let has_damage = scene.truth.borrow().has_damage();
+        let has_damage = scene.oracle.borrow().has_damage();
         ensure!(self.is_consistent() || has_damage, "backup behind: {:?}", self.cut.caveats);
         let ledger = scene.partitions_of(LEDGER_TOPIC);
         for key in scene.partitions().into_iter().chain(ledger.iter().copied()) {
-            let truth = scene.log(key);
-            let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", truth.name))?;
-            let (end, committed) = (log.offsets.end, truth.committed);
+            let model = scene.log(key);
+            let log = self.logs.get(&key).ok_or_else(|| format!("backup behind: it lacks {}", model.name))?;
+            let (end, committed) = (log.offsets.end, model.committed);
             ensure!(
-                end >= committed || truth.is_damaged,
+                end >= committed || model.is_damaged,
                 "backup behind: {} ends at {end} instead of {committed}",
-                truth.name
+                model.name
             );
             if log.is_plain() {
-                truth.check_restored_keys(&log.offsets, &log.batches)?;
+                model.check_restored_keys(&log.offsets, &log.batches)?;
             }
         }
 

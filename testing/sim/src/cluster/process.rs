@@ -1,10 +1,11 @@
-//! The node's process in a world: all its shards in one thread, brought up, turned and stopped as `node` does with threads.
+//! A node's process in a simulated world. All its shards run in one thread, and start, run and stop as they do on the
+//! threads of `node`.
 //!
 //! ```text
 //!  Scanning ─► Opening ─► Loading ─► TakingOver ─► Serving ─► Ended
 //! ```
-//! A shard gets a turn when its driver says that there is something to do, or its time has come, and sleeps otherwise:
-//! a wake-up that gets lost here is lost as it would be on a machine.
+//! A shard gets a turn only when its driver has work for it or its deadline has passed. So a lost wake-up has the same
+//! effect here as on a real machine.
 
 use crate::bucket::service::ServiceHost;
 use crate::quic::plain::Plain;
@@ -37,102 +38,102 @@ use transport_quic::congestion::Congestion;
 use transport_quic::{QuicDialer, QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
-/// The data folders; most worlds have the first only.
+/// The log directories. Most runs use only the first.
 pub const DATA: [&str; 3] = ["/data", "/data2", "/data3"];
 
-/// Of both transports.
+/// The client port of both transports.
 pub(crate) const PORT: u16 = 9092;
 
 /// The same for every start, so that a process resets the QUIC connections of those before it.
 const SECRET: &[u8] = b"a simulated node";
 
-/// What a process is started with.
+/// The configuration of a process.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How many.
+    /// The number of shards.
     pub shards: usize,
-    /// Of each shard's logs.
+    /// The limits of each shard's logs.
     pub log_limits: LogLimits,
     /// The thresholds of their write path.
     pub policy: FlushPolicy,
-    /// How many data folders.
+    /// The number of log directories.
     pub folders: usize,
-    /// Bytes that a shard's connections may hold.
+    /// The memory budget of a shard's connections, in bytes.
     pub network_bytes: usize,
-    /// It serves QUIC too, with this controller.
+    /// If set, the process also serves QUIC, with this congestion controller.
     pub quic: Option<Congestion>,
-    /// What the broker is told; each start gets an incarnation of its own.
+    /// The broker's settings. Each start gets a new incarnation id.
     pub broker: BrokerSettings,
 }
 
-/// How far the process is.
+/// The lifecycle phase of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Shard 0 lists the data folder.
+    /// Shard 0 scans the log directories.
     Scanning,
     /// The shards recover their logs.
     Opening,
     /// The metadata is read.
     Loading,
-    /// Topics that another broker wrote become known.
+    /// Topics that another broker wrote are added to the metadata.
     TakingOver,
-    /// Clients are let in.
+    /// Client connections are accepted.
     Serving,
     /// All shards have ended, or the start failed.
     Ended,
 }
 
-/// Where the value of a task will be.
+/// Holds the result of a task once it has completed.
 pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
 type Opened = Result<Broker<EngineStore<Direct>>, recover::RecoverError>;
 
 /// One shard of the process.
-struct Member {
+struct ShardRunner {
     io: Io,
-    /// Of its driver in the world.
+    /// The number of its driver in the world.
     number: usize,
     mailboxes: Option<Mailboxes>,
-    /// For links over QUIC. No machine says here that a port is closed, as behind some firewalls.
+    /// Opens QUIC links. No simulated machine reports a closed port, as behind some firewalls.
     dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
     shard: Option<Shard<Direct>>,
-    asleep: Option<Parking>,
+    parking: Option<Parking>,
     has_ended: bool,
 }
 
-/// A running process. Dropping it without [`Process::request_stop`] is a process that ends without a word.
+/// A running process. Dropping it without [`Process::request_stop`] is an unclean shutdown.
 pub struct Process {
     settings: ShardSettings,
     lifecycle: Arc<Lifecycle>,
-    members: Vec<Member>,
+    runners: Vec<ShardRunner>,
     phase: Phase,
     scanned: Slot<Result<ScanResult, recover::RecoverError>>,
-    /// What the controller has to take over, taken out when it does.
+    /// The scan result, until the controller has taken its topics over.
     found: Option<ScanResult>,
     taken_over: Vec<Uuid>,
     /// The highest producer id in any log.
     producer_id: Option<i64>,
-    /// Where clients may connect, one a shard. Bound from the start: who comes early waits.
+    /// The client listeners, one per shard. They are bound from the start, so an early client waits.
     pub listeners: Vec<ListenerId>,
-    /// The same for the broker's other listeners.
+    /// The broker's other listeners, also one per shard each.
     pub other_listeners: Vec<ListenerId>,
-    /// Where a cluster's controller listens, until shard 0 has it.
+    /// The controller listener, until shard 0 takes it.
     controller: Option<ListenerId>,
-    /// One for each shard, until clients are let in; none without QUIC.
+    /// One transport per shard, until clients are accepted; empty without QUIC.
     quic: Vec<QuicTransport>,
     failure: Option<String>,
-    /// The controller's port for links over QUIC, until shard 0 has it.
+    /// The controller's QUIC socket, until shard 0 takes it.
     controller_quic: Option<ControllerQuic>,
-    /// The name service of its shards, where nodes have host names.
+    /// The DNS resolver of its shards, if nodes have host names.
     pub(crate) resolver: Option<node::cluster::dial::Resolver>,
     /// Its tiering service, if it has a bucket.
     pub(crate) tiering: Option<ServiceHost>,
-    /// Keeps every other turn of a random shard back for a while.
+    /// Draws the order of the shards, and the turns that they skip.
     rng: Rng,
 }
 
 impl Process {
-    /// Starts one on what the world's disk holds.
+    /// Starts a process on the world's disk.
     pub fn start(world: &SimWorld, setup: &Setup, mut rng: Rng) -> Process {
         let seed = rng.next_u64();
         let settings = settings(setup, seed);
@@ -155,30 +156,30 @@ impl Process {
         });
         let controller = controller.map(|listener| drivers[0].listen(listener.bind));
         let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
-        let member = |(me, (mut driver, mailboxes)): (usize, (SimDriver, Mailboxes))| {
+        let runner = |(me, (mut driver, mailboxes)): (usize, (SimDriver, Mailboxes))| {
             let dialer = linking.and_then(|congestion| {
                 let mut dialer = QuicDialer::new(me, congestion, FRAME_BYTES_MAX, Some(random_bytes(&mut seeds)));
                 let any = SocketAddr::from(([0, 0, 0, 0], 0));
                 dialer.send_from(bind(&mut driver, any)?, any);
                 Some(dialer)
             });
-            Member::new(driver, mailboxes, dialer)
+            ShardRunner::new(driver, mailboxes, dialer)
         };
-        let members: Vec<Member> = drivers.into_iter().zip(mailboxes).enumerate().map(member).collect();
-        let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
-        for member in &members {
-            member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
+        let runners: Vec<ShardRunner> = drivers.into_iter().zip(mailboxes).enumerate().map(runner).collect();
+        let wakers: Vec<_> = runners.iter().map(|runner| runner.io.with_driver(|driver| driver.waker())).collect();
+        for runner in &runners {
+            runner.io.with_driver(|driver| driver.set_peers(wakers.clone()));
         }
-        let (io, scan_orders) = (members[0].io.clone(), settings.clone());
+        let (io, scan_settings) = (runners[0].io.clone(), settings.clone());
         let (shards, policy) = (setup.shards, setup.policy);
         let scan = async move {
-            recover::scan(&io, &scan_orders).await.map(|it| internal::with_flush_policy(it, shards, policy))
+            recover::scan(&io, &scan_settings).await.map(|it| internal::with_flush_policy(it, shards, policy))
         };
-        let scanned = members[0].io.spawn_for_result(scan);
+        let scanned = runners[0].io.spawn_for_result(scan);
         Process {
             settings,
             lifecycle: Arc::new(Lifecycle::new(wakers)),
-            members,
+            runners,
             phase: Phase::Scanning,
             scanned,
             found: None,
@@ -196,22 +197,22 @@ impl Process {
         }
     }
 
-    /// How far it is.
+    /// The current phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Why it gave up, if it did: the data cannot be opened, or a clean stop failed.
+    /// Why the process failed, if it did: its data cannot be opened, or a clean shutdown failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
     /// False once it was killed or the power failed.
-    pub(crate) fn lives(&self, world: &SimWorld) -> bool {
-        self.members.iter().all(|member| world.is_alive(member.number))
+    pub(crate) fn is_alive(&self, world: &SimWorld) -> bool {
+        self.runners.iter().all(|runner| world.is_alive(runner.number))
     }
 
-    /// As SIGTERM.
+    /// Requests a clean shutdown, as SIGTERM does.
     pub fn request_stop(&mut self) {
         self.lifecycle.request_stop();
     }
@@ -221,23 +222,23 @@ impl Process {
         self.lifecycle.is_stop_requested()
     }
 
-    /// Gives a turn to every shard that has something to do; false when none had.
+    /// Gives a turn to every shard that has work. Returns false if none had.
     pub fn step(&mut self, world: &SimWorld) -> bool {
-        let first = self.rng.below(self.members.len() as u64) as usize;
+        let first = self.rng.below(self.runners.len() as u64) as usize;
         let mut ran = self.tiering.as_ref().is_some_and(ServiceHost::turn);
-        for at in 0..self.members.len() {
-            let at = (first + at) % self.members.len();
-            let member = &mut self.members[at];
-            if member.has_ended || !world.is_awake(member.number) {
+        for at in 0..self.runners.len() {
+            let at = (first + at) % self.runners.len();
+            let runner = &mut self.runners[at];
+            if runner.has_ended || !world.is_awake(runner.number) {
                 continue;
             }
-            member.asleep = None;
+            runner.parking = None;
             ran = true;
-            // A core that belongs to somebody else for a moment.
-            if self.members.len() > 1 && self.rng.below(16) == 0 {
+            // Simulates a thread that is preempted for a moment.
+            if self.runners.len() > 1 && self.rng.below(16) == 0 {
                 continue;
             }
-            if let Some(failure) = self.members[at].turn() {
+            if let Some(failure) = self.runners[at].turn() {
                 self.failure.get_or_insert(failure);
             }
         }
@@ -249,7 +250,7 @@ impl Process {
 
     fn advance(&mut self) {
         match self.phase {
-            Phase::Scanning => self.share_out(),
+            Phase::Scanning => self.distribute_logs(),
             Phase::Opening => self.collect_opened(),
             Phase::Loading => self.take_over(),
             Phase::TakingOver => self.open(),
@@ -257,23 +258,23 @@ impl Process {
             Phase::Ended => return,
         }
         if (self.settings.broker.cluster.is_some() || self.phase == Phase::Serving) && self.failure.is_none() {
-            self.failure = self.members[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
+            self.failure = self.runners[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
         }
-        if self.failure.is_some() || self.members.iter().all(|member| member.has_ended) {
+        if self.failure.is_some() || self.runners.iter().all(|runner| runner.has_ended) {
             self.phase = Phase::Ended;
         }
     }
 
-    fn share_out(&mut self) {
+    fn distribute_logs(&mut self) {
         let found = match self.scanned.take() {
             None => return,
             Some(Err(error)) => return self.failure = Some(error.to_string()),
             Some(Ok(found)) => found,
         };
-        for (at, (member, share)) in self.members.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
+        for (at, (runner, share)) in self.runners.iter_mut().zip(found.split_by_shard(self.settings.shards)).enumerate()
         {
-            let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
-            member.opening = member
+            let (io, settings, me) = (runner.io.clone(), self.settings.clone(), ShardId(at as u16));
+            runner.opening = runner
                 .io
                 .spawn_for_result(async move { Box::pin(internal::open_broker(&io, me, &settings, share)).await });
         }
@@ -283,37 +284,37 @@ impl Process {
     }
 
     fn collect_opened(&mut self) {
-        if self.members.iter().any(|member| member.opening.borrow().is_none()) {
+        if self.runners.iter().any(|runner| runner.opening.borrow().is_none()) {
             return;
         }
-        let opened: Result<Vec<_>, _> = self.members.iter().filter_map(|member| member.opening.take()).collect();
+        let opened: Result<Vec<_>, _> = self.runners.iter().filter_map(|runner| runner.opening.take()).collect();
         let brokers = match opened {
             Err(error) => return self.failure = Some(error.to_string()),
             Ok(brokers) => brokers,
         };
         self.producer_id = brokers.iter().filter_map(Broker::highest_producer_id).max();
-        for (member, broker) in self.members.iter_mut().zip(brokers) {
+        for (runner, broker) in self.runners.iter_mut().zip(brokers) {
             let transport = TcpTransport::new(self.settings.limits.clone(), Arc::clone(&self.settings.live.admission));
-            let Some(mailboxes) = member.mailboxes.take() else { continue };
-            let (io, disk_reads) = (member.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
+            let Some(mailboxes) = runner.mailboxes.take() else { continue };
+            let (io, disk_reads) = (runner.io.clone(), DiskReadQueue::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, mailboxes, Arc::clone(&self.lifecycle), disk_reads);
             if let Some(tiering) = &self.tiering {
-                tiering.attach(&mut shard, member.io.with_driver(|driver| driver.waker()));
+                tiering.attach(&mut shard, runner.io.with_driver(|driver| driver.waker()));
             }
             shard.enable_connection_migration();
             if let Some(listener) = self.controller.take() {
                 shard.listen_as_controller(listener, None, self.controller_quic.take());
             }
-            if let Some(dialer) = member.dialer.take() {
+            if let Some(dialer) = runner.dialer.take() {
                 shard.set_quic_dialer(QuicLinks::new(
-                    member.io.clone(),
+                    runner.io.clone(),
                     dialer,
                     Refusals::default(),
                     (None, Arc::new(Plain)),
                 ));
             }
             self.resolver.iter().for_each(|resolver| shard.set_resolver(resolver.clone()));
-            member.shard = Some(shard);
+            runner.shard = Some(shard);
         }
         self.wake_all();
         self.phase = Phase::Loading;
@@ -327,7 +328,7 @@ impl Process {
         if let Some(reason) = failure {
             return self.failure = Some(format!("the metadata cannot be used: {reason}"));
         }
-        if let (Some(first), Some(found)) = (&mut self.members[0].shard, &self.found) {
+        if let (Some(first), Some(found)) = (&mut self.runners[0].shard, &self.found) {
             if !first.has_joined() {
                 return;
             }
@@ -339,57 +340,57 @@ impl Process {
 
     fn open(&mut self) {
         let taken = &self.taken_over;
-        let Some(shard) = &self.members[0].shard else { return };
+        let Some(shard) = &self.runners[0].shard else { return };
         if !shard.has_topics(taken) {
             self.failure = shard.startup_failure().map(|reason| format!("the metadata cannot be used: {reason}"));
             return;
         }
-        let (io, dir) = (self.members[0].io.clone(), self.settings.data_dirs[0].clone());
+        let (io, dir) = (self.runners[0].io.clone(), self.settings.data_dirs[0].clone());
         let kafka = self.found.take().map(|found| found.kafka).unwrap_or_default();
-        self.members[0].io.spawn(async move { recover::finish_take_over(&io, &dir, &kafka).await });
+        self.runners[0].io.spawn(async move { recover::finish_take_over(&io, &dir, &kafka).await });
         self.lifecycle.open();
-        for (at, listener) in (0..self.members.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
-            if let Some(shard) = &mut self.members[at].shard {
+        for (at, listener) in (0..self.runners.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
+            if let Some(shard) = &mut self.runners[at].shard {
                 shard.listen(*listener);
             }
         }
-        let shards = self.members.iter_mut().filter_map(|member| member.shard.as_mut());
+        let shards = self.runners.iter_mut().filter_map(|runner| runner.shard.as_mut());
         shards.zip(self.quic.drain(..)).for_each(|(shard, quic)| shard.listen_quic(quic));
         self.wake_all();
         self.phase = Phase::Serving;
     }
 
-    /// Of all shards that run, shard 0 first.
+    /// The brokers of all running shards, in shard order.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker<EngineStore<Direct>>> {
         self.shards().map(Shard::broker)
     }
 
     fn shards(&self) -> impl Iterator<Item = &Shard<Direct>> {
-        self.members.iter().filter_map(|member| member.shard.as_ref())
+        self.runners.iter().filter_map(|runner| runner.shard.as_ref())
     }
 
     fn wake_all(&self) {
-        self.members.iter().for_each(|member| member.io.with_driver(|driver| driver.waker()).wake());
+        self.runners.iter().for_each(|runner| runner.io.with_driver(|driver| driver.waker()).wake());
     }
 }
 
-impl Member {
-    fn new(driver: SimDriver, mailboxes: Mailboxes, dialer: Option<QuicDialer>) -> Member {
+impl ShardRunner {
+    fn new(driver: SimDriver, mailboxes: Mailboxes, dialer: Option<QuicDialer>) -> ShardRunner {
         let number = driver.number();
-        let (opening, shard, asleep) = (Slot::default(), None, None);
-        Member {
+        let (opening, shard, parking) = (Slot::default(), None, None);
+        ShardRunner {
             io: Io::new(Box::new(driver)),
             number,
             mailboxes: Some(mailboxes),
             dialer,
             opening,
             shard,
-            asleep,
+            parking,
             has_ended: false,
         }
     }
 
-    /// One turn, and sleep if there is nothing left to do; why the shard failed, if it did.
+    /// Runs one turn, and parks the shard if it has no more work. Returns the shard's error, if it failed.
     fn turn(&mut self) -> Option<String> {
         let Some(shard) = &mut self.shard else {
             let mut dones = Vec::new();
@@ -401,8 +402,8 @@ impl Member {
         match shard.turn() {
             Turn::Again => None,
             Turn::Park(until) => {
-                self.asleep = shard.prepare_park();
-                if self.asleep.is_some() {
+                self.parking = shard.prepare_park();
+                if self.parking.is_some() {
                     self.io.park(until);
                 }
                 None
@@ -415,7 +416,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for ShardRunner {
     fn drop(&mut self) {
         self.io.abandon_tasks();
     }
@@ -439,7 +440,7 @@ fn bind_quic(
     transports.collect()
 }
 
-/// A datagram socket of a driver that has nothing under way; `None` if its process has ended.
+/// Binds a UDP socket on a driver without operations in flight; `None` if its process has ended.
 pub(crate) fn bind(driver: &mut SimDriver, address: SocketAddr) -> Option<UdpId> {
     driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });
     let mut dones = Vec::new();
@@ -448,9 +449,9 @@ pub(crate) fn bind(driver: &mut SimDriver, address: SocketAddr) -> Option<UdpId>
 }
 
 fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
-    let folders = &DATA[..setup.folders];
-    let log_dirs = folders.iter().map(|path| LogDir { path: (*path).to_owned(), is_offline: false }).collect();
-    let paths: Vec<PathBuf> = folders.iter().map(PathBuf::from).collect();
+    let dirs = &DATA[..setup.folders];
+    let log_dirs = dirs.iter().map(|path| LogDir { path: (*path).to_owned(), is_offline: false }).collect();
+    let paths: Vec<PathBuf> = dirs.iter().map(PathBuf::from).collect();
     let broker = BrokerSettings { incarnation, log_dirs, ..setup.broker.clone() };
     ShardSettings {
         pushes: None,

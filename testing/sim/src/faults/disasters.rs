@@ -1,8 +1,9 @@
-//! Faults that destroy committed records on some replicas while at least one good copy remains. The cluster must keep that copy.
+//! Faults that destroy committed records on some replicas while at least one good copy remains. The cluster must keep
+//! that copy.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::faults::sickness::write_where;
 use crate::faults::unlinking::files_of;
@@ -19,7 +20,8 @@ use std::path::{Path, PathBuf};
 /// Milliseconds until every node has checkpointed a committed offset and its high watermark.
 pub(crate) const CHECKPOINTED_MS: u64 = 6_500;
 
-/// All machines lose power. On one of them, a recent batch of every partition is corrupt, which recovery takes for a torn write.
+/// All machines lose power. On one of them, a recent batch of every partition is corrupt, which recovery treats as a
+/// torn write.
 pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
     let victim = me.any_node();
     blackout(me).await?;
@@ -33,7 +35,7 @@ pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
             machine.flip_bit(last, position, 0)?;
         }
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
 
     // The others may stay down for longer than the controller waits for a log to compare.
     let spread_ms = me.pick(&[1, 2_000, 10_000]);
@@ -50,7 +52,7 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     blackout(me).await?;
     me.start_within(me.scene.ids().into_iter().filter(|id| *id != absent), 5_000);
 
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         let image = scene.image();
         for state in image.partitions() {
             let has_new_leader =
@@ -63,18 +65,19 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
         Ok(())
     })
     .await?;
-    // New records make any committed ones that the leaders lack a conflict.
+    // If the new leaders lack committed records, new writes reuse those offsets, which the checks detect.
     let image = me.scene.image();
     let waiting = Vec::from_iter(image.partitions().filter(|it| lacks_second_copy(&me.scene, it, absent)).map(key_of));
-    write_where(me, absent, |key| !waiting.contains(&key), PATIENCE_MS, 1_000, "the absence").await?;
+    write_where(me, absent, |key| !waiting.contains(&key), WAIT_TIMEOUT_MS, 1_000, "the absence").await?;
     me.start(&[absent]);
     Ok(())
 }
 
-/// Whether the partition may stay offline until node `absent` returns, because no second log confirms the most complete one.
+/// Whether the partition may stay offline until node `absent` returns, because no second log confirms the most complete
+/// one.
 ///
-/// After a crash, any log may have lost its tail. An empty log confirms no other, because it may have replaced a lost one. So a
-/// partition also waits if the power failed during its first write, which only one of the survivors has kept.
+/// After a crash, any log may have lost its tail. An empty log confirms no other, because it may have replaced a lost
+/// one. So a partition also waits if the power failed during its first write, which only one of the survivors has kept.
 fn lacks_second_copy(scene: &Scene, state: &PartitionImage, absent: i32) -> bool {
     let survivors = Vec::from_iter(state.replicas.iter().copied().filter(|id| *id != absent));
     let logs = Vec::from_iter(survivors.iter().filter_map(|id| scene.replica(*id, key_of(state))));
@@ -98,14 +101,14 @@ pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
             machine.remove_file(path)?;
         }
     }
-    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).record_data_loss();
     me.start(&[victim]);
     Ok(())
 }
 
 /// Damages the segments of all nodes, after a clean shutdown or a power cut. No offset is damaged twice.
 pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
-    // Above its last checkpoint, recovery takes damage for a torn write. `corrupt_tails` covers that.
+    // Above its last checkpoint, recovery treats damage as a torn write. `corrupt_tails` covers that.
     let mut checkpointed = Vec::new();
     for key in me.scene.partitions() {
         let replicas = me.scene.ids().into_iter().filter_map(|id| me.scene.replica(id, key)).count();
@@ -132,7 +135,7 @@ pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
         }
     }
 
-    me.scene.nodes.borrow_mut().iter_mut().for_each(Node::note_data_loss);
+    me.scene.nodes.borrow_mut().iter_mut().for_each(Node::record_data_loss);
     me.start_within(me.scene.ids(), 4_000);
     Ok(())
 }
@@ -159,7 +162,7 @@ fn damage_segment(
     let deletes = may_delete && bounds[count].0 == bytes.len() && me.rng.below(3) == 0;
     let first = if deletes { 0 } else { me.rng.below(count as u64) as usize };
     let last = if deletes { count } else { count.min(first + me.pick(&[1, 1, 4])) };
-    // A hole takes in the gaps around it, and a neighbour whose header it contradicts.
+    // The unreadable range includes the gaps around the damage, and a neighbouring batch whose header contradicts it.
     let offsets = bounds[first.saturating_sub(1)].1..bounds[count.min(last + 1)].1;
     if avoided.iter().any(|other| other.start < offsets.end && offsets.start < other.end) {
         return Ok(None);
@@ -181,7 +184,8 @@ fn damage_segment(
     Ok(Some(offsets))
 }
 
-/// All machines lose power, and up to two disks come back empty. The first keeps its directory ids, which restores a lost quorum.
+/// All machines lose power, and up to two disks come back empty. The first keeps its directory ids, which restores a
+/// lost quorum.
 pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     let (image, mut others, mut victims) = (me.scene.image(), me.scene.ids(), Vec::new());
     while victims.len() < 2 && !others.is_empty() {
@@ -199,10 +203,11 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     }
     me.start_within(me.scene.ids().into_iter().filter(|id| victims.get(1) != Some(id)), 3_000);
 
-    // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has joined.
+    // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has
+    // joined.
     if let [first, second] = victims[..] {
         let is_back = |scene: &Scene| scene.image().broker_epoch(first) != image.broker_epoch(first);
-        me.wait_for(PATIENCE_MS, &format!("node {first} does not register"), is_back).await?;
+        me.wait_for(WAIT_TIMEOUT_MS, &format!("node {first} does not register"), is_back).await?;
         me.start(&[second]);
     }
     Ok(())
@@ -224,8 +229,8 @@ pub(crate) fn placed_batches(bytes: &[u8]) -> impl Iterator<Item = (Range<u64>, 
 
 /// Whether the file is a segment of one of the clients' plain topics.
 pub(crate) fn is_plain_segment(path: &Path) -> bool {
-    let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
-    folder.starts_with('t') && is_partition_dir(folder) && path.extension().is_some_and(|kind| kind == "log")
+    let dir = path.parent().and_then(|dir| dir.file_name()?.to_str()).unwrap_or_default();
+    dir.starts_with('t') && is_partition_dir(dir) && path.extension().is_some_and(|kind| kind == "log")
 }
 
 /// The segment files of the clients' plain topics by partition directory, oldest first.

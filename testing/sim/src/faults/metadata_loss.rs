@@ -1,9 +1,10 @@
 //! Faults that destroy copies of the metadata log: one node's, which it fetches again, or all, which needs
-//! `ringlog cluster recover --merge`. Committed metadata and records must survive each. The loss of a majority is in `recovery`.
+//! `ringlog cluster recover --merge`. Committed metadata and records must survive each. The loss of a majority is in
+//! `recovery`.
 //!
 //! `story` calls these while all replicas are in sync and no other fault is active.
 
-use crate::actor::{Actor, PATIENCE_MS};
+use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::cluster::process::DATA;
 use crate::faults::disasters::{blackout, placed_batches};
@@ -24,13 +25,14 @@ enum Damage {
 
 /// A minority of the voters falls behind, all machines lose power, and one up-to-date metadata log is damaged.
 ///
-/// The damaged node and those that are behind return first. Together they can be a majority, which must not elect a leader.
+/// The damaged node and those that are behind return first. Together they can be a majority, which must not elect a
+/// leader.
 pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     let victim = me.any_node();
     let behind = pick_voters(me, me.scene.plan.voters / 2, victim);
     behind.iter().for_each(|id| me.crash(*id));
     let missing = format!("not all of {behind:?} are fenced");
-    me.wait_for(PATIENCE_MS, &missing, |scene| behind.iter().all(|id| !scene.image().is_alive(*id))).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| behind.iter().all(|id| !scene.image().is_alive(*id))).await?;
     blackout(me).await?;
 
     let machine = me.scene.node(victim).machine.clone();
@@ -45,7 +47,8 @@ pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
-/// All machines lose power, and each voter has another corrupt batch. The operator merges their logs, perhaps after a failed start.
+/// All machines lose power, and each voter has another corrupt batch. The operator merges their logs, perhaps after a
+/// failed start.
 pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
     blackout(me).await?;
     let voters: Vec<SimWorld> = (1..=me.scene.plan.voters as i32).map(|id| me.scene.node(id).machine.clone()).collect();
@@ -95,7 +98,8 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
-/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before a power cut.
+/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before
+/// a power cut.
 pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
     let takes_all = me.rng.coin();
     let machines: Vec<SimWorld> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
@@ -138,10 +142,10 @@ fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
 /// Cuts a node's power, and waits until the others have changed the metadata without it.
 pub(crate) async fn leave_behind(me: &Actor, id: i32) -> Checked {
     me.crash(id);
-    me.wait_for(PATIENCE_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
 }
 
-/// Runs a command as a process of a machine whose node is stopped; false if that was ended meanwhile.
+/// Runs a command as a process on a machine whose node is stopped. Returns false if a crash interrupted it.
 pub(super) async fn run_command(
     me: &Actor,
     machine: &SimWorld,
@@ -184,7 +188,7 @@ fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
     Ok(())
 }
 
-/// In some of so many short rounds, ends the machine's process in the middle of its work. Its supervisor starts it again.
+/// Crashes the machine's process in some of `rounds` short rounds. Its supervisor restarts it.
 pub(super) async fn interrupt(me: &mut Actor, machine: &SimWorld, rounds: u32) {
     for _ in 0..rounds {
         let end = me.pick(&[End::Kill, End::PowerCut]);
@@ -204,7 +208,7 @@ fn pick_voters(me: &mut Actor, count: usize, except: i32) -> Vec<i32> {
 }
 
 pub(super) async fn await_registrations(me: &Actor) -> Checked {
-    me.until(PATIENCE_MS, |scene| {
+    me.until(WAIT_TIMEOUT_MS, |scene| {
         let waiting = scene.ids().into_iter().find(|id| scene.node(*id).image().is_none());
         ensure!(waiting.is_none(), "node {waiting:?} does not register");
         Ok(())

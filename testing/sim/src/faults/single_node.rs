@@ -1,8 +1,9 @@
-//! Faults of a single node. No replica can repair them, so the checks learn which logs may refuse requests or lose records.
+//! Faults of a single node. No replica can repair them, so the checks learn which logs may refuse requests or lose
+//! records.
 
 use super::disasters::{blackout, segments};
 use crate::actor::Actor;
-use crate::checks::{Checked, Truth};
+use crate::checks::{Checked, Oracle};
 use crate::clients::ledger::LEDGER_TOPIC;
 use crate::cluster::process::{DATA, NEVER};
 use crate::node::Ended;
@@ -13,10 +14,10 @@ use std::path::Path;
 
 /// How long a start may take on a disk that works.
 const START_MS: u64 = 120_000;
-/// Half of the bit flips hit so many bytes at the end of a file, which recovery examines.
+/// Half of the bit flips hit this many bytes at the end of a file, which recovery examines.
 const TAIL_BYTES: u64 = 2_000;
 
-/// Sets the odds of the faults that strike by chance throughout the run.
+/// Sets the probabilities of the faults that occur at random throughout the run.
 pub(crate) fn begin_faults(scene: &Scene) {
     use Chance::*;
     let (rng, mut node) = (&mut scene.plan.rng("chances"), scene.node(1));
@@ -35,25 +36,26 @@ pub(crate) fn begin_faults(scene: &Scene) {
             }
         }
     }
-    (node.is_troubled, node.may_be_damaged) = (node.disk_faults > 0, node.disk_faults > 0);
+    (node.has_met_disk_fault, node.may_be_damaged) = (node.disk_faults > 0, node.disk_faults > 0);
     scene.world.faults(|faults| faults.net_latency_ns = pick(rng, &[1_000..50_000, 100_000..3_000_000]));
 }
 
-/// Ends all faults. If the disk has had any, restarts the node as an operator would. From then on only damage explains an error.
+/// Ends all faults. If the disk has had any, restarts the node as an operator would. From then on only damage explains
+/// an error.
 pub(crate) async fn end_faults(me: &Actor) -> Checked {
     let scene = &me.scene;
     scene.world.end_not();
     scene.world.faults(|faults| faults.end_all());
     scene.world.drift_wall(0);
-    scene.gateways.calm();
+    scene.gateways.end_faults();
     scene.node(1).disk_faults = 0;
     if scene.node(1).may_be_damaged {
         scene.world.kill();
     }
 
     await_start(me).await?;
-    let (mut node, has_damage) = (scene.node(1), scene.truth.borrow().has_damage());
-    (node.is_troubled, node.may_be_damaged) = (has_damage, has_damage);
+    let (mut node, has_damage) = (scene.node(1), scene.oracle.borrow().has_damage());
+    (node.has_met_disk_fault, node.may_be_damaged) = (has_damage, has_damage);
     Ok(())
 }
 
@@ -69,13 +71,13 @@ pub(crate) async fn await_start(me: &Actor) -> Checked {
 /// The loop calls this between the end of a process and the next start.
 pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     let (plan, starts) = (&scene.plan, scene.node(1).starts);
-    let (rng, is_active) = (&mut plan.rng(&format!("end {starts}")), !scene.is_held.get());
+    let (rng, is_active) = (&mut plan.rng(&format!("end {starts}")), !scene.are_faults_paused.get());
     if is_active && ended < Ended::Killed && plan.has(Feature::PowerCut) && rng.coin() {
         scene.world.crash();
         // A clean stop has flushed everything, whatever the topics' durability.
         ended = if ended == Ended::Cleanly { ended } else { Ended::PowerCut };
     }
-    scene.truth.borrow_mut().expect_recovery(&scene.node(1), ended);
+    scene.oracle.borrow_mut().expect_recovery(&scene.node(1), ended);
     if !is_active {
         return Ok(());
     }
@@ -88,7 +90,7 @@ pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     if !logs.is_empty() {
         let (directory, files) = pick(rng, &logs);
         if let Some(newest) = files.last().filter(|_| rng.coin()) {
-            note_damage(scene, Feature::Hands, newest);
+            record_damage(scene, Feature::Hands, newest);
             scene.world.remove_file(newest)?;
         } else if scene.world.link_folder(&directory, format!("/elsewhere/{starts}/log")).is_ok() {
             tracing::info!("{} is a symbolic link now", directory.display());
@@ -98,7 +100,7 @@ pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
     Ok(())
 }
 
-/// One time in three, ends the process within so many I/O completions.
+/// One time in three, crashes the process within `completions` I/O completions.
 pub(crate) fn crash_soon(scene: &Scene, rng: &mut Rng, completions: u64) {
     let mut ends = vec![(Feature::Kill, End::Kill), (Feature::PowerCut, End::PowerCut)];
     ends.retain(|(feature, _)| scene.plan.has(*feature));
@@ -111,7 +113,7 @@ pub(crate) fn crash_soon(scene: &Scene, rng: &mut Rng, completions: u64) {
 pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     let mut is_slow = false;
     me.scene.world.faults(|faults| is_slow = faults.disk_latency_ns.start >= 1_000_000);
-    me.hang_up();
+    me.disconnect();
     me.scene.node(1).down_until = NEVER;
     me.scene.node(1).request_stop();
     let bucket_wait_ms = if me.scene.plan.has(Feature::Backup) { 15_000 } else { 0 };
@@ -121,7 +123,7 @@ pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     me.scene.world.crash();
     me.start(&[1]);
     await_start(me).await?;
-    me.scene.calm_since.set(Some(me.now()));
+    me.scene.fault_free_since.set(Some(me.now()));
     Ok(())
 }
 
@@ -134,22 +136,22 @@ pub(crate) async fn wipe(me: &mut Actor) -> Checked {
     scene.bucket.wipe();
     me.start(&[1]);
 
-    scene.truth.replace(Truth::new(&scene.plan));
+    scene.oracle.replace(Oracle::new(&scene.plan));
     scene.attempts.take();
-    scene.calm_since.take();
-    scene.is_held.set(false);
+    scene.fault_free_since.take();
+    scene.are_faults_paused.set(false);
     scene.is_ending.set(false);
     Ok(())
 }
 
-/// In any file of a client's topic.
+/// Flips a bit in a random file of a client's topic.
 fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
     let mut files = scene.world.fs_list();
     files.retain(|(path, size)| {
         *size > 0 && DATA.iter().any(|dir| path.to_string_lossy().starts_with(&format!("{dir}/t")))
     });
     if rng.coin() {
-        // Only in a newest segment can recovery take rot for a torn write.
+        // Recovery can mistake bit rot for a torn write only in a log's newest segment.
         let logs = segments(&scene.world);
         files.retain(|(path, _)| logs.values().any(|segments| segments.last() == Some(path)));
     }
@@ -157,15 +159,15 @@ fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
         let (path, size) = pick(rng, &files);
         let span = pick(rng, &[size, TAIL_BYTES.min(size)]);
         scene.world.flip_bit(&path, size - 1 - rng.below(span), rng.below(8) as u8)?;
-        note_damage(scene, Feature::Rot, &path);
+        record_damage(scene, Feature::Rot, &path);
     }
     Ok(())
 }
 
-fn note_damage(scene: &Scene, fault: Feature, file: &Path) {
+fn record_damage(scene: &Scene, fault: Feature, file: &Path) {
     tracing::info!("{fault:?} in {}", file.display());
     scene.count_fault(format!("{fault:?}"));
     scene.node(1).may_be_damaged = true;
     scene.node(1).disk_faults += 1;
-    scene.truth.borrow_mut().logs_with(file).for_each(|log| log.damage_at_rest(file));
+    scene.oracle.borrow_mut().logs_with(file).for_each(|log| log.damage_at_rest(file));
 }

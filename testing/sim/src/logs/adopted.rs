@@ -1,7 +1,7 @@
-//! A log that a Kafka left behind: transactions that were committed and aborted, messages of old formats before, between
-//! and behind them, over several segments. It is taken over, appended to and compacted, and killed at any moment, also while it is
-//! taken over. Whoever reads committed records, by the rule that clients follow, gets each of them as it was written and no other;
-//! after compaction at least the newest of each key.
+//! A log that Kafka has written: committed and aborted transactions, mixed with messages in the old formats, over
+//! several segments. It is taken over, appended to and compacted, and its process is killed at any moment, including
+//! during the takeover. A `read_committed` consumer must get exactly the committed records; after compaction, at least
+//! the newest of each key.
 
 use super::limits::TURNS_MAX;
 use super::run::{Finding, Summary};
@@ -21,11 +21,11 @@ use protocol::compress::Codec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const FOLDER: &str = "/data/left-0";
+const PARTITION_DIR: &str = "/data/left-0";
 const NAME: &str = "left-0";
-/// Lives of the log here.
-const LIVES: u64 = 4;
-/// Turns that a start gets before it is cut off, at most.
+/// How often the process starts and crashes in a run.
+const INCARNATIONS: u64 = 4;
+/// The most turns that a start gets before a crash interrupts it.
 const START_TURNS_MAX: u64 = 200;
 
 type Record = (Vec<u8>, Vec<u8>);
@@ -33,8 +33,9 @@ type Record = (Vec<u8>, Vec<u8>);
 /// Runs one such log from `seed`.
 pub fn run_adopted(seed: u64) -> Result<Summary, Box<Finding>> {
     let mut run = Run::new(seed);
-    for life in 0..LIVES {
-        run.live(life).map_err(|violation| Box::new(Finding { seed, step: life, violation }))?;
+    for incarnation in 0..INCARNATIONS {
+        run.run_incarnation(incarnation)
+            .map_err(|violation| Box::new(Finding { seed, step: incarnation, violation }))?;
     }
     let time = Duration::from_nanos(run.world.now().0);
     Ok(Summary { time, trace: run.world.trace(), ..run.summary })
@@ -45,10 +46,10 @@ pub(crate) fn crashes_around_compaction() -> Checked {
     let mut run = Run { targets_compaction: true, ..Run::new(1) };
     run.config.compact_policy = true;
     (run.limits.journal_bytes, run.limits.journal_flushes_min) = (1 << 20, 1);
-    Ok((0..100).try_for_each(|life| run.live(life))?)
+    Ok((0..100).try_for_each(|incarnation| run.run_incarnation(incarnation))?)
 }
 
-/// The log as Kafka wrote it, and what of it counts.
+/// The log as Kafka wrote it, and its committed records.
 #[derive(Default)]
 struct Kafka {
     segments: Vec<(i64, Vec<u8>)>,
@@ -86,7 +87,7 @@ impl Kafka {
         kafka
     }
 
-    /// Adds a few records, of a producer's transaction or in an old format if asked.
+    /// Appends a few records. They belong to a transaction if `producer` is set, and have an old format if `magic` is.
     fn batch(&mut self, rng: &mut Rng, producer: Option<i64>, magic: Option<Magic>) {
         let codecs = if magic.is_some() { 4 } else { 5 };
         let codec = if rng.coin() { Codec::None } else { Codec::ALL[rng.below(codecs) as usize] };
@@ -114,7 +115,7 @@ impl Kafka {
         }
     }
 
-    /// Ends the transaction of a producer, or of one that has none.
+    /// Writes a marker for a producer, whether or not it has an open transaction.
     fn end(&mut self, rng: &mut Rng, producer: i64) {
         let marker = if rng.coin() { ControlRecord::Commit } else { ControlRecord::Abort };
         let builder = BatchBuilder::new().producer(producer, 0, -1).position(self.next, 3);
@@ -153,9 +154,9 @@ struct Run {
     rng: Rng,
     limits: LogLimits,
     config: LogConfig,
-    /// Every record that counts, by offset.
+    /// Every committed record, by offset.
     committed: BTreeMap<i64, Record>,
-    /// What the log's owner knows of them.
+    /// The producer state, as the partition would keep it.
     producers: Producers,
     /// Crashes follow the start of a compaction, and some keys are unique, so that old segments keep records.
     targets_compaction: bool,
@@ -168,8 +169,9 @@ impl Run {
         let mut rng = Rng::new(seed ^ 0x6164_6F70_7465_6421);
         let kafka = Kafka::write(&mut rng);
         let text = format!("version: 0\ntopic_id: {}\n", base64_url(b"left by a Kafka."));
-        let mut files = vec![(format!("{FOLDER}/partition.metadata"), text.into_bytes())];
-        files.extend(kafka.segments.into_iter().map(|(base, bytes)| (format!("{FOLDER}/{base:020}.log"), bytes)));
+        let mut files = vec![(format!("{PARTITION_DIR}/partition.metadata"), text.into_bytes())];
+        files
+            .extend(kafka.segments.into_iter().map(|(base, bytes)| (format!("{PARTITION_DIR}/{base:020}.log"), bytes)));
         for (path, bytes) in files {
             let Ok(()) = world.write_file(path, &bytes) else { unreachable!("an empty disk takes it") };
         }
@@ -181,7 +183,7 @@ impl Run {
             delete_retention_ms: 3,
             ..LogConfig::default()
         };
-        // Where a checkpoint knows the log, a start believes its snapshots; where none does, it reads all of it again.
+        // Startup trusts the snapshots of a log that a checkpoint covers, and otherwise reads the whole log again.
         let checkpoint_ms = 1 + rng.below(50);
         let limits =
             LogLimits { clean_backoff_ms: Some(2), scrub_interval_ms: 20, checkpoint_ms, ..LogLimits::default() };
@@ -197,8 +199,8 @@ impl Run {
         }
     }
 
-    /// From a start, before which others may be cut off, to a crash.
-    fn live(&mut self, life: u64) -> Result<(), Violation> {
+    /// Runs one process from its start to a crash. Crashes may interrupt some starts before that.
+    fn run_incarnation(&mut self, incarnation: u64) -> Result<(), Violation> {
         while self.rng.below(3) == 0 {
             let turns = 1 + self.rng.below(START_TURNS_MAX) as usize;
             drop(Shard::boot(&self.world, (self.limits.clone(), Default::default()), 1, turns)?);
@@ -220,7 +222,7 @@ impl Run {
         self.check(&mut shard, id)?;
         let mut has_compacted = false;
         for _ in 0..10 + self.rng.below(40) {
-            self.append(&mut shard, id, life as i32 + 4)?;
+            self.append(&mut shard, id, incarnation as i32 + 4)?;
             if self.rng.below(30) == 0 {
                 let end = shard.set().offsets(id).end;
                 shard.set().write_snapshot(id, end, snapshot::encode(&self.producers));
@@ -278,14 +280,14 @@ impl Run {
         Err(Violation::Stuck("an append".to_owned()))
     }
 
-    /// Holds what a reader of committed records gets against what there is.
+    /// Compares what a `read_committed` consumer gets with the committed records.
     fn check(&mut self, shard: &mut Shard, id: LogId) -> Result<(), Violation> {
         let mut at = self.rng.below(20) as i64;
         let from = at;
         let mut read = BTreeMap::new();
         while at < shard.set().offsets(id).end {
-            let most = self.rng.below(3000) as usize;
-            let slices = match fetch(shard, &mut self.producers.transactions, id, at, most)? {
+            let max_bytes = self.rng.below(3000) as usize;
+            let slices = match fetch(shard, &mut self.producers.transactions, id, at, max_bytes)? {
                 Err(ReadError::STALE_PLAN) => continue,
                 Err(error) => {
                     return Err(Violation::Read { log: NAME.to_owned(), offset: at, error: error.to_string() });
@@ -298,7 +300,7 @@ impl Run {
                 return Err(Violation::Hole { log: NAME.to_owned(), expected: at, got: None });
             };
             let next = last.next_offset();
-            as_client(&self.producers.transactions, &batches, at, &mut read);
+            collect_committed(&self.producers.transactions, &batches, at, &mut read);
             at = next;
         }
         let changed = |offset: i64| Violation::Changed { log: NAME.to_owned(), offset };
@@ -311,13 +313,18 @@ impl Run {
     }
 }
 
-/// Takes the committed records from `from` on out of an answer, as Kafka's consumer does.
-fn as_client(transactions: &Transactions, batches: &[BatchView<'_>], from: i64, read: &mut BTreeMap<i64, Record>) {
+/// Adds the committed records at or above `from` to `read`, filtering as Kafka's consumer does.
+fn collect_committed(
+    transactions: &Transactions,
+    batches: &[BatchView<'_>],
+    from: i64,
+    read: &mut BTreeMap<i64, Record>,
+) {
     let end = batches.last().map_or(from, BatchView::next_offset);
-    let mut told = transactions.aborted_in_range(from, end).into_iter().peekable();
+    let mut aborted_txns = transactions.aborted_in_range(from, end).into_iter().peekable();
     let mut aborting = BTreeSet::new();
     for batch in batches {
-        while let Some(transaction) = told.next_if(|transaction| transaction.first <= batch.last_offset()) {
+        while let Some(transaction) = aborted_txns.next_if(|transaction| transaction.first <= batch.last_offset()) {
             aborting.insert(transaction.producer_id);
         }
         let Ok(records) = batch.records(&Limits::default()) else { continue };
@@ -339,9 +346,9 @@ fn fetch(
     transactions: &mut Transactions,
     id: LogId,
     from: i64,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Result<Vec<Slice>, ReadError>, Violation> {
-    let slot = shard.read(id, from, most);
+    let slot = shard.read(id, from, max_bytes);
     for _ in 0..TURNS_MAX {
         if let Some(read) = slot.take() {
             return Ok(read);
@@ -351,7 +358,7 @@ fn fetch(
     Err(Violation::Stuck("a read".to_owned()))
 }
 
-/// One turn; whatever is due for compaction is compacted.
+/// Runs one turn, and starts any compaction that is due.
 fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) -> Result<(), Violation> {
     shard.turn();
     while let Some(event) = shard.set().poll_storage_event() {

@@ -16,31 +16,31 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 
-/// A running shard. Dropping it is a process that ends without a word.
+/// A running shard. Dropping it is an unclean shutdown.
 pub(crate) struct Shard {
     pub(crate) io: Io,
     /// `None` once it was stopped.
     set: Option<LogSet>,
 }
 
-/// A log that recovery brought back, not yet in service.
+/// A recovered log that is not yet in service.
 pub(crate) struct Found {
-    /// The folder's name.
+    /// The name of its directory.
     pub(crate) name: String,
     pub(crate) recovered: Recovered,
     pub(crate) log: RecoveredLog,
 }
 
 impl Shard {
-    /// Opens everything in the first `folders` data folders, within so many turns; `None` when they did not suffice.
+    /// Recovers all logs in the first `dir_count` log directories. `None` if that takes more than `turns` turns.
     pub(crate) fn boot(
         world: &SimWorld,
         (limits, policy): (LogLimits, FlushPolicy),
-        folders: usize,
+        dir_count: usize,
         turns: usize,
     ) -> Result<Option<(Shard, Vec<Found>)>, Violation> {
         let io = Io::new(Box::new(world.restart()));
-        let Some(opened) = block_on(&io, turns, open(io.clone(), &DATA[..folders])) else {
+        let Some(opened) = block_on(&io, turns, open(io.clone(), &DATA[..dir_count])) else {
             io.abandon_tasks();
             return Ok(None);
         };
@@ -52,13 +52,13 @@ impl Shard {
         Ok(Some((Shard { io, set: Some(set) }, logs.into_iter().map(Found::new).collect())))
     }
 
-    /// As [`Shard::boot`], for a start that is not cut off.
+    /// As [`Shard::boot`], for a start that no crash interrupts.
     pub(crate) fn boot_fully(
         world: &SimWorld,
         (limits, policy): (&LogLimits, FlushPolicy),
-        folders: usize,
+        dir_count: usize,
     ) -> Result<(Shard, Vec<Found>), Violation> {
-        Shard::boot(world, (limits.clone(), policy), folders, TURNS_MAX)?
+        Shard::boot(world, (limits.clone(), policy), dir_count, TURNS_MAX)?
             .ok_or_else(|| Violation::Stuck("recovery".to_owned()))
     }
 
@@ -67,7 +67,7 @@ impl Shard {
         self.set.as_mut().expect("a shard that runs has its set")
     }
 
-    /// One turn of the loop; its events wait in the set.
+    /// Runs one turn of the loop. The caller polls the events from the log set.
     pub(crate) fn turn(&mut self) {
         let mut dones = Vec::new();
         self.io.turn(&mut dones);
@@ -122,10 +122,10 @@ impl Found {
     }
 }
 
-async fn open(io: Io, folders: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredLog>), String> {
+async fn open(io: Io, log_dirs: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredLog>), String> {
     let mut found = Vec::new();
-    for folder in folders {
-        found.push(scan_data_dir(&io, Path::new(folder)).await.map_err(|error| error.to_string())?);
+    for log_dir in log_dirs {
+        found.push(scan_data_dir(&io, Path::new(log_dir)).await.map_err(|error| error.to_string())?);
     }
     settle_moves(&io, &mut found).await.map_err(|error| error.to_string())?;
     let (mut dirs, mut logs) = (Vec::new(), Vec::new());

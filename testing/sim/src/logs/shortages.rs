@@ -1,5 +1,6 @@
-//! Errors that pass, and flushes that fail. While the system is short of something, logs may refuse; once it is not, each of them
-//! takes records again without a restart. A log whose flush failed takes none until there was one, whatever the reason was.
+//! Transient errors and failed flushes. While a resource is exhausted, logs may refuse appends; afterwards each must
+//! accept them again without a restart. A log whose flush has failed accepts none until a restart, whatever the error
+//! was.
 
 use super::batches::batch;
 use super::limits::TURNS_MAX;
@@ -18,26 +19,26 @@ use std::path::Path;
 use std::time::Duration;
 
 /// ENOMEM, ENFILE, EMFILE, ENOSPC.
-const PASSING: [i32; 4] = [12, 23, 24, 28];
+const TRANSIENT_ERRORS: [i32; 4] = [12, 23, 24, 28];
 /// What a flush may fail with: EIO, ENOSPC, EDQUOT.
 const FLUSH_ERRORS: [i32; 3] = [5, 28, 122];
 
-/// Logs side by side.
+/// The number of logs.
 const LOGS: usize = 4;
-/// Lives of the shard.
-const LIVES: u64 = 2;
-/// Shortages a life.
+/// How often the process starts and crashes in a run.
+const INCARNATIONS: u64 = 2;
+/// The number of shortages between two restarts.
 const SHORTAGES: u64 = 3;
 
-/// How long after the end of a shortage everything must be answered again, in milliseconds.
+/// How soon after a shortage every log must work again, in milliseconds.
 const HEALED_MS: u64 = 10_000;
 
 /// What a failed flush was to make durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Flush {
-    /// An index or a snapshot: the log may go out of service for it.
+    /// An index or a snapshot. The log may go out of service.
     Derived,
-    /// Records: the log must.
+    /// Records. The log must go out of service.
     Records,
 }
 
@@ -48,28 +49,28 @@ struct World {
     policy: FlushPolicy,
     shard: Shard,
     logs: BTreeMap<LogId, Model>,
-    /// Logs of which a flush failed in this life: one of records, or of what follows from them.
+    /// The logs with a failed flush since the last restart, and the worst kind for each.
     unflushed: BTreeMap<LogId, Flush>,
     epoch: i32,
     serial: u64,
     summary: Summary,
 }
 
-/// Runs lives with shortages and failed flushes from `seed`.
-pub(super) fn run(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+/// Runs shortages, failed flushes and restarts from `seed`.
+pub(super) fn run(seed: u64, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
     let mut step = 0;
-    let ended = live(seed, &mut |text| {
+    let ended = run_incarnations(seed, &mut |text| {
         step += 1;
-        tell(text);
+        report(text);
     });
     ended.map_err(|violation| Box::new(Finding { seed, step, violation }))
 }
 
-fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
+fn run_incarnations(seed: u64, report: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(DATA[0]).join(".keep"), b"").map_err(|error| Violation::Boot(error.to_string()))?;
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
-    // A few bytes of the tails' memory at a time, and segments that end often.
+    // A small tail cache and small segments make the logs allocate and roll often.
     let limits = LogLimits { idle_ms: 50 + rng.below(2_000), ..log_limits(&mut rng) };
     let policy = crate::plan::flush_policy(seed);
     let (shard, _) = Shard::boot_fully(&world, (&limits, policy), 1)?;
@@ -79,22 +80,22 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     }
     let mut run = World { world, rng, limits, policy, shard, logs, unflushed, epoch: 1, serial: 0, summary };
     (0..LOGS).for_each(|at| run.create(at));
-    for life in 1..=LIVES {
+    for incarnation in 1..=INCARNATIONS {
         for _ in 0..SHORTAGES {
             run.work(30)?;
-            let code = pick(&mut run.rng, &PASSING);
-            tell(&format!("life {life}: {:?} errno {code}", run.world.now()));
+            let code = pick(&mut run.rng, &TRANSIENT_ERRORS);
+            report(&format!("life {incarnation}: {:?} errno {code}", run.world.now()));
             run.world.faults(|faults| faults.short_of = code);
             run.work(30)?;
             run.world.faults(|faults| faults.short_of = 0);
-            run.everything_answers()?;
+            run.check_all_writable()?;
         }
         let code = pick(&mut run.rng, &FLUSH_ERRORS);
         let nth = 1 + run.rng.below(4);
-        tell(&format!("life {life}: {:?} flush {nth} fails with errno {code}", run.world.now()));
+        report(&format!("life {incarnation}: {:?} flush {nth} fails with errno {code}", run.world.now()));
         run.world.faults(|faults| faults.fail_nth(OpKind::SyncData, nth, code));
         run.work(40)?;
-        run.failed_flushes_stay()?;
+        run.check_failed_flushes_persist()?;
         run.restart()?;
     }
     Ok(Summary { time: Duration::from_nanos(run.world.now().0), trace: run.world.trace(), ..run.summary })
@@ -114,11 +115,11 @@ impl World {
     fn work(&mut self, rounds: u64) -> Result<(), Violation> {
         for _ in 0..rounds {
             for id in self.logs.keys().copied().collect::<Vec<_>>() {
-                // Refusals are allowed meanwhile; that they end is asked afterwards.
+                // Errors are allowed here. `check_all_writable` checks later that they end.
                 let _ = self.append(id)?;
             }
             let ms = self.rng.below(40);
-            self.pass(ms)?;
+            self.advance(ms)?;
         }
         Ok(())
     }
@@ -141,8 +142,8 @@ impl World {
         Ok(taken)
     }
 
-    /// Lets `ms` pass, and learns what happens meanwhile.
-    fn pass(&mut self, ms: u64) -> Result<(), Violation> {
+    /// Advances time by `ms`, and applies the events to the models.
+    fn advance(&mut self, ms: u64) -> Result<(), Violation> {
         let slot = self.shard.timer(ms);
         for _ in 0..TURNS_MAX {
             self.turn()?;
@@ -168,18 +169,18 @@ impl World {
             }
         }
         while let Some(event) = self.shard.set().poll_storage_event() {
-            self.learn(event)?;
+            self.handle_event(event)?;
         }
         Ok(())
     }
 
-    fn learn(&mut self, event: StorageEvent) -> Result<(), Violation> {
+    fn handle_event(&mut self, event: StorageEvent) -> Result<(), Violation> {
         match event {
             StorageEvent::Durable { id, upto } => {
-                self.logs.get_mut(&id).map_or(Ok(()), |model| model.became_durable(upto))
+                self.logs.get_mut(&id).map_or(Ok(()), |model| model.handle_durable(upto))
             }
             StorageEvent::NonDurableDropped { id, from, .. } => {
-                self.logs.get_mut(&id).map_or(Ok(()), |model| model.was_rejected(from))
+                self.logs.get_mut(&id).map_or(Ok(()), |model| model.handle_dropped(from))
             }
             StorageEvent::LogStartAdvanced { id, start } => {
                 if let Some(model) = self.logs.get_mut(&id) {
@@ -199,31 +200,31 @@ impl World {
         }
     }
 
-    /// Nothing is missing any more: within a bound each log takes a record and makes it durable, but for those whose flush failed,
-    /// which never do.
-    fn everything_answers(&mut self) -> Result<(), Violation> {
+    /// After a shortage, each log must accept a record and make it durable within a deadline, unless one of its flushes
+    /// has failed.
+    fn check_all_writable(&mut self) -> Result<(), Violation> {
         let until = self.shard.io.now().plus_millis(HEALED_MS);
         for id in self.logs.keys().copied().collect::<Vec<_>>() {
             while let Err(refused) = self.append(id)? {
-                let is_given_up = refused == AppendError::Unwritable && self.unflushed.contains_key(&id);
-                if is_given_up {
+                let is_fenced = refused == AppendError::Unwritable && self.unflushed.contains_key(&id);
+                if is_fenced {
                     break;
                 }
                 if self.shard.io.now() > until {
                     let log = self.logs[&id].to_string();
                     return Err(Violation::OutOfService { log, reason: format!("still refuses: {refused}") });
                 }
-                self.pass(100)?;
+                self.advance(100)?;
             }
         }
-        // Appending has taken a while, too.
+        // The appends have taken time, so the deadline restarts.
         let until = self.shard.io.now().plus_millis(HEALED_MS);
-        let answering: Vec<LogId> = self.logs.keys().copied().filter(|id| !self.unflushed.contains_key(id)).collect();
-        while !answering.iter().all(|id| self.is_durable(*id)) {
+        let healthy: Vec<LogId> = self.logs.keys().copied().filter(|id| !self.unflushed.contains_key(id)).collect();
+        while !healthy.iter().all(|id| self.is_durable(*id)) {
             if self.shard.io.now() > until {
                 return Err(Violation::Stuck("records to become durable".to_owned()));
             }
-            self.pass(20)?;
+            self.advance(20)?;
         }
         Ok(())
     }
@@ -233,9 +234,9 @@ impl World {
         offsets.durable == offsets.end
     }
 
-    /// Longer than a shortage needs to heal.
-    fn failed_flushes_stay(&mut self) -> Result<(), Violation> {
-        self.pass(HEALED_MS / 2)?;
+    /// A log with a failed flush of records must still refuse appends after a shortage would have healed.
+    fn check_failed_flushes_persist(&mut self) -> Result<(), Violation> {
+        self.advance(HEALED_MS / 2)?;
         let records = self.unflushed.iter().filter(|(_, flush)| **flush == Flush::Records).map(|(id, _)| *id);
         for id in records.collect::<Vec<_>>() {
             if self.append(id)? != Err(AppendError::Unwritable) {
@@ -246,7 +247,7 @@ impl World {
         Ok(())
     }
 
-    /// The process is killed or the power fails; everything that was promised is there afterwards, and every log takes records.
+    /// Kills the process or cuts the power. All durable records must survive, and every log must be in service again.
     fn restart(&mut self) -> Result<(), Violation> {
         self.world.faults(|faults| faults.end_all());
         // What a failed flush covered is gone already.
@@ -286,7 +287,7 @@ impl World {
                 self.turn()?;
             }
             let read = slot.take().unwrap_or(Err(ReadError::STALE_PLAN));
-            // Retention took it meanwhile.
+            // Retention has deleted the segment meanwhile.
             if matches!(read, Err(ReadError::STALE_PLAN)) {
                 at = at.max(self.shard.set().offsets(id).start);
                 continue;

@@ -1,5 +1,5 @@
-//! A stand-in for TLS that hides nothing and draws no random number. Its handshake has the flights of the real one, and carries the
-//! transport parameters and nothing else; each message has its length in two bytes before it.
+//! A replacement for TLS that encrypts nothing and draws no random numbers. Its handshake has the same flights as the
+//! real one, and carries only the transport parameters. Each message has a two-byte length prefix.
 //!
 //! ```text
 //!              client            server
@@ -8,7 +8,7 @@
 //!  Handshake               ◄─    parameters
 //!              (empty)     ─►
 //! ```
-//! A packet's tag refuses what was cut or changed on the way, and says enough to take a datagram apart from its end:
+//! A packet's tag detects truncation and corruption, and has the lengths needed to split a datagram from its end:
 //! ```text
 //!  header | payload | header's length (2) | payload's length (2) | packet number (8) | checksum (4)
 //! ```
@@ -26,10 +26,10 @@ use std::sync::Arc;
 /// As in TLS, so that packets have their real sizes.
 const TAG_BYTES: usize = 16;
 
-/// Messages of each side in a handshake.
+/// The number of messages that each side sends in a handshake.
 const MESSAGES: usize = 2;
 
-/// The configuration of either side, and every key.
+/// The crypto configuration of either side. It also serves as every key.
 #[derive(Clone, Copy, Debug)]
 pub struct Plain;
 
@@ -37,14 +37,14 @@ pub struct Plain;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     number: u64,
-    /// Up to the end of the packet number.
+    /// The header, up to and including the packet number.
     pub header: Vec<u8>,
     /// Its frames.
     pub payload: Vec<u8>,
 }
 
 impl Packet {
-    /// The packets of a datagram as it was sent; `None` if its tags do not fit.
+    /// Splits a datagram into its packets; `None` if the lengths in its tags do not fit.
     pub fn all_of(mut datagram: &[u8]) -> Option<Vec<Packet>> {
         let mut packets = Vec::new();
         while !datagram.is_empty() {
@@ -59,7 +59,7 @@ impl Packet {
         Some(packets)
     }
 
-    /// With a tag that the other side accepts.
+    /// Encodes the packet with a valid tag.
     pub fn sealed(&self) -> Vec<u8> {
         [&self.header[..], &self.payload, &tag(self.number, &self.header, &self.payload)].concat()
     }
@@ -146,11 +146,11 @@ struct Session {
     side: Side,
     ours: Vec<u8>,
     theirs: Option<TransportParameters>,
-    /// The front of the peer's next message.
-    begun: Vec<u8>,
-    /// Whole messages of the peer.
-    heard: usize,
-    /// Steps of our own: each gives a message, keys, or both.
+    /// The received part of the peer's next message.
+    partial_message: Vec<u8>,
+    /// The number of complete messages from the peer.
+    received_count: usize,
+    /// The number of our own steps. Each yields a message, keys, or both.
     steps: usize,
 }
 
@@ -158,31 +158,31 @@ impl Session {
     fn new(side: Side, parameters: &TransportParameters) -> Session {
         let mut ours = Vec::new();
         parameters.write(&mut ours);
-        Session { side, ours, theirs: None, begun: Vec::new(), heard: 0, steps: 0 }
+        Session { side, ours, theirs: None, partial_message: Vec::new(), received_count: 0, steps: 0 }
     }
 }
 
 impl crypto::Session for Session {
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
-        self.begun.extend_from_slice(bytes);
-        while let Some((len, rest)) = self.begun.split_first_chunk()
+        self.partial_message.extend_from_slice(bytes);
+        while let Some((len, rest)) = self.partial_message.split_first_chunk()
             && let Some((mut message, rest)) = rest.split_at_checked(usize::from(u16::from_be_bytes(*len)))
         {
-            match (self.side, self.steps, self.heard) {
+            match (self.side, self.steps, self.received_count) {
                 (Side::Server, 0, 0) | (Side::Client, 2, 1) => {
                     self.theirs = Some(TransportParameters::read(self.side, &mut message)?);
                 }
                 (Side::Client, 1, 0) | (Side::Server, 2, 1) => {}
                 _ => return Err(TransportErrorCode::PROTOCOL_VIOLATION.into()),
             }
-            self.heard += 1;
-            self.begun = rest.to_vec();
+            self.received_count += 1;
+            self.partial_message = rest.to_vec();
         }
         Ok(false)
     }
 
     fn write_handshake(&mut self, out: &mut Vec<u8>) -> Option<Keys> {
-        let (message, keys): (Option<&[u8]>, _) = match (self.side, self.steps, self.heard) {
+        let (message, keys): (Option<&[u8]>, _) = match (self.side, self.steps, self.received_count) {
             (Side::Client, 0, 0) => (Some(&self.ours), None),
             (Side::Client, 1, 1) => (None, Some(keys())),
             (Side::Server, 0, 1) | (Side::Client, 2, 2) => (Some(&[]), Some(keys())),
@@ -198,7 +198,7 @@ impl crypto::Session for Session {
     }
 
     fn is_handshaking(&self) -> bool {
-        self.heard < MESSAGES
+        self.received_count < MESSAGES
     }
 
     fn transport_parameters(&self) -> Result<Option<TransportParameters>, TransportError> {

@@ -1,5 +1,5 @@
-//! A few seeds of the whole node. What would break without it: what clients were promised, under faults that nobody chose;
-//! and the simulator's own promise, that a seed says everything.
+//! A few seeds of a whole node. They test the guarantees to clients under random faults, and that a seed determines its
+//! run.
 
 use sim::campaign::caught_nodes;
 use sim::{Feature, Plan, simulate};
@@ -27,7 +27,7 @@ fn run_twice(plan: &Plan) {
 }
 
 #[test]
-fn other_seeds_run_other_ways() {
+fn different_seeds_have_different_traces() {
     let trace = |seed| {
         simulate(&Plan { seconds: 2, ..brief(seed) }, &mut |_| ())
             .map(|summary| summary.trace)
@@ -38,7 +38,7 @@ fn other_seeds_run_other_ways() {
 
 #[test]
 #[ignore = "full tier: the quick tier's simulator run has the first seeds"]
-fn a_dozen_seeds_break_no_promise() {
+fn a_dozen_seeds_violate_no_invariant() {
     let findings: Vec<String> = (1..=12).filter_map(|seed| caught_nodes(&brief(seed)).err()).map(|f| f.text).collect();
     assert!(findings.is_empty(), "{}", findings.join("\n"));
     assert!(marks::reached().contains(&"quorum: a single node trimmed its metadata log"));
@@ -53,7 +53,7 @@ fn a_run_without_faults_does_work() {
     assert_eq!((done.kills, done.power_cuts), (0, 0));
 }
 
-/// Few clients, of which all come over QUIC to several shards, and no other faults than `faults`.
+/// A plan with a few QUIC clients, several shards, and only these `faults`.
 fn over_quic(faults: &[Feature]) -> Plan {
     let load = [Feature::Idempotent, Feature::Consumers, Feature::Quic];
     Plan {

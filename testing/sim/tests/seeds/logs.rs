@@ -1,11 +1,11 @@
-//! Seeds in short. What would break without it: the log's promises under crashes that nobody thought of, and the simulator's
-//! own, that a seed says everything.
+//! Short runs of one shard's logs. They test the log's guarantees under random crashes, and that a seed determines its
+//! run.
 
 use sim::logs::{run, run_adopted, run_following, run_moving, run_short};
 
 const STEPS: u64 = 150;
 
-/// Runs the first so many seeds, and fails with the findings of all of them.
+/// Runs the first `seeds` seeds, and fails with the findings of all of them.
 fn check_all<T, E: ToString>(seeds: u64, run_seed: impl Fn(u64) -> Result<T, E>) -> Vec<T> {
     let outcomes: Vec<_> = (1..=seeds).map(run_seed).collect();
     let lines: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).map(E::to_string).collect();
@@ -22,7 +22,7 @@ fn a_seed_runs_the_same_way_twice() {
 }
 
 #[test]
-fn logs_survive_their_moves_between_folders() {
+fn logs_survive_moves_between_log_directories() {
     check_moves(6, 1);
 }
 
@@ -43,31 +43,31 @@ fn followers_keep_offsets_and_epochs_as_given() {
     check_all(4, |seed| run_following(seed, STEPS, |_| ()));
 }
 
-/// What passes must pass without a restart, and a failed flush must not.
+/// A log must recover from a transient error without a restart, and must not recover from a failed flush.
 #[test]
-fn shortages_pass_and_failed_flushes_do_not() {
+fn logs_recover_from_shortages_but_not_from_failed_flushes() {
     check_all(15, |seed| run_short(seed, |_| ()));
 }
 
 #[test]
-fn what_a_kafka_left_is_read_as_it_was_meant() {
+fn a_log_written_by_kafka_keeps_its_committed_records() {
     check_all(30, run_adopted);
 }
 
 #[test]
-fn other_seeds_run_other_ways() {
+fn different_seeds_have_different_traces() {
     let trace = |seed| run(seed, 30, |_| ()).map(|summary| summary.trace).map_err(|finding| finding.to_string());
     assert_ne!(trace(2), trace(4));
 }
 
 #[test]
-fn eight_seeds_break_no_promise() {
+fn eight_seeds_violate_no_invariant() {
     check_seeds(8);
 }
 
 #[test]
 #[ignore = "full tier: more seeds"]
-fn fifty_seeds_break_no_promise() {
+fn fifty_seeds_violate_no_invariant() {
     check_seeds(50);
 }
 
@@ -75,11 +75,12 @@ fn check_seeds(seeds: u64) {
     check_all(seeds, |seed| run(seed, STEPS, |_| ()));
 }
 
-/// Seeds that found something once: a torn tail that came back in a file of the right length (1134), a clean stop that met
-/// retention (141, 300), a deleted log that was judged by an old checkpoint (2063), an index that came back beside a half-done cut (7246), and a
-/// search by time that began behind what was written and took that for damage (65).
+/// Regression seeds: a torn tail that reappeared in a file of the right length (1134), a clean shutdown during
+/// retention (141, 300), a deleted log that was checked against an old checkpoint (2063), an index that reappeared
+/// beside an incomplete truncation (7246), and a search by timestamp that began after the written data and reported
+/// that as corruption (65).
 #[test]
-fn what_was_found_stays_mended() {
+fn regression_seeds_pass() {
     for (seed, steps) in [(1134, 250), (141, 300), (300, 300), (2063, 250), (7246, 200), (65, 300)] {
         let outcome = run(seed, steps, |_| ()).map_err(|finding| finding.to_string());
         assert!(outcome.is_ok(), "{outcome:?}");

@@ -1,5 +1,5 @@
-//! After the faults: uploads catch up, both tiers shrink to their retention, unused objects disappear, and then no node calls the
-//! bucket any more.
+//! After the faults: uploads catch up, both tiers shrink to their retention, unused objects disappear, and then no node
+//! calls the bucket any more.
 
 use super::ENABLE;
 use crate::actor::Actor;
@@ -14,8 +14,8 @@ use tiering::summary::Summary;
 
 /// Longer than the deadline of a listing that hangs, and the longest backoff after it.
 const SETTLE_MS: u64 = 150_000;
-/// A partition's last extent follows within 720 backup intervals. Each shard then collects the journal once more, which reads the
-/// manifests, within 30 intervals per stream.
+/// A partition's last extent follows within 720 backup intervals. Each shard then collects the journal once more, which
+/// reads the manifests, within 30 intervals per stream.
 const BACKUP_SETTLE_INTERVALS: u64 = 2 * 720;
 /// Longer than the longest backoff, which could hide a poll. A short run is idle only for as long as it had faults.
 const IDLE_MS_MAX: u64 = 32_000;
@@ -38,11 +38,11 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     check_call_counts(&me.scene)
 }
 
-/// With a backup the controller keeps writing the head, and each partition moves its last records from the journal to an extent at a
-/// time of its own. So each must fall silent, but not all at once.
+/// With a backup the controller keeps writing the head, and each partition moves its last records from the journal to
+/// an extent at a time of its own. So each must fall silent, but not all at once.
 pub(crate) async fn audit_idle_partitions(me: &Actor) -> Checked {
     let count_of = |tier: &Tier| tier.call_count() + tier.download_count();
-    let mut busy = Vec::from_iter(me.scene.truth.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
+    let mut busy = Vec::from_iter(me.scene.oracle.borrow().tiers.iter().map(|(key, tier)| (*key, count_of(tier))));
     let deadline = me.now().plus_millis(SETTLE_MS + BACKUP_SETTLE_INTERVALS * me.scene.plan.backup_interval_ms());
     while let Some(&(key, _)) = busy.first() {
         ensure!(me.now() < deadline, "polling: an idle partition keeps calling the bucket; {}", *me.scene.tier(key));
@@ -89,7 +89,7 @@ fn check_settled(scene: &Scene) -> Checked {
         }
     }
 
-    let deleted = Vec::from_iter(scene.truth.borrow().tiers.keys().copied().filter(|key| !scene.exists(*key)));
+    let deleted = Vec::from_iter(scene.oracle.borrow().tiers.keys().copied().filter(|key| !scene.exists(*key)));
     for key in deleted {
         let checked = scene.tier(key).check_deleted(&scene.bucket.objects());
         checked.map_err(|error| in_context(key, error))?;
@@ -125,8 +125,8 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let segments = scene.node(id).segments(key);
     let Some((oldest, newer)) = segments.split_first() else { return Ok(()) };
 
-    // A follower's segment may end above the leader's last sealed one. The leader then has nothing to upload, so neither of them
-    // learns of a predecessor's late write.
+    // A follower's segment may end above the leader's last sealed one. The leader then has nothing to upload, so
+    // neither of them learns of a predecessor's late write.
     let leader = topic.partitions[key.index as usize].leader;
     let sealed_end = scene.node(leader).segments(key).last().map_or(i64::MAX, |active| active.base);
     let is_uploaded = oldest.end <= scene.tier(key).tiered_end().min(sealed_end);
@@ -141,7 +141,7 @@ fn check_local_tier(scene: &Scene, topic: &TopicImage, key: PartitionKey, id: i3
     let files = files_of(&scene.node(id).machine, &scene.log(key).name);
     let leftover = files.iter().find(|path| base_of(path) < oldest.base);
     // After a disk error, the next start removes the file.
-    ensure!(leftover.is_none() || scene.node(id).is_troubled, "node {id} keeps {leftover:?}");
+    ensure!(leftover.is_none() || scene.node(id).has_met_disk_fault, "node {id} keeps {leftover:?}");
     Ok(())
 }
 
@@ -152,14 +152,14 @@ fn check_call_counts(scene: &Scene) -> Checked {
         DOWNLOADS_PER_RESPONSE_MAX * summary.answers + summary.read
     };
 
-    let truth = scene.truth.borrow();
-    for (log, tier) in truth.tiered_logs() {
+    let oracle = scene.oracle.borrow();
+    for (log, tier) in oracle.tiered_logs() {
         let (count, calls_max) = (tier.call_count(), tier.calls_max(log, start_count));
         tracing::info!("{} has made {count} of {calls_max} calls, and {} downloads", log.name, tier.download_count());
         ensure!(count <= calls_max, "too many calls: {count} instead of at most {calls_max} for {}; {tier}", log.name);
         downloads_max += calls_max;
     }
-    let count: u64 = truth.tiers.values().map(Tier::download_count).sum();
+    let count: u64 = oracle.tiers.values().map(Tier::download_count).sum();
     ensure!(count <= downloads_max, "too many downloads: {count} instead of at most {downloads_max}");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What must be true of a cluster. It learns from what clients are told and, to see a fault before a second one makes a loss of it,
-//! from the nodes' metadata and the offsets of their replicas.
+//! The oracle of a cluster. It learns from the responses to clients, and also from the nodes' metadata and replica
+//! offsets, so that it detects a bug before a second fault turns it into data loss.
 
 use super::tier::{Surroundings, partition_of};
 use super::{Catalog, Checked, Group, Log, SharePartition, Tier, ensure};
@@ -16,17 +16,17 @@ use std::sync::Arc;
 use tiering::memory::MemoryBucket;
 
 #[derive(Default)]
-pub(crate) struct Truth {
+pub(crate) struct Oracle {
     /// The newest metadata that any node has acted on.
     pub(crate) newest: Arc<MetadataImage>,
     pub(crate) producer_ids: BTreeSet<i64>,
     images: BTreeMap<i64, Arc<MetadataImage>>,
     /// The version that each node was last seen with.
     versions: BTreeMap<i32, i64>,
-    /// By the quorum's epoch.
+    /// The active controller of each quorum epoch.
     controllers: BTreeMap<i32, i32>,
     logs: BTreeMap<PartitionKey, Log>,
-    /// Of the logs that are tiered, or may become so.
+    /// The remote tier of each log that is tiered, or may become so.
     pub(crate) tiers: BTreeMap<PartitionKey, Tier>,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) shares: BTreeMap<PartitionKey, SharePartition>,
@@ -48,19 +48,20 @@ pub(crate) fn key_of(state: &PartitionImage) -> PartitionKey {
     PartitionKey { topic: state.topic_id, index: state.partition_id }
 }
 
-impl Truth {
-    pub(crate) fn new(plan: &Plan) -> Truth {
-        Truth {
+impl Oracle {
+    pub(crate) fn new(plan: &Plan) -> Oracle {
+        Oracle {
             is_single: plan.is_single(),
             has_clock_faults: plan.has_clock_faults(),
             has_backup: plan.has(Feature::Backup),
-            ..Truth::default()
+            ..Oracle::default()
         }
     }
 
-    /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the original's.
-    pub(crate) fn fork(&self) -> Truth {
-        Truth {
+    /// For a cluster that starts from copies of the disks, made now. Its producers get other numbers than the
+    /// original's.
+    pub(crate) fn fork(&self) -> Oracle {
+        Oracle {
             newest: Arc::clone(&self.newest),
             controllers: self.controllers.clone(),
             logs: self.logs.clone(),
@@ -69,7 +70,7 @@ impl Truth {
             is_single: self.is_single,
             has_clock_faults: self.has_clock_faults,
             has_backup: self.has_backup,
-            ..Truth::default()
+            ..Oracle::default()
         }
     }
 
@@ -81,11 +82,11 @@ impl Truth {
 
         self.recovering = self.newest.partitions().map(key_of).collect();
         self.logs.values_mut().for_each(|log| log.recovers_from = log.recovers_from.max(Some(ended)));
-        self.note_damage(node);
+        self.record_damage(node);
     }
 
     /// Marks the logs whose files the disk has silently corrupted.
-    pub(crate) fn note_damage(&mut self, node: &Node) {
+    pub(crate) fn record_damage(&mut self, node: &Node) {
         for path in node.machine.damaged() {
             self.logs_with(&path).for_each(|log| log.is_damaged = true);
         }
@@ -134,14 +135,14 @@ impl Truth {
         (!self.has_clock_faults).then(|| nodes[0].machine.wall_ms())
     }
 
-    /// A node has had a turn: an epoch has one leader, and a version of the metadata one content.
+    /// Checks after a node's turn that each epoch has one leader, and each metadata version one content.
     pub(crate) fn observe(&mut self, node: &Node) -> Checked {
         let id = node.id;
         if !self.recovering.is_empty() && node.is_serving() {
             for key in std::mem::take(&mut self.recovering) {
                 match node.replica(key).filter(|it| it.is_well) {
                     Some(replica) => {
-                        self.note_damage(node);
+                        self.record_damage(node);
                         self.log(key).recovered(replica.offsets.end)?;
                     }
                     None => self.recovering.push(key),
@@ -198,11 +199,12 @@ impl Truth {
         Ok(())
     }
 
-    /// A log start offset that was set since the last inspection may be lost with the process, but already be in the backup.
+    /// A log start offset that was set since the last inspection may be lost with the process, but already be in the
+    /// backup.
     pub(crate) fn observe_last_starts(&mut self, node: &Node) {
         for (key, log) in &mut self.logs {
             if let Some(replica) = node.replica(*key).filter(|it| it.is_well && it.leads) {
-                log.note_undone_start(replica.offsets.start);
+                log.record_undone_start(replica.offsets.start);
             }
         }
     }
@@ -215,8 +217,9 @@ impl Truth {
         if log.is_tiered() {
             self.tiers.entry(key).or_default().observe_replicas(key, nodes);
         }
-        // The cluster would copy it anew, and so hide the fault.
-        // If tiering is disabled and enabled again, a leader whose metadata lags may clear a manifest that a follower relies on.
+        // A damaged replica is reported here, because the cluster would re-replicate it and so hide the bug. One case
+        // is excused: if tiering is disabled and enabled again, a leader whose metadata lags may clear a manifest that
+        // a follower relies on.
         let is_excused = |node: &Node| node.may_be_damaged || (log.may_lose_its_tier() && node.lacks_start(key));
         for node in nodes.iter().filter(|node| !is_excused(node)) {
             ensure!(

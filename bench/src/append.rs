@@ -1,6 +1,7 @@
-//! The engine's log alone, in this process: batches appended with so many under way, each counted when it is durable. What is
-//! left out is the network, the protocol and the broker. The log is in steady retention, so that its files are recycled, as
-//! fio's is written over.
+//! Benchmarks the engine's log in this process, without the network, the protocol or the broker.
+//!
+//! A fixed number of batches is in flight, and each counts once it is durable. Retention recycles the log's files, just
+//! as fio overwrites its own.
 
 pub mod library;
 
@@ -19,46 +20,46 @@ use std::time::{Duration, Instant};
 /// Two segments.
 const RETENTION_BYTES: u64 = 512 << 20;
 
-/// What to do.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Bytes of a batch.
+    /// The batch size in bytes.
     pub block: usize,
-    /// Batches appended and not yet durable.
+    /// The number of batches in flight: appended but not yet durable.
     pub depth: usize,
-    /// Not counted.
+    /// The length of the warm-up, which is not measured.
     pub warm_up: Duration,
-    /// Counted.
+    /// The length of the measurement.
     pub duration: Duration,
     /// `uring`, `posix`, or `auto`.
     pub io: String,
 }
 
-/// Why there are no figures.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A folder, or a driver.
+    /// The directory or the driver could not be set up.
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// The kernel refuses io_uring.
     #[error("io_uring is refused here: {0}")]
     Refused(#[from] engine::io::uring::UringRefused),
-    /// A driver that only the broker has.
+    /// The I/O driver is not available without the broker.
     #[error("the engine alone runs on uring or posix, not on '{0}'")]
     Driver(String),
-    /// The log.
+    /// The log rejected an append.
     #[error("append: {0}")]
     Append(#[from] AppendError),
 }
 
-/// A log and the loop under it.
+/// A log and the event loop that drives it.
 struct Log {
     io: Io,
     set: LogSet,
     id: LogId,
 }
 
-/// Runs a plan in a folder of its own under `dir`.
+/// Runs a plan in a temporary directory under `dir`.
 pub fn run(plan: &Plan, dir: &Path) -> Result<Stats, Error> {
     let folder = tempfile::Builder::new().prefix("ringlog-append-").tempdir_in(dir)?;
     let mut log = Log::open(folder.path(), driver(&plan.io)?);
@@ -99,7 +100,7 @@ pub fn run(plan: &Plan, dir: &Path) -> Result<Stats, Error> {
     Ok(stats)
 }
 
-/// The figures as a broker's would be, with this process in the broker's place.
+/// Returns the results under the same keys as a broker's. The CPU time is that of this process.
 pub fn to_json(stats: &Stats) -> serde_json::Value {
     let mut figures = stats.to_json();
     let mut inner = figures["writes"].take();
@@ -143,7 +144,7 @@ impl Log {
         self.set.offsets(self.id).durable
     }
 
-    /// False when the log takes no more for now.
+    /// Returns false if the log applies backpressure.
     fn append(&mut self, batch: &[u8]) -> Result<bool, AppendError> {
         let base = self.set.offsets(self.id).end;
         let append = Append {
@@ -161,8 +162,8 @@ impl Log {
         }
     }
 
-    /// One turn of a shard's loop, parked until something completes unless something was just said: whoever appends has
-    /// work then.
+    /// Runs one iteration of a shard's event loop. It parks until the next completion, unless the log has emitted an
+    /// event, which gives the caller work to do.
     fn turn(&mut self) {
         let mut dones = Vec::new();
         self.io.turn(&mut dones);

@@ -1,5 +1,7 @@
-//! What one build of ours costs beside another. Both brokers run at once and take turns of a quarter of a second under the same load,
-//! so that a machine's good and bad seconds meet both: that tells a few percent apart where whole runs scatter by a fifth.
+//! Compares two Ringlog builds.
+//!
+//! Both brokers run at once, and get the same load in alternating turns of 250 ms, so that noise on the host affects
+//! them equally. That resolves differences of a few percent, whereas whole runs vary by 20%.
 
 use crate::estimate::Estimate;
 use crate::load::{self, Goes, Pace, Plan, Readers, Window, Writers};
@@ -13,13 +15,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-/// Behind this line of a page the table stands.
+/// The marker after which the table is inserted into a page.
 pub const MARK: &str = "<!-- figures: bench builds -->\n";
 
 const TOPIC: &str = "bench";
 const WARM_UP: Duration = Duration::from_millis(50);
 const TURN: Duration = Duration::from_millis(250);
-/// Turns of each broker that do not count.
+/// The number of warm-up turns per broker, which are not measured.
 const FIRST_TURNS: usize = 4;
 /// What the fetch load reads repeatedly. It fits the logs' in-memory tails.
 const FETCHED_BYTES: u64 = 16 << 20;
@@ -91,7 +93,7 @@ fn writers(batch_bytes: usize, depth: usize) -> Writers {
     Writers { pace: Pace::Closed { depth }, batch_bytes, ..Writers::new(TOPIC, PARTITIONS, 64) }
 }
 
-/// The table of `loads` on the context's binary and on the `earlier` one, which is called `name`.
+/// Runs `loads` on the context's binary and on the `earlier` one, labelled `name`. Returns a Markdown table.
 pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], turns: usize) -> Result<String, Failure> {
     let facts = machine::facts(&context.tools.ringlog);
     let commit = facts["commit"].as_str().unwrap_or("?");

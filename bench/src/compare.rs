@@ -1,8 +1,8 @@
-//! The comparison: which pairs are still to be measured, in which order, within which time.
+//! Schedules a comparison: which pairs remain to be measured, in which order, and within which time limit.
 //!
-//! A pair is ours and theirs (and others) one right after the other; from round to round their order turns (A B, B A, …), because
-//! a shared machine drifts. Rounds go over all scenarios before the next begins, so that an interrupted comparison has a
-//! little of everything. Never do two things run at once. A pair that fails, panics or hangs is reported, and the next one runs.
+//! A pair runs each system once, back to back. The order alternates between rounds (A B, B A, …), because a shared
+//! host's speed drifts. Each round covers all scenarios, so an interrupted comparison has results for all of them. Runs
+//! never overlap. A pair that fails, panics or hangs is reported, and the next one runs.
 
 use crate::measure::{self, Baseline, Context, WarmJvm};
 use crate::peers::{Contender, Peer};
@@ -18,34 +18,34 @@ const GRACE: Duration = Duration::from_secs(600);
 /// What is compared.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where and how.
+    /// The programs, host resources and durations.
     pub context: Context,
-    /// Which, in order.
+    /// The scenarios, in the order in which they run.
     pub scenarios: Vec<Scenario>,
-    /// Pairs of each.
+    /// The number of pairs per scenario.
     pub rounds: usize,
-    /// Who takes part beside ours.
+    /// The systems to measure besides Ringlog.
     pub peers: Vec<Peer>,
-    /// No pair begins that would not end within this time.
+    /// The time limit. A pair that is expected to exceed it is not started.
     pub budget: Option<Duration>,
 }
 
 impl Plan {
-    /// Who is measured in a scenario, ours first.
+    /// The systems that are measured in a scenario, Ringlog first.
     pub fn contenders(&self, scenario: &Scenario) -> Vec<Contender> {
         let takes_part = |c: &Contender| !matches!(c.peer, Peer::Kafka | Peer::Nats) || self.peers.contains(&c.peer);
         let others = scenario.rival.iter().chain(&scenario.others).copied().filter(takes_part);
         std::iter::once(scenario.ours).chain(others).collect()
     }
 
-    /// How long a pair will take.
+    /// The estimated duration of a pair.
     pub fn expect(&self, scenario: &Scenario) -> Duration {
         let timing = &self.context.timing;
         let runs: Duration = self.contenders(scenario).iter().map(|c| timing.expect(&scenario.work, *c)).sum();
         runs + Duration::from_secs(Baseline::expect_s(scenario, timing.fio_s))
     }
 
-    /// After how long a pair counts as hanging. A user's command may take any time.
+    /// The timeout after which a pair is considered hung. A `--busy-with` command may take any time.
     fn limit(&self, scenario: &Scenario) -> Duration {
         if self.context.busy_with.is_some() {
             return Duration::MAX;
@@ -53,13 +53,13 @@ impl Plan {
         GRACE + 4 * (self.expect(scenario) + Duration::from_secs(self.context.timing.warm_jvm_max_s))
     }
 
-    /// How long all of it will take.
+    /// The estimated duration of the whole plan.
     pub fn expect_all(&self) -> Duration {
         let once: Duration = self.scenarios.iter().map(|s| self.expect(s)).sum();
         once * u32::try_from(self.rounds).unwrap_or(u32::MAX)
     }
 
-    /// What makes two sessions comparable: the same programs, times and processors.
+    /// The session id: a hash of the binary, settings, CPUs and directory. Only results of one session are comparable.
     pub fn session(&self) -> String {
         let c = &self.context;
         let text = format!(
@@ -76,12 +76,12 @@ impl Plan {
     }
 }
 
-/// What became of a plan.
+/// The outcome of running a plan.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Pairs that failed, with the reason.
     pub failed: Vec<String>,
-    /// Pairs for which there was no time.
+    /// The number of pairs that were skipped because of the time limit.
     pub left: usize,
 }
 
@@ -114,7 +114,7 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
     Ok(outcome)
 }
 
-/// One pair, in the order that the round asks for.
+/// Measures one pair. Odd rounds reverse the order.
 fn pair(
     plan: &Plan,
     scenario: &Scenario,
@@ -146,7 +146,7 @@ fn pair(
     Ok(Pair { scenario: scenario.name.clone(), round, fio_mb_per_s, runs, facts: facts(context) })
 }
 
-/// What a pair was measured on, and when.
+/// The environment and time of a pair, which are stored with its results.
 pub(crate) fn facts(context: &Context) -> Value {
     let mut facts = machine::facts(&context.tools.ringlog);
     let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());

@@ -1,29 +1,29 @@
-//! The disk without a broker: what fio gets out of it, how much room there is, and how files leave the page cache.
+//! Disk utilities: fio baselines, free space, device counters and page cache eviction.
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// How fio writes: straight to the disk, over blocks that were written before. The ceiling of any log that writes once.
+/// A fio job: direct I/O that overwrites existing blocks. It is the upper bound for a log that writes its data once.
 #[derive(Clone, Copy, Debug)]
 pub struct Fio {
-    /// Bytes of a write.
+    /// The size of a write in bytes.
     pub block: usize,
-    /// Writes under way at once.
+    /// The number of writes in flight.
     pub depth: usize,
-    /// Files that are written in turn.
+    /// The number of files, which are written round-robin.
     pub files: usize,
-    /// Each write counts once the device has it for good.
+    /// Whether each write must be durable (`O_DSYNC`).
     pub synced: bool,
-    /// Seconds before what counts.
+    /// The warm-up in seconds.
     pub ramp_s: u64,
-    /// Seconds that count.
+    /// The measured seconds.
     pub seconds: u64,
 }
 
 impl Fio {
-    /// Megabytes (10^6) a second in a gigabyte of files under `parent`; `None` without fio.
+    /// The write throughput in MB/s (10^6 bytes), on 1 GiB of files under `parent`. `None` without fio.
     pub fn mb_per_s(&self, parent: &Path, cpu: usize) -> Option<f64> {
         FioFiles::new(parent, cpu)?.write_mb_per_s(self)
     }
@@ -91,7 +91,7 @@ pub fn free_bytes(path: &Path) -> u64 {
     nix::sys::statvfs::statvfs(path).map_or(0, |s| s.blocks_available() * s.fragment_size())
 }
 
-/// Bytes that the device below `path` was given to write since the machine started; `None` where there is no such count.
+/// The bytes written since boot to the device that holds `path`. `None` if it has no counters.
 pub fn written_bytes(path: &Path) -> Option<u64> {
     sectors_written(&device_stat(path)?).map(|sectors| sectors * 512)
 }
@@ -113,7 +113,7 @@ fn sectors_written(stat: &str) -> Option<u64> {
     stat.split_whitespace().nth(6)?.parse().ok()
 }
 
-/// Writes back everything, so that one peer's leftovers are not the next one's load.
+/// Writes back all dirty pages, so that one system's write-back does not slow down the next.
 pub fn settle() {
     nix::unistd::sync();
 }
@@ -132,7 +132,7 @@ pub(crate) fn wait_until_idle(path: &Path) {
     }
 }
 
-/// Puts the files under `folder` out of the page cache, as far as they were written back.
+/// Writes back the files under `dir`, and evicts them from the page cache.
 pub fn evict(folder: &Path) {
     settle();
     let mut folders = vec![folder.to_path_buf()];

@@ -1,4 +1,4 @@
-//! The same scenarios on each of our I/O drivers, in turn: the figures behind the choice of the default.
+//! Runs the same scenarios on each of Ringlog's I/O drivers. The results justify the choice of the default.
 
 use crate::compare::facts;
 use crate::measure::{self, Context};
@@ -11,10 +11,10 @@ use std::fmt::Write;
 /// The values of `--io`, the default first.
 pub const DRIVERS: &[&str] = &["uring", "posix", "tokio-uring", "glommio"];
 
-/// The scenarios that tell drivers apart: large and small batches, single records, latency at a rate, fetch.
+/// The scenarios that are sensitive to the driver: large and small batches, single records, an open loop, and fetch.
 pub const SCENARIOS: &[&str] = &["1m-1", "16k-4p", "100b", "open-16k", "fetch-1m"];
 
-/// What is shown of each.
+/// The table's columns: each metric's key and heading.
 const SHOWN: &[(&str, &str)] = &[
     ("mb_per_s", "MB/s"),
     ("requests_per_s", "requests/s"),
@@ -23,7 +23,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("p99_us", "p99 µs"),
 ];
 
-/// The drivers that the binary starts with, and why it does not with the others.
+/// Returns the drivers with which the binary starts, and the error for each of the others.
 pub fn usable(context: &Context, wanted: &[String]) -> (Vec<String>, Vec<String>) {
     let (mut works, mut refused) = (Vec::new(), Vec::new());
     for io in wanted {
@@ -45,7 +45,7 @@ fn try_start(context: &Context) -> Result<(), String> {
     }
 }
 
-/// The line that says why, of a program's output.
+/// The line of a program's output that best explains its failure.
 fn first_words(output: &str) -> String {
     let says = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
     let line = output.lines().find(says).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
@@ -58,7 +58,7 @@ fn with_io(context: &Context, io: &str) -> Context {
     context
 }
 
-/// Measures what `results` does not have yet: every driver once a round, forwards and backwards in turn.
+/// Measures what `results` does not have yet. Each round runs every driver once, and the order alternates.
 ///
 /// A run that fails is left out, and the others go on. Returns the reasons.
 pub fn run(

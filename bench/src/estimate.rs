@@ -1,4 +1,4 @@
-//! What several runs say together: the median, and how far it can be trusted (bootstrap).
+//! Summarizes several runs as a median with a bootstrap confidence interval.
 
 use rigs::random::Random;
 
@@ -19,8 +19,8 @@ pub struct Estimate {
 }
 
 impl Estimate {
-    /// The median of `values` and the percentile-bootstrap interval of that median. `None` without values. Of few values (two, in
-    /// a quick run) the interval is their whole range, and says no more than that.
+    /// The median of `values` with its percentile-bootstrap interval, or `None` without finite values. With very few
+    /// values, as in a quick run, the interval is merely their range.
     pub fn of(values: &[f64]) -> Option<Estimate> {
         let values: Vec<f64> = values.iter().copied().filter(|v| v.is_finite()).collect();
         if values.is_empty() {
@@ -43,7 +43,7 @@ impl Estimate {
     }
 }
 
-/// The middle value, or the mean of the two middle ones. Sorts.
+/// Sorts `values`, and returns the middle one or the mean of the two middle ones.
 fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn the_interval_covers_the_truth_about_as_often_as_it_says() {
-        // 200 samples of 15 values around 10; the true median lies in the interval in 95 of 100, give or take what 15 allow.
+        // Of 200 samples with 15 values around 10, about 95% should have the true median in their interval. The
+        // tolerance allows for the small sample size.
         let mut random = Random::new(1);
         let covered = (0..200)
             .filter(|_| {

@@ -1,14 +1,16 @@
-//! Goals as data, and whether a measurement meets them. A goal is met only if the worse end of the confidence interval meets
-//! it; if the median alone does, that is said.
+//! Performance goals, and whether a measurement meets them.
+//!
+//! A goal is met only if the worse end of the confidence interval meets it. If only the median does, the verdict is
+//! [`Verdict::Unsure`].
 
 use crate::estimate::Estimate;
 
-/// What is compared.
+/// A measured quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
-    /// Its name in results.
+    /// Its key in the results.
     pub key: &'static str,
-    /// For people.
+    /// Its display name.
     pub title: &'static str,
     /// Its unit.
     pub unit: &'static str,
@@ -16,7 +18,7 @@ pub struct Metric {
 
 /// Payload throughput.
 pub const MB_PER_S: Metric = Metric { key: "mb_per_s", title: "throughput", unit: "MB/s" };
-/// Answered requests.
+/// Completed requests.
 pub const REQUESTS_PER_S: Metric = Metric { key: "requests_per_s", title: "requests", unit: "/s" };
 /// Committed transactions.
 pub const TRANSACTIONS_PER_S: Metric = Metric { key: "transactions_per_s", title: "transactions", unit: "/s" };
@@ -24,11 +26,11 @@ pub const TRANSACTIONS_PER_S: Metric = Metric { key: "transactions_per_s", title
 pub const RECORDS_PER_S: Metric = Metric { key: "records_per_s", title: "records", unit: "/s" };
 /// The broker's CPU time for the payload.
 pub const CPU_PER_GB: Metric = Metric { key: "cpu_s_per_gb", title: "broker CPU", unit: "s/GB" };
-/// The gateway's.
+/// The gateway's CPU time for the payload.
 pub const GATEWAY_CPU_PER_GB: Metric = Metric { key: "gateway_cpu_s_per_gb", title: "gateway CPU", unit: "s/GB" };
 /// The broker's CPU time for a request.
 pub const CPU_PER_REQUEST: Metric = Metric { key: "cpu_us_per_request", title: "broker CPU", unit: "µs/request" };
-/// What the disk was given to write for each byte of payload.
+/// Write amplification: bytes written to the disk per byte of payload.
 pub const DISK_PER_BYTE: Metric = Metric { key: "disk_bytes_per_byte", title: "disk writes", unit: "bytes a byte" };
 /// The broker's share of its core.
 pub const CPU_SHARE: Metric = Metric { key: "cpu_share", title: "broker CPU", unit: "of a core" };
@@ -38,14 +40,14 @@ pub const P50: Metric = Metric { key: "p50_us", title: "p50", unit: "µs" };
 pub const P99: Metric = Metric { key: "p99_us", title: "p99", unit: "µs" };
 /// 99.9th percentile.
 pub const P999: Metric = Metric { key: "p999_us", title: "p99.9", unit: "µs" };
-/// Time from the start of the process to its first answers.
+/// The time from process start until the broker serves requests.
 pub const READY: Metric = Metric { key: "ready_s", title: "ready", unit: "s" };
 /// Resident memory.
 pub const RESIDENT: Metric = Metric { key: "resident_mb", title: "resident", unit: "MB" };
 /// Resident memory for each idle connection.
 pub const PER_CONNECTION: Metric = Metric { key: "kib_per_connection", title: "per connection", unit: "KiB" };
 
-/// The most resident memory since the broker started.
+/// The peak resident memory since the broker started.
 pub const PEAK_RESIDENT: Metric = Metric { key: "peak_resident_mb", title: "peak resident", unit: "MB" };
 /// The highest p99 of any window, divided by fio's p99 at the same rate.
 pub const WORST_WINDOW: Metric =
@@ -58,24 +60,24 @@ pub const MEAN_LESS_FLUSH: Metric = Metric { key: "mean_less_flush_us", title: "
 pub const IDLE_PARTITION_FACTOR: Metric =
     Metric { key: "idle_partition_factor", title: "CPU per record", unit: "× that without idle partitions" };
 
-/// Making partitions, until all have a leader.
+/// The time to create partitions, until all have a leader.
 pub const CREATED: Metric = Metric { key: "created_s", title: "created", unit: "s" };
 /// Until each new partition has a record.
 pub const FIRST_RECORDS: Metric = Metric { key: "first_records_s", title: "first records", unit: "s" };
-/// Resident memory for each partition that nobody uses.
+/// Resident memory per idle partition.
 pub const PER_PARTITION: Metric = Metric { key: "kib_per_partition", title: "per partition", unit: "KiB" };
-/// From a change of membership until a group is at rest.
+/// The rebalance time: from a membership change until the group is stable.
 pub const SETTLES: Metric = Metric { key: "settle_ms", title: "settled", unit: "ms" };
 
-/// Payload for the CPU time of all nodes.
+/// Payload per CPU-second of all nodes.
 pub const MB_PER_CPU_S: Metric = Metric { key: "mb_per_cpu_s", title: "per CPU-second", unit: "MB" };
-/// Records for the CPU time of all brokers, without that of JIT compilers.
+/// Records per CPU-second of all brokers, excluding JIT compilation.
 pub const RECORDS_PER_CPU_S: Metric = Metric { key: "records_per_cpu_s", title: "records", unit: "per CPU-second" };
 /// The longest time between two acknowledgements of one partition.
 pub const GAP: Metric = Metric { key: "gap_ms", title: "gap", unit: "ms" };
-/// From a fault until the other nodes name new leaders.
+/// The time from a fault until the other nodes report new leaders.
 pub const NEW_LEADER: Metric = Metric { key: "new_leader_ms", title: "new leader", unit: "ms" };
-/// From a node's fencing until each partition that it led has taken a record.
+/// The time from a node's fencing until each partition that it led has acknowledged a record.
 pub const SERVING: Metric = Metric { key: "serving_ms", title: "moved and serving", unit: "ms" };
 /// Fencings of healthy nodes.
 pub const FENCED: Metric = Metric { key: "fenced", title: "fenced", unit: "nodes" };
@@ -83,58 +85,58 @@ pub const FENCED: Metric = Metric { key: "fenced", title: "fenced", unit: "nodes
 pub const ERRORS: Metric = Metric { key: "errors", title: "failed", unit: "records" };
 /// Records that were acknowledged and cannot be read.
 pub const LOST: Metric = Metric { key: "lost", title: "lost", unit: "records" };
-/// Records that are read again.
+/// Records that are read more than once.
 pub const DOUBLED: Metric = Metric { key: "doubled", title: "doubled", unit: "records" };
 /// Records that are read after a later one.
 pub const REORDERED: Metric = Metric { key: "reordered", title: "reordered", unit: "records" };
 
-/// What is asked of a metric.
+/// The condition that a metric must meet. A ratio is Ringlog's value divided by the rival's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bound {
-    /// Ours divided by theirs, at least.
+    /// The minimum ratio.
     RatioMin(f64),
-    /// Ours divided by theirs, at most.
+    /// The maximum ratio.
     RatioMax(f64),
-    /// Ours divided by theirs at least, or ours so much of what fio wrote in the same minute.
+    /// Either a minimum ratio, or a minimum fraction of fio's throughput in the same minute.
     RatioMinOrDisk {
         /// The ratio.
         ratio: f64,
-        /// The part of fio's throughput.
+        /// The fraction of fio's throughput.
         disk: f64,
     },
-    /// Ours, at most, whatever theirs is.
+    /// The maximum of Ringlog's own value.
     AtMost(f64),
-    /// Ours, at least.
+    /// The minimum of Ringlog's own value.
     AtLeast(f64),
-    /// Ours minus theirs, at most.
+    /// The maximum by which Ringlog's value may exceed the rival's.
     MoreMax(f64),
-    /// Ours is a count of what must not happen in any run.
+    /// The metric is a count that must be zero in every run.
     Never,
 }
 
 /// One goal of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Goal {
-    /// What of.
+    /// The metric that is judged.
     pub metric: Metric,
-    /// How much.
+    /// The condition that it must meet.
     pub bound: Bound,
 }
 
-/// What was measured, as far as a goal needs it.
+/// The estimates by which a goal is judged.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Measured {
-    /// Ours.
+    /// Ringlog's value.
     pub ours: Option<Estimate>,
-    /// Ours divided by theirs, pair by pair.
+    /// Ringlog's value divided by the rival's, per pair.
     pub ratio: Option<Estimate>,
-    /// Ours minus theirs, pair by pair.
+    /// Ringlog's value minus the rival's, per pair.
     pub more: Option<Estimate>,
-    /// Ours divided by fio, pair by pair.
+    /// Ringlog's value divided by fio's, per pair.
     pub of_disk: Option<Estimate>,
 }
 
-/// Fewer pairs than this have no interval worth the name: nothing is met for certain by them.
+/// With fewer pairs the confidence interval is meaningless, so the verdict is at best [`Verdict::Unsure`].
 const PAIRS_MIN: usize = 3;
 
 /// Whether a goal was met.
@@ -142,18 +144,18 @@ const PAIRS_MIN: usize = 3;
 pub enum Verdict {
     /// The whole interval meets it.
     Met,
-    /// The median meets it, the interval reaches beyond, or comes of too few pairs.
+    /// The median meets it, but the interval does not, or there are too few pairs.
     Unsure,
-    /// The median misses it by so much of the goal: 0.2 means a fifth.
+    /// The median misses it by this fraction of the goal.
     Missed(f64),
-    /// Nothing speaks against it, but the run was shorter or smaller than the goal asks.
+    /// The goal was not missed, but the run was shorter or smaller than the goal requires.
     Shortened,
-    /// There is nothing to judge by.
+    /// There is no measurement.
     NotMeasured,
 }
 
 impl Goal {
-    /// Judges.
+    /// Whether the measurement meets this goal.
     pub fn judge(&self, m: &Measured) -> Verdict {
         match self.bound {
             Bound::RatioMin(min) => at_least(m.ratio, min),
@@ -170,7 +172,7 @@ impl Goal {
         }
     }
 
-    /// For people: `throughput ≥ 8 ×`.
+    /// The display text, such as `throughput ≥ 8 ×`.
     pub fn text(&self) -> String {
         let Metric { title, unit, .. } = self.metric;
         match self.bound {
@@ -184,7 +186,7 @@ impl Goal {
         }
     }
 
-    /// Whether the goal compares with somebody.
+    /// Whether the goal needs a rival to compare with.
     pub fn is_ratio(&self) -> bool {
         !matches!(self.bound, Bound::AtMost(_) | Bound::AtLeast(_) | Bound::Never)
     }

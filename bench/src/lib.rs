@@ -1,14 +1,17 @@
-//! A load generator for any Kafka broker, and the comparison that runs ours, Kafka and others on the same CPUs.
+//! A load generator for any Kafka broker, and a harness that compares Ringlog with other systems on the same CPUs.
 //!
-//! The generator: [`frames`] encodes requests once, [`load`] drives connections, [`stats`] counts; [`append`]
-//! drives our engine without a broker, [`streams`] our QUIC transport,
-//! [`compaction`] watches a log get small, [`members`] are groups that join, leave and
-//! live, [`transactors`] commit transactions, [`wan`] copies over a long line, [`secured`] measures TLS, rules and quotas,
-//! [`queues`] compares work queues.
-//! The comparison: [`scenario`] has workloads and their [`goal`]s as data, [`peers`]
-//! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`], [`builds`]: between our own), [`results`] keeps
-//! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host,
-//! and [`placement`] divides its CPUs.
+//! In the load generator, [`frames`] encodes requests once, [`load`] drives the connections, and [`stats`] counts the
+//! results.
+//!
+//! [`append`] benchmarks the storage engine, [`streams`] the QUIC transport, [`compaction`] the log cleaner,
+//! [`members`] consumer groups, [`transactors`] transactions, [`wan`] replication over a WAN link, [`secured`] TLS,
+//! ACLs and quotas, and [`queues`] work queues.
+//!
+//! In the harness, [`scenario`] defines the workloads and their [`goal`]s, [`peers`] manages broker processes, and
+//! [`measure`] runs one scenario. [`compare`] schedules the runs, as [`drivers`] and [`builds`] do for variants of
+//! Ringlog. [`results`] stores the outcome, [`estimate`] computes confidence intervals, and [`report`] presents it.
+//! [`machine`] and [`disk`] inspect the host, and [`placement`] divides its CPUs.
+//!
 //! [`timing`] has the limits on elapsed time, which tests do not assert.
 
 pub mod frames;

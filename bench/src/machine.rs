@@ -1,11 +1,11 @@
-//! Facts about the machine and the sources, kept with every result, and what the machine as a whole did during a run.
+//! The host and build details that are stored with every result, and the host's CPU usage during a run.
 
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// What the figures were measured on and of.
+/// The hardware, kernel and build of a measurement.
 pub fn facts(ringlog: &Path) -> Value {
     json!({
         "cpu": first_after("/proc/cpuinfo", "model name"),
@@ -19,7 +19,7 @@ pub fn facts(ringlog: &Path) -> Value {
     })
 }
 
-/// The commit that is checked out, with a `+` where files differ from it.
+/// The checked-out commit, with a `+` if there are local changes.
 fn commit() -> String {
     let git = |args: &[&str]| {
         let output = Command::new("git").args(args).output().ok().filter(|o| o.status.success())?;
@@ -30,7 +30,7 @@ fn commit() -> String {
     if clean { hash } else { hash + "+" }
 }
 
-/// Tells one build of a program from another; `missing` where there is none.
+/// The checksum and size of a binary, or `missing` if it cannot be read.
 pub fn fingerprint(path: &Path) -> String {
     fs::read(path).map_or_else(|_| "missing".to_owned(), |b| format!("{:08x}-{}", protocol::crc::crc32c(&b), b.len()))
 }
@@ -41,7 +41,7 @@ fn first_after(path: &str, key: &str) -> String {
     line.split_once(':').map(|(_, v)| v.trim().to_owned()).unwrap_or_default()
 }
 
-/// Clock ticks of all processors together.
+/// The clock ticks of all CPUs together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ticks {
     total: u64,
@@ -50,7 +50,7 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// Up to now.
+    /// The ticks since boot.
     pub fn now() -> Ticks {
         Ticks::parse(&fs::read_to_string("/proc/stat").unwrap_or_default())
     }
@@ -63,7 +63,7 @@ impl Ticks {
         Ticks { total: n.iter().sum(), idle: at(3) + at(4), steal: at(7) }
     }
 
-    /// Busy and stolen shares since `before`, 0 to 1 of all processors.
+    /// The fractions of all CPU time since `before` that were busy and stolen.
     pub fn shares_since(&self, before: &Ticks) -> (f64, f64) {
         let total = (self.total - before.total).max(1) as f64;
         let idle = (self.idle - before.idle) as f64;
@@ -79,8 +79,8 @@ pub fn pin(cpu: usize) -> nix::Result<()> {
     nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &set)
 }
 
-/// Raises the number of files that this process and its children may open as far as it goes: Kafka holds one for each
-/// partition, and ten thousand connections have an end here and an end there.
+/// Raises the open file limit of this process and its children to the hard limit. Kafka keeps files open for each
+/// partition, and some scenarios open 10,000 connections.
 pub fn raise_file_limit() {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {

@@ -1,11 +1,11 @@
-//! Command line: see `--help`. What the words mean is decided in [`cli`]; the work is the library's.
+//! The entry point. [`cli`] parses the command line, and the library does the work.
 
 mod cli;
 
 use clap::Parser;
 use std::process::ExitCode;
 
-/// The broker's, for the parts of it that are measured in this process.
+/// The broker's allocator, for those of its components that are measured in this process.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

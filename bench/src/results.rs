@@ -1,6 +1,6 @@
-//! Results on disk: one JSON line for each measured pair, written when it is complete, so that an interrupted comparison goes
-//! on where it stopped. A pair counts for a session only, which says what was measured and how; the lines of other sessions
-//! stay in the file and are left alone.
+//! The results file: one JSON line per completed pair, so that an interrupted comparison can resume.
+//!
+//! Each pair belongs to a session, which identifies the binary and settings. Lines of other sessions are kept.
 
 use crate::estimate::Estimate;
 use crate::goal::{Measured, Metric};
@@ -10,21 +10,21 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// Pairs during which the hypervisor took more of the processors than this are not used for ratios.
+/// A pair is noisy if CPU steal exceeded this fraction in any of its runs.
 pub const STEAL_MAX: f64 = 0.01;
 
-/// One pair: everybody measured once, one after the other.
+/// One run of each contender, back to back.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pair {
     /// The scenario's name.
     pub scenario: String,
     /// Which repetition.
     pub round: usize,
-    /// What fio wrote in the same minute.
+    /// fio's throughput just before the pair.
     pub fio_mb_per_s: Option<f64>,
     /// Contender's id and figures, in the order in which they were measured.
     pub runs: Vec<(String, Value)>,
-    /// When, and on what.
+    /// The time and environment of the measurement.
     pub facts: Value,
 }
 
@@ -39,7 +39,7 @@ impl Pair {
         self.of(id)?[metric].as_f64()
     }
 
-    /// Whether the machine was ours during all of it.
+    /// Whether CPU steal stayed within [`STEAL_MAX`] in all its runs.
     pub fn is_quiet(&self) -> bool {
         self.runs.iter().all(|(_, f)| f["steal"].as_f64().unwrap_or(0.0) <= STEAL_MAX)
     }
@@ -63,19 +63,19 @@ impl Pair {
     }
 }
 
-/// The file, and what of it belongs to this session.
+/// The results file, and this session's pairs in it.
 #[derive(Debug)]
 pub struct Results {
     path: PathBuf,
     session: String,
     /// In the order in which they were measured.
     pub pairs: Vec<Pair>,
-    /// Lines of other sessions.
+    /// The number of lines from other sessions.
     pub foreign: usize,
 }
 
 impl Results {
-    /// Reads what there is. A line that is cut, as a killed run leaves it, is skipped. `fresh` forgets this session's pairs.
+    /// Loads the file, skipping a line that a killed run left truncated. `fresh` discards this session's pairs.
     pub fn open(path: &Path, session: &str, fresh: bool) -> io::Result<Results> {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
@@ -90,7 +90,7 @@ impl Results {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
         }
-        // Written anew as a whole, so that a cut line does not spoil the next one.
+        // Rewrite the file, so that the next line is not appended to a truncated one.
         let kept: String = others.iter().chain(&mine).map(|v| format!("{v}\n")).collect();
         let beside = path.with_extension("tmp");
         fs::write(&beside, kept)?;
@@ -99,13 +99,13 @@ impl Results {
         Ok(Results { path: path.to_owned(), session: session.to_owned(), pairs, foreign })
     }
 
-    /// Whether a pair is there with everybody who should be in it.
+    /// Whether the pair exists, with a run for each of `ids`.
     pub fn has(&self, scenario: &str, round: usize, ids: &[&str]) -> bool {
         let complete = |p: &Pair| ids.iter().all(|id| p.of(id).is_some());
         self.pairs.iter().any(|p| p.scenario == scenario && p.round == round && complete(p))
     }
 
-    /// Keeps a pair, on disk first.
+    /// Appends a pair to the file, and then adds it in memory.
     pub fn add(&mut self, pair: Pair) -> io::Result<()> {
         let mut file = fs::OpenOptions::new().append(true).create(true).open(&self.path)?;
         file.write_all(format!("{}\n", pair.to_json(&self.session)).as_bytes())?;
@@ -176,7 +176,7 @@ mod tests {
         let mut results = Results::open(&path, "a", false).unwrap();
         results.add(pair(0, 800.0, 200.0, 0.0)).unwrap();
         results.add(pair(1, 900.0, 200.0, 0.0)).unwrap();
-        // The power goes while the third is written.
+        // Simulate a crash while the third pair is written.
         let whole = fs::read_to_string(&path).unwrap();
         fs::write(&path, whole.clone() + &whole[..40]).unwrap();
 

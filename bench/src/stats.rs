@@ -1,10 +1,10 @@
-//! What a run measured, for people and for machines.
+//! The counters and latency histograms of a run, as text and as JSON.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Longest latency that is told apart from longer ones: one minute, in microseconds.
+/// Longer latencies are clamped to this one minute, in microseconds.
 const LATENCY_MAX_US: u64 = 60_000_000;
 
 /// Points of the latency curve that results keep, in percent.
@@ -14,7 +14,7 @@ pub const CURVE: &[f64] =
 /// Length of the windows that each get their own p99, in seconds.
 pub const WINDOW_S: u64 = 4;
 
-/// Microseconds, counted.
+/// Latency histograms, in microseconds.
 #[derive(Debug)]
 pub struct Latency {
     all: Histogram<u64>,
@@ -36,7 +36,7 @@ fn empty_window() -> Histogram<u64> {
 }
 
 impl Latency {
-    /// Counts one.
+    /// Records one sample.
     pub fn record(&mut self, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).clamp(1, LATENCY_MAX_US);
         self.all += us;
@@ -45,7 +45,7 @@ impl Latency {
         }
     }
 
-    /// The value below which `percent` of all lie, in microseconds.
+    /// The latency at a percentile, in microseconds.
     pub fn at(&self, percent: f64) -> u64 {
         self.all.value_at_quantile(percent / 100.0)
     }
@@ -75,16 +75,16 @@ impl Latency {
 pub struct Second {
     /// Payload bytes.
     pub bytes: u64,
-    /// The slowest answer, in microseconds: what a roll or a deletion costs shows here.
+    /// The maximum latency in microseconds, which shows the cost of a segment roll or deletion.
     pub slowest_us: u64,
 }
 
 /// One direction: what was produced, fetched, or delivered.
 #[derive(Debug, Default)]
 pub struct Side {
-    /// From the intended send time to the whole answer.
+    /// From the scheduled send time to the end of the response.
     pub latency: Latency,
-    /// Answered requests.
+    /// Completed requests.
     pub requests: u64,
     /// Payload bytes: record batches written or read.
     pub bytes: u64,
@@ -95,7 +95,7 @@ pub struct Side {
 }
 
 impl Side {
-    /// Counts one answer that came `at` after the window began.
+    /// Records a response that arrived `at` after the window began.
     pub fn answered(&mut self, latency: Duration, bytes: usize, records: usize, at: Duration) {
         self.latency.advance(at);
         self.latency.record(latency);
@@ -126,7 +126,7 @@ impl Side {
 
     fn to_json(&self, elapsed: Duration) -> Value {
         let seconds = elapsed.as_secs_f64().max(1e-9);
-        // The last second is a part of one.
+        // The last second is incomplete.
         let whole = &self.seconds[..self.seconds.len().min(elapsed.as_secs() as usize)];
         json!({
             "mb_per_s": self.bytes as f64 / 1e6 / seconds,
@@ -152,7 +152,7 @@ pub struct Stats {
     pub writes: Side,
     /// What was fetched.
     pub reads: Side,
-    /// What was produced and came to a consumer that waits for it.
+    /// What was delivered to a long-polling consumer, with its end-to-end latency.
     pub delivered: Side,
     /// Length of the measured window.
     pub elapsed: Duration,
@@ -181,7 +181,7 @@ impl Stats {
     }
 }
 
-/// One line for people.
+/// A one-line summary.
 impl std::fmt::Display for Stats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let seconds = self.elapsed.as_secs_f64().max(1e-9);

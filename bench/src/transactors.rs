@@ -1,5 +1,5 @@
-//! Transactional producers that cost their core little. Each sends what Kafka's Java producer sends in the second protocol (KIP-890):
-//! one Produce for all its partitions, then EndTxn.
+//! Lightweight transactional producers. Each sends what Kafka's Java producer sends with transaction version 2
+//! (KIP-890): one Produce for all its partitions, then EndTxn.
 
 use crate::load::cpu_time;
 use crate::stats::Latency;
@@ -23,25 +23,25 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The Java producer's pause after CONCURRENT_TRANSACTIONS.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Why a run has no figures.
+/// Why a run failed.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// What is run against a broker that is alone.
+/// The parameters of one run against a single-node cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The broker.
     pub address: SocketAddr,
     /// It has [`PARTITIONS`] partitions.
     pub topic: String,
-    /// Each has an id, a connection and a thread.
+    /// The number of producers. Each has its own transactional id, connection and thread.
     pub producers: usize,
-    /// Time that does not count.
+    /// The length of the warm-up, which is not measured.
     pub warm_up: Duration,
-    /// Time that counts.
+    /// The length of the measurement.
     pub duration: Duration,
 }
 
-/// Commits one transaction right after the other; `begun` is called when the warm-up is over.
+/// Commits transactions back to back. `on_begin` is called when the warm-up is over.
 pub fn run(plan: &Plan, begun: impl FnOnce()) -> Result<Value, Failure> {
     let producers = (0..plan.producers).map(|n| Producer::connect(plan, n)).collect::<Result<Vec<_>, _>>()?;
     let from = Instant::now() + plan.warm_up;
@@ -79,7 +79,7 @@ impl Producer<'_> {
     fn connect(plan: &Plan, number: usize) -> Result<Producer<'_>, Failure> {
         let (connection, id) = (Connection::open_with_timeout(plan.address, PATIENCE)?, format!("bench-{number}"));
         let mut it = Producer { topic: &plan.topic, id: id.clone(), connection, producer_id: -1, epoch: -1 };
-        // It makes the coordinator's topic.
+        // This makes the broker create `__transaction_state`.
         let find = FindCoordinatorRequest { key: id.as_str().into(), key_type: 1, ..Default::default() };
         it.call(3, &find, |answer| (answer.error_code, ()))?;
         let init = requests::init_producer_id(&id, 60_000);
@@ -87,7 +87,7 @@ impl Producer<'_> {
         Ok(it)
     }
 
-    /// How long each transaction took that ended within `window`.
+    /// Runs transactions until `window` ends, and returns the durations of those that ended within it.
     fn transact_until(mut self, window: &Range<Instant>) -> Result<Vec<Duration>, Failure> {
         let mut counted = Vec::new();
         while Instant::now() < window.end {
@@ -119,7 +119,7 @@ impl Producer<'_> {
         Ok(())
     }
 
-    /// Sends a request until it succeeds. `read` takes the error code out of an answer, and what is wanted of it.
+    /// Sends a request, and retries it after retriable errors. `read` extracts the response's error code and result.
     fn call<Q: Api, T>(
         &mut self,
         version: i16,

@@ -1,4 +1,4 @@
-//! The command that holds two builds of ours against each other.
+//! `builds`: compares two Ringlog builds.
 
 use super::host::Host;
 use bench::builds::{self, Load};

@@ -1,4 +1,4 @@
-//! `compaction`: what compacting costs, ours and Kafka's.
+//! `compaction`: compares the cost of log compaction on Ringlog and Kafka.
 
 use super::host::Host;
 use bench::compaction::{self, Figures, Plan};
@@ -10,7 +10,7 @@ use clap::Args;
 use protocol::compress::Codec;
 use std::time::Duration;
 
-/// What is asked: ours by theirs at least, and how much slower others may get.
+/// The goals: the minimum ratio to Kafka's MB per CPU-second, and the maximum slowdown of the clients' p99 latency.
 const CPU_GOAL: f64 = 3.0;
 const P99_GOAL: f64 = 1.5;
 
@@ -65,7 +65,8 @@ impl Compaction {
             let plan = self.plan(codec);
             let mut rounds = Vec::new();
             for round in 0..self.rounds {
-                // A B, B A, …: what a disk or a host does over time is for both.
+                // The order alternates (A B, B A, …), so that drift of the disk or the host affects both brokers
+                // equally.
                 let mut order = contenders.to_vec();
                 order.rotate_left(round % contenders.len());
                 for contender in order {
@@ -114,7 +115,7 @@ fn row(contender: Contender, codec: Codec, figures: &Figures) -> String {
     format!("{cost} {others}")
 }
 
-/// Medians of the rounds against what is asked.
+/// Compares the medians of the rounds with the goals.
 fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
     let of = |contender: Contender, figure: fn(&Figures) -> f64| {
         let values: Vec<f64> =

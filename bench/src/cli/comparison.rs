@@ -157,7 +157,8 @@ impl Compare {
             self.scenarios.is_empty() || exact || self.scenarios.iter().any(begins)
         };
         let of_row = |s: &Scenario| self.rows.is_empty() || self.rows.contains(&s.row);
-        // Whoever is named is wanted, quick or not. The scenarios of a cluster take hours, and run only then.
+        // A scenario that is selected explicitly runs even with `--quick`. Cluster scenarios take hours, so they run
+        // only if selected.
         let fits = |s: &Scenario| {
             (!self.quick && !s.is_cluster()) || s.quick || !self.scenarios.is_empty() || !self.rows.is_empty()
         };

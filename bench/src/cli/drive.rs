@@ -338,7 +338,7 @@ fn drive(
     tell(load::run_with(&plan, &options, || begun(target.json), || false), target.json)
 }
 
-/// Tells the comparison that counting begins.
+/// Signals the end of the warm-up to the parent process.
 pub(super) fn begun(json: bool) {
     if json {
         println!("{}", bench::measure::BEGIN);

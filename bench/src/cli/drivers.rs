@@ -1,4 +1,4 @@
-//! `drivers`: the same scenarios on each of our I/O drivers.
+//! `drivers`: runs the same scenarios on each of Ringlog's I/O drivers.
 
 use super::host::Host;
 use bench::drivers::{self, DRIVERS, SCENARIOS};

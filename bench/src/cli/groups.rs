@@ -1,4 +1,4 @@
-//! The commands about groups.
+//! `settle` and `live`: the consumer group benchmarks.
 
 use super::drive::begun;
 use bench::members::{self, Figures, MembersError, Plan, Protocol};

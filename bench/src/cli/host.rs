@@ -1,4 +1,4 @@
-//! Where the programs are, and which cores and which disk they get.
+//! The options that locate the programs, and select their CPUs and disk.
 
 use bench::measure::Context;
 use bench::peers::Tools;
@@ -43,7 +43,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    /// For benchmarks of one core: unless CPUs are named, each side gets one.
+    /// For single-core benchmarks: unless CPUs are specified, the broker and the load generator get one each.
     pub(super) fn context(&self, timing: Timing) -> Context {
         self.context_on(&Topology { busy_max: 2, ..Topology::detect() }, timing)
     }

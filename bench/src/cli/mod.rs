@@ -1,5 +1,5 @@
-//! The commands: [`drive`] is the load generator, [`groups`] its members of groups, [`comparison`] what compares and reports,
-//! [`drivers`] compares our own; [`host`] says where things are.
+//! The commands. [`drive`] runs the load generator, [`groups`] simulates consumer groups, [`comparison`] compares
+//! brokers and writes reports, and [`drivers`] compares Ringlog's I/O drivers. [`host`] has the shared options.
 
 mod builds;
 mod compaction;

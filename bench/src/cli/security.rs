@@ -1,4 +1,4 @@
-//! The command that measures what TLS, access rules and quotas cost.
+//! The command that measures the overhead of TLS, ACLs and quotas.
 
 use super::host::Host;
 use bench::peers::contender::{KAFKA, RINGLOG_NONE};

@@ -1,4 +1,4 @@
-//! The dirty log: records of many versions of few keys, the same for every broker, batch after batch.
+//! Fills the log to be compacted with many versions of each key. Every broker gets the same keys and values.
 
 use super::{Error, Plan};
 use crate::{frames, load};
@@ -6,16 +6,16 @@ use protocol::batch::BatchBuilder;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
-/// Requests under way while the topic is filled.
+/// The number of requests in flight while the topic is filled.
 const DEPTH: usize = 16;
 
-/// One version of a key in so many is the last one.
+/// The average number of records per key.
 const VERSIONS: u64 = 10;
 
-/// Bytes of a value that says something in fewer: names of fields, as in any JSON. The rest is digits that nothing can pack.
+/// The compressible part of a value: JSON field names. The rest is random digits.
 const FIELDS: &[&str] = &["{\"customer\":\"", "\",\"balance\":", ",\"updated\":\"", "\",\"branch\":\""];
 
-/// Digits between two names of fields.
+/// The number of digits between two field names.
 const DIGITS: usize = 12;
 
 /// A stream of batches.
@@ -65,7 +65,7 @@ impl Batches<'_> {
     }
 }
 
-/// Fills the topic with as many bytes as the plan says, compressed ones where it says so.
+/// Fills the topic with `plan.bytes` bytes, counted after compression.
 pub(super) fn fill(address: SocketAddr, topic: &str, plan: &Plan) -> Result<(), Error> {
     let mut batches = Batches::new(plan);
     let count = (plan.bytes / batches.next().len() as u64).max(1);

@@ -1,13 +1,14 @@
-//! What compacting a log costs. Two topics are filled with the same data, ten versions of each key; then the policy of one after the
-//! other is changed to `compact`, and the broker is watched until it has written down that everything below the active segment
-//! is clean.
+//! Measures the cost of log compaction.
+//!
+//! Two topics are filled with the same data, ten versions per key. Their `cleanup.policy` is then changed to `compact`,
+//! one after the other. A compaction ends when the broker's cleaner checkpoint reaches the active segment.
 //!
 //! ```text
-//!   fill both │ warm up │ others alone │ others and the first log │ the second log alone │
-//!                         p99: idle      p99: meanwhile             CPU time
+//!   fill both │ warm up │ clients alone │ clients and the first log │ the second log alone │
+//!                         p99: idle       p99: busy                   CPU time
 //! ```
-//! Others produce to and fetch from a third topic at a fixed rate. The CPU time is that of the whole process over exactly one
-//! compaction beside which nothing happens; it is the second, so that a JVM has its code compiled by then.
+//! The clients produce to and fetch from a third topic at a fixed rate. The CPU time is that of the whole process
+//! during one compaction without client load. That compaction comes second, so that a JVM is warm by then.
 
 mod fill;
 mod watch;
@@ -27,34 +28,34 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use watch::LogFolder;
 
-/// The log that is compacted while others work, and the one that is compacted alone.
+/// The topic that is compacted under client load, and the one that is compacted on an idle broker.
 const DIRTY: [&str; 2] = ["beside", "alone"];
 
-/// Topics of the others: to warm up, alone, meanwhile.
+/// The clients' topics: for the warm-up, for the baseline, and during compaction.
 const OTHERS: [&str; 3] = ["warm-up", "before", "meanwhile"];
 
-/// Between two looks at a log.
+/// How often the cleaner checkpoint is polled.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// How long a broker may take.
+/// How long one compaction may take.
 const WITHIN: Duration = Duration::from_secs(1800);
 
-/// What to do.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Bytes to fill each topic with, as they are stored.
+    /// The size of each topic on disk, in bytes.
     pub bytes: u64,
-    /// Bytes of a batch before its compression.
+    /// The uncompressed batch size in bytes.
     pub batch_bytes: usize,
-    /// Bytes of a record's value.
+    /// The record value size in bytes.
     pub record_bytes: usize,
     /// How batches are compressed.
     pub codec: Codec,
-    /// Bytes of a segment.
+    /// The segment size in bytes.
     pub segment_bytes: u64,
-    /// Requests of 1 KB a second that others send meanwhile.
+    /// The client load, in 1 KB requests per second.
     pub rate: f64,
-    /// For how long they are measured before.
+    /// How long the client load is measured before compaction, as a baseline.
     pub idle: Duration,
 }
 
@@ -72,14 +73,14 @@ impl Default for Plan {
     }
 }
 
-/// What others notice, in microseconds.
+/// The latencies of the client load, in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Noticed {
-    /// 99th percentile of their requests from the time they were due.
+    /// The p99 produce latency, from each request's scheduled time.
     pub produced_p99_us: u64,
-    /// The same until a consumer has what was produced.
+    /// The p99 end-to-end latency.
     pub delivered_p99_us: u64,
-    /// The slowest delivery.
+    /// The maximum end-to-end latency.
     pub slowest_us: u64,
 }
 
@@ -93,32 +94,32 @@ impl Noticed {
     }
 }
 
-/// What came of it.
+/// The results of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
-    /// Bytes of the sealed segments of the log that was compacted alone, before and after.
+    /// The bytes in sealed segments of the log that was compacted without client load, before compaction.
     pub before: u64,
-    /// See `before`.
+    /// The same after compaction.
     pub after: u64,
     /// From the change of policy until that log was clean, in seconds.
     pub seconds: f64,
     /// CPU time of the broker in that time, in seconds.
     pub cpu_s: f64,
-    /// From the change of policy until the other log was clean, beside the others.
+    /// The duration of the compaction under client load, in seconds.
     pub seconds_beside: f64,
-    /// The others alone.
+    /// The client latencies without compaction.
     pub idle: Noticed,
-    /// The same meanwhile.
+    /// The client latencies during compaction.
     pub busy: Noticed,
 }
 
 impl Figures {
-    /// Megabytes of dirty log a second of CPU time.
+    /// Megabytes of dirty log compacted per CPU-second.
     pub fn mb_per_cpu_s(&self) -> f64 {
         self.before as f64 / 1e6 / self.cpu_s.max(0.001)
     }
 
-    /// How much later others have what they asked for, 1 for not at all: the worse of producing and fetching.
+    /// The factor by which compaction raises the clients' p99 latency: the worse of produce and end-to-end.
     pub fn slower(&self) -> f64 {
         let ratio = |busy: u64, idle: u64| busy as f64 / idle.max(1) as f64;
         let produced = ratio(self.busy.produced_p99_us, self.idle.produced_p99_us);
@@ -126,53 +127,53 @@ impl Figures {
     }
 }
 
-/// Why there are no figures.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The broker.
+    /// The broker could not be started.
     #[error(transparent)]
     Broker(#[from] BrokerError),
-    /// A connection.
+    /// A connection failed.
     #[error("filling the topic: {0}")]
     Fill(#[from] io::Error),
-    /// The broker refused something.
+    /// The broker rejected a request.
     #[error("{what}: {error}")]
     Refused {
-        /// What was asked.
+        /// The purpose of the request.
         what: &'static str,
-        /// Its answer.
+        /// The error in the response.
         error: AnswerError,
     },
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
     Encode(#[from] EncodeError),
-    /// The other load.
+    /// The client load failed.
     #[error(transparent)]
     Load(#[from] LoadError),
-    /// The broker keeps its data where nobody looks.
+    /// The partition's directory was not found.
     #[error("no folder {name} below {root}")]
     NoFolder {
-        /// Which.
+        /// The directory's name.
         name: String,
-        /// Where.
+        /// The directory that was searched.
         root: PathBuf,
     },
-    /// The log stayed dirty.
+    /// Compaction did not finish in time.
     #[error("{topic} is not clean after {seconds} s; {bytes} bytes are in its sealed segments")]
     Dirty {
-        /// Which.
+        /// The topic.
         topic: &'static str,
-        /// How long it had.
+        /// The timeout.
         seconds: u64,
-        /// What it has.
+        /// The bytes in its sealed segments.
         bytes: u64,
     },
 }
 
-/// Starts a broker on `cpus` with a folder under `parent` and measures.
+/// Starts a broker on `cpus`, with its data under `parent`, and measures it.
 pub fn run(contender: Contender, tools: &Tools, cpus: &CpuList, parent: &Path, plan: &Plan) -> Result<Figures, Error> {
     let property = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-    // It is to find its work at once. All else is each broker's default: one thread, no bound on bytes a second.
+    // A short backoff makes the cleaner start promptly. Its other settings are the defaults: one thread, no throttle.
     let properties = [property("log.cleaner.backoff.ms", "100")];
     let heap = tools.kafka.heap_mib;
     let setup = Setup { contender, tools, cpus, parent, properties: &properties, group: None, kafka_heap_mib: heap };
@@ -204,7 +205,7 @@ fn make(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<()
     Ok(wait_for_leaders(broker, topic, 1).map_err(io::Error::other)?)
 }
 
-/// Lets a log be compacted; how long that took, in seconds.
+/// Enables compaction and waits for it to finish. Returns its duration in seconds.
 fn compact(broker: &Broker, topic: &'static str) -> Result<f64, Error> {
     let log = LogFolder::find(broker.folder(), topic)?;
     let begin = Instant::now();
@@ -220,7 +221,7 @@ fn compact(broker: &Broker, topic: &'static str) -> Result<f64, Error> {
     Ok(begin.elapsed().as_secs_f64())
 }
 
-/// The same while others work; also what they noticed from the change of policy until the log was clean.
+/// Runs [`compact`] under client load, and also returns the clients' latencies during it.
 fn compact_beside(broker: &Broker, topic: &'static str, plan: &Plan) -> Result<(Noticed, f64), Error> {
     let (begun, clean) = (AtomicBool::new(false), AtomicBool::new(false));
     let plan = Plan { idle: WITHIN, ..plan.clone() };

@@ -1,13 +1,13 @@
-//! A log as it lies on disk, seen from outside: how large its sealed segments are, and how far its broker says that it is clean.
+//! Inspects a partition's directory: the size of its sealed segments, and the cleaner's checkpoint.
 
 use super::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Kafka's list of the first offsets that were never cleaned, in the data folder.
+/// Kafka's checkpoint file in the log directory, with the first dirty offset of each partition.
 const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
 
-/// The same of one of our logs, in its folder.
+/// Ringlog's checkpoint file, in the partition's directory.
 const OURS: &str = "ringlog.compacted";
 
 /// The only partition of a topic.
@@ -17,7 +17,7 @@ pub(super) struct LogFolder {
 }
 
 impl LogFolder {
-    /// Wherever the broker keeps it below `root`.
+    /// Searches the tree under `root` for the partition's directory.
     pub(super) fn find(root: &Path, topic: &str) -> Result<LogFolder, Error> {
         let name = format!("{topic}-0");
         let mut folders = vec![root.to_owned()];
@@ -34,7 +34,7 @@ impl LogFolder {
         Err(Error::NoFolder { name, root: root.to_owned() })
     }
 
-    /// Base offset and bytes of the segments in service, oldest first.
+    /// The base offset and size of each live segment, oldest first.
     fn segments(&self) -> Vec<(i64, u64)> {
         let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let segment = |entry: fs::DirEntry| {
@@ -53,7 +53,7 @@ impl LogFolder {
         segments[..sealed].iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// True once the broker has written down that everything below the active segment is clean.
+    /// Whether the cleaner's checkpoint has reached the active segment.
     pub(super) fn is_clean(&self) -> bool {
         let active = self.segments().last().map_or(i64::MAX, |&(base, _)| base);
         self.clean_upto().is_some_and(|upto| upto >= active)

@@ -1,4 +1,4 @@
-//! What a run asks before and after the load: topics made, partitions led, a greeting.
+//! The requests that set up and tear down a run: topic administration, Metadata and ApiVersions.
 
 use super::{AnswerError, body, check_code, frame, i16_at};
 use protocol::EncodeError;
@@ -40,7 +40,7 @@ pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, 
     frame(ALTER_VERSION, &requests::set_configs(TOPIC, topic, &[(key, value)]))
 }
 
-/// The error code for the first resource, rule or quota in an answer (without its length prefix) to a change of them.
+/// Checks the first result in a response (without its length prefix) to a change of configs, ACLs or quotas.
 pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
     // correlation, throttle time, count, code
     check_code(i16_at(answer, 12)?)
@@ -59,7 +59,7 @@ pub fn leaders(answer: &[u8]) -> Result<usize, AnswerError> {
     Ok(partitions.filter(|p| p.error_code == 0 && p.leader_id >= 0).count())
 }
 
-/// An ApiVersions request: what a client says first.
+/// An ApiVersions request, which a client sends first.
 pub fn versions() -> Result<Vec<u8>, EncodeError> {
     frame(0, &ApiVersionsRequest::default())
 }

@@ -1,4 +1,4 @@
-//! What only a cluster is asked: where partitions are led, an election, and one record for each of many partitions.
+//! The requests of the cluster scenarios: leader lookup, leader election, and a Produce to many partitions.
 
 use super::admin::METADATA_VERSION;
 use super::produce::PRODUCE_VERSION;
@@ -17,7 +17,7 @@ pub struct Led {
     pub partition: i32,
     /// The leader's id.
     pub leader: usize,
-    /// How many replicas are in sync.
+    /// The size of the ISR.
     pub in_sync: usize,
 }
 
@@ -35,7 +35,7 @@ pub fn led(answer: &[u8]) -> Result<Vec<Led>, AnswerError> {
     Ok(all)
 }
 
-/// How many live brokers a Metadata answer (without its length prefix) names.
+/// The number of live brokers in a Metadata response (without its length prefix).
 pub fn brokers(answer: &[u8]) -> Result<usize, AnswerError> {
     Ok(MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?.brokers.len())
 }

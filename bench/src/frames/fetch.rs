@@ -1,4 +1,4 @@
-//! Fetch: a request whose offset is patched in place, and what stands in front of an answer's records.
+//! Fetch: a request whose offset is patched in place, and the fields that precede a response's records.
 
 use super::{AnswerError, check_code, frame, i16_at, i32_at, i64_at};
 use protocol::EncodeError;
@@ -6,7 +6,7 @@ use protocol::messages::fetch::FetchRequest;
 
 pub(crate) const FETCH_VERSION: i16 = 11;
 
-/// A Fetch request for one partition, and where in it the wanted offset lies.
+/// An encoded Fetch request for one partition, with the position of its fetch offset.
 #[derive(Clone, Debug)]
 pub struct FetchTemplate {
     bytes: Vec<u8>,
@@ -33,12 +33,12 @@ impl FetchTemplate {
     }
 }
 
-/// What a Fetch answer's front says.
+/// The fields of a Fetch response up to the first batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchHead {
     /// The partition's high watermark.
     pub high_watermark: i64,
-    /// Length of the records in bytes, a cut last batch included.
+    /// The length of the records in bytes, including a truncated last batch.
     pub records_len: usize,
     /// The first batch, where there is one.
     pub first: Option<FirstBatch>,
@@ -51,12 +51,12 @@ pub struct FirstBatch {
     pub base_offset: i64,
     /// Its length in bytes, header included.
     pub len: usize,
-    /// Offsets that it covers.
+    /// The number of offsets that it covers.
     pub records: i64,
 }
 
-/// Reads the front of an answer of `len` bytes (without its length prefix) from as much of it as is there. `None`: more
-/// must come first.
+/// Parses the head of a response of `len` bytes (without its length prefix) from the bytes received so far. Returns
+/// `None` if more are needed.
 pub fn fetch_head(front: &[u8], len: usize) -> Result<Option<FetchHead>, AnswerError> {
     match read_head(front) {
         Err(AnswerError::Short(_)) if front.len() < len => Ok(None),

@@ -1,5 +1,4 @@
-//! What consumers ask of their coordinator: who it is, and that it keeps their offsets. Members of groups are in
-//! [`members`](crate::members).
+//! FindCoordinator and OffsetCommit. Group membership is in [`members`](crate::members).
 
 use super::{AnswerError, check_code, frame, i16_at, i32_at};
 use protocol::EncodeError;
@@ -10,11 +9,11 @@ use protocol::messages::find_coordinator::FindCoordinatorRequest;
 pub(super) const COMMIT_VERSION: i16 = 7;
 const FIND_VERSION: i16 = 2;
 
-/// The first version that names the client.
+/// The first ApiVersions version with the client's software name.
 const INTRODUCTION_VERSION: i16 = 3;
 
-/// An OffsetCommit request for one partition, from a consumer that chose its partitions itself: such a group has no
-/// members, so that what is measured is the commit and no rebalance.
+/// An OffsetCommit request for one partition, from a consumer with manual assignment. Its group has no members, so no
+/// rebalance affects the measurement.
 pub fn commit(group: &str, topic: &str, partition: i32, offset: i64) -> Result<Vec<u8>, EncodeError> {
     frame(COMMIT_VERSION, &requests::offset_commit(group, topic, partition, offset))
 }
@@ -26,7 +25,7 @@ pub fn committed(answer: &[u8]) -> Result<(), AnswerError> {
     check_code(i16_at(answer, 14 + name + 4 + 4)?)
 }
 
-/// The ApiVersions request with which a client says who it is.
+/// An ApiVersions request with the client's software name and version.
 pub fn introduction(software: &str, version: &str) -> Result<Vec<u8>, EncodeError> {
     let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: version.into() };
     frame(INTRODUCTION_VERSION, &request)

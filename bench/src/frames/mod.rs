@@ -1,7 +1,7 @@
-//! Requests encoded once, and the few bytes of an answer that a load generator looks at.
+//! Pre-encoded requests, and parsers for the few response fields that the load generator needs.
 //!
-//! Versions without flexible encoding are used (Produce 7, Fetch 11), so that an answer's fields lie at fixed places.
-//! Every request carries the same correlation id: answers come in order, which is checked by counting.
+//! The versions have no flexible encoding (Produce 7, Fetch 11), so response fields are at predictable positions. Every
+//! request has the same correlation id: responses arrive in order, and are matched by counting.
 
 mod admin;
 mod cluster;
@@ -27,10 +27,10 @@ pub use secured::{ample_quotas, rules};
 use protocol::client::{Api, InFlight};
 use protocol::{EncodeError, Reader};
 
-/// What went wrong in an answer.
+/// Why a response is not a success.
 #[derive(Debug, thiserror::Error)]
 pub enum AnswerError {
-    /// The broker answered with an error code.
+    /// The broker returned an error code.
     #[error("the broker answered error {0} ({name})", name = protocol::ErrorCode::try_from(*.0).map_or("unknown", |c| c.name()))]
     Code(i16),
     /// The answer is shorter than its own fields.
@@ -45,25 +45,25 @@ pub enum AnswerError {
     /// The response is well formed, but does not fit the request.
     #[error("the broker returned {0}")]
     Unexpected(&'static str),
-    /// Records from elsewhere.
+    /// The records do not start at the fetch offset.
     #[error("records from offset {got} came where {wanted} was asked for")]
     Offset {
-        /// What came.
+        /// The first batch's base offset.
         got: i64,
-        /// What was asked for.
+        /// The fetch offset.
         wanted: i64,
     },
-    /// Not even one whole batch.
+    /// The response has no complete batch.
     #[error("{got} bytes of records came of a batch of {batch}: ask for more at once")]
     Cut {
-        /// What came, in bytes.
+        /// The bytes received.
         got: usize,
-        /// What the batch has, in bytes.
+        /// The size of the batch in bytes.
         batch: usize,
     },
 }
 
-/// A request as it travels, length prefix included.
+/// Encodes a request with its header and length prefix.
 pub(crate) fn frame<Q: Api>(version: i16, request: &Q) -> Result<Vec<u8>, EncodeError> {
     InFlight { key: Q::KEY, version, correlation_id: 1 }.frame("bench", |w| request.encode(w, version))
 }
@@ -93,7 +93,7 @@ fn i64_at(bytes: &[u8], at: usize) -> Result<i64, AnswerError> {
     array(bytes, at).map(i64::from_be_bytes)
 }
 
-/// Answers, for tests of this crate.
+/// Encoded responses for this crate's tests.
 #[cfg(test)]
 pub(crate) mod testing {
     use super::{fetch::FETCH_VERSION, groups::COMMIT_VERSION, produce::PRODUCE_VERSION};
@@ -112,7 +112,7 @@ pub(crate) mod testing {
         [&(body.len() as u32).to_be_bytes()[..], &body].concat()
     }
 
-    /// For one partition.
+    /// A Produce response for one partition.
     pub(crate) fn produce_answer(error_code: i16, base_offset: i64) -> Vec<u8> {
         let partition = PartitionProduceResponse { index: 3, error_code, base_offset, ..Default::default() };
         let topic =
@@ -121,7 +121,7 @@ pub(crate) mod testing {
         answer(|w| response.encode(w, PRODUCE_VERSION))
     }
 
-    /// For one partition that was committed.
+    /// A successful OffsetCommit response for one partition.
     pub(crate) fn commit_answer(topic: &str) -> Vec<u8> {
         let partition = OffsetCommitResponsePartition { partition_index: 0, error_code: 0 };
         let topic = OffsetCommitResponseTopic { name: topic.into(), partitions: vec![partition], ..Default::default() };
@@ -129,7 +129,7 @@ pub(crate) mod testing {
         answer(|w| response.encode(w, COMMIT_VERSION))
     }
 
-    /// For one partition of topic `t`.
+    /// A Fetch response for one partition of topic `t`.
     pub(crate) fn fetch_answer(error_code: i16, high_watermark: i64, records: &[u8]) -> Vec<u8> {
         let records = Records::Bytes(records);
         let partition = PartitionData { error_code, high_watermark, records, ..Default::default() };

@@ -1,4 +1,4 @@
-//! Produce: batches, the request around them, and its answer.
+//! Produce: record batches, requests and responses.
 
 use super::{AnswerError, check_code, frame, i16_at, i64_at};
 use protocol::EncodeError;
@@ -11,7 +11,7 @@ pub(super) const PRODUCE_VERSION: i16 = 7;
 pub fn batch(batch_bytes: usize, record_bytes: usize, timestamp_ms: i64) -> (Vec<u8>, usize) {
     let mut builder = BatchBuilder::new();
     let mut count = 0;
-    // Incompressible enough that no file system or link gains from it, equal from run to run.
+    // Pseudo-random values defeat compression by a file system or link, and are the same in every run.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     while count == 0 || builder.plain_size_bytes() + record_bytes <= batch_bytes {
         let value: Vec<u8> = (0..record_bytes)
@@ -31,7 +31,7 @@ pub fn produce(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result
     frame(PRODUCE_VERSION, &ProduceRequest { acks, ..requests::produce(topic, partition, records) })
 }
 
-/// The same request without its records, which lie at its end: they are the same for every partition.
+/// Like [`produce`], without the records at its end, so that the requests for all partitions can share them.
 pub fn produce_head(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result<Vec<u8>, EncodeError> {
     let mut whole = produce(topic, partition, acks, records)?;
     assert!(whole.ends_with(records), "a Produce {PRODUCE_VERSION} request ends with its records");

@@ -1,4 +1,4 @@
-//! Access rules and quotas that cost their look-up and stop nobody.
+//! ACLs and quotas that the broker must look up, but that never deny or throttle a request.
 
 use super::frame;
 use protocol::EncodeError;
@@ -6,8 +6,8 @@ use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityDa
 use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use security::acl::{ANONYMOUS, Operation, Pattern, Permission, Resource};
 
-/// CreateAcls for rules of these `numbers`. Number 0 lets the load use `topic`; the others are of other users, on names and beginnings of
-/// names that lie around it.
+/// A CreateAcls request for the ACLs with these `numbers`. Number 0 allows the load generator to use `topic`. The
+/// others are for other users, with literal and prefixed names that resemble it.
 pub fn rules(topic: &str, numbers: std::ops::Range<usize>) -> Result<Vec<u8>, EncodeError> {
     let rule = |n: usize| AclCreation {
         resource_type: Resource::Topic as i8,
@@ -21,7 +21,7 @@ pub fn rules(topic: &str, numbers: std::ops::Range<usize>) -> Result<Vec<u8>, En
     frame(1, &CreateAclsRequest { creations: numbers.map(rule).collect() })
 }
 
-/// AlterClientQuotas: every user has more bytes and time than a broker can give.
+/// An AlterClientQuotas request for default user quotas that are too high to reach.
 pub fn ample_quotas() -> Result<Vec<u8>, EncodeError> {
     let quotas = [("producer_byte_rate", 1e11), ("consumer_byte_rate", 1e11), ("request_percentage", 1e5)];
     let ops = quotas.map(|(key, value)| OpData { key: key.into(), value, remove: false }).into();

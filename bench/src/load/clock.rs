@@ -1,4 +1,4 @@
-//! The times of a run: when open-loop requests are due, when the counted window begins and ends, how busy the generator is.
+//! The timing of a run: the open-loop schedule, the measurement window, and the generator's CPU utilization.
 
 use super::plan::Window;
 use crate::warm_up::WarmUp;
@@ -55,12 +55,12 @@ pub(super) fn sleep(poll: &mio::Poll, duration: Duration) -> io::Result<()> {
     }
 }
 
-/// When the counted window begins and ends.
+/// Decides when the measurement window begins and ends.
 pub(super) struct WindowClock {
     window: Window,
     begin: Instant,
     counting_since: Option<Instant>,
-    /// Responses in each second of a warm-up that lasts until they are flat.
+    /// The responses per second so far, if the warm-up lasts until the rate is flat.
     warm_up: Option<WarmUp>,
 }
 
@@ -73,7 +73,7 @@ impl WindowClock {
         WindowClock { warm_up: Some(WarmUp::new(jvm_pids.to_vec())), ..WindowClock::new(window, begin) }
     }
 
-    /// True once: when the warm-up has lasted long enough and enough was answered in it.
+    /// Returns true exactly once: when the warm-up has met its minimums, or reached one of its limits.
     pub(super) fn begins(&mut self, now: Instant, answered: u64, bytes: u64) -> bool {
         if self.counting_since.is_some() {
             return false;
@@ -99,7 +99,7 @@ impl WindowClock {
     }
 }
 
-/// How busy the calling thread is. It sleeps when it has nothing to do, so its CPU time tells.
+/// The calling thread's CPU utilization. The thread sleeps when it is idle, so its CPU time is its busy time.
 pub(super) struct Busy {
     cpu_from: Duration,
 }

@@ -1,5 +1,6 @@
-//! A broker for tests of the generator: partitions in vectors, a thread a connection, Produce 7, Fetch 11 and OffsetCommit 7 only. It checks
-//! what it is sent, and can be told to answer late or to refuse.
+//! A fake broker for the load generator's tests, with in-memory partitions and a thread per connection.
+//!
+//! It serves only Produce 7, Fetch 11 and OffsetCommit 7. It validates requests, and can delay or reject them.
 
 use crate::frames::testing;
 use protocol::client::Incoming;
@@ -23,9 +24,9 @@ pub(super) struct Logs {
     pub consumed: BTreeMap<Key, usize>,
     /// Commits by group.
     pub commits: BTreeMap<String, usize>,
-    /// Before each answer.
+    /// The delay before each response.
     pub delay: Duration,
-    /// Produce requests from here on are refused with error 2.
+    /// Produce requests after this many fail with CORRUPT_MESSAGE.
     pub refuse_after: Option<usize>,
     produced: usize,
 }
@@ -59,7 +60,7 @@ impl Fake {
         }
     }
 
-    /// Batches that a partition has.
+    /// The number of batches in a partition.
     pub(super) fn count(&self, topic: &str, partition: i32) -> usize {
         self.logs.lock().unwrap().batches.get(&(topic.to_owned(), partition)).map_or(0, Vec::len)
     }
@@ -108,7 +109,7 @@ impl Logs {
         let mut records = Vec::new();
         for (batch, _) in log.iter().filter(|(_, end)| *end > wanted.fetch_offset) {
             if !records.is_empty() && records.len() + batch.len() > wanted.partition_max_bytes as usize {
-                // As Kafka does: the answer ends in the middle of the batch that has no room.
+                // Like Kafka, truncate the first batch that does not fit.
                 records.extend_from_slice(&batch[..batch.len() / 2]);
                 break;
             }

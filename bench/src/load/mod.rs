@@ -1,11 +1,12 @@
-//! The load generator: few threads, many connections, requests encoded beforehand.
+//! The load generator: a few threads drive many connections with pre-encoded requests.
 //!
-//! [`plan`] says what to do, [`outbox`] sends, [`reader`] discards what a fetch brought, [`run`] handles a thread's connections,
-//! [`threads`] has the event loop and the window, [`stats`](crate::stats) counts.
+//! [`plan`] has the parameters, [`outbox`] sends requests, and [`reader`] discards fetched records. [`run`] handles a
+//! thread's connections, [`threads`] has the event loop and the window, and [`stats`](crate::stats) counts.
 //!
-//! Closed loop: each connection keeps `depth` requests outstanding. Open loop: requests are due at fixed times
-//! whatever the broker does, and latency counts from the time at which a request was due, so that a stall is seen by
-//! every request that it delayed. JetStream's protocol has a loop of its own, [`nats`]. [`keyed`] batches and fetches as real clients do.
+//! In a closed loop, each connection keeps `depth` requests in flight. In an open loop, requests are due at fixed
+//! times, and latency counts from those times, which avoids coordinated omission.
+//!
+//! [`nats`] has a separate loop for JetStream's protocol. [`keyed`] batches and fetches as real clients do.
 
 mod clock;
 mod outbox;
@@ -34,7 +35,7 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long without any answer before a run is given up, in seconds.
+/// A run fails after this many seconds without a response.
 pub const STALL_S: u64 = 30;
 
 /// Sends one request over a blocking socket and returns the answer without its length prefix.
@@ -44,7 +45,7 @@ pub fn ask(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     ask_on(&mut socket, request)
 }
 
-/// The same over a connection that is there.
+/// Like [`send_request`], on an existing connection.
 pub fn ask_on(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
     socket.write_all(request)?;
     answer_on(socket)

@@ -1,8 +1,8 @@
-//! The load for NATS JetStream: its text protocol, as much of it as publishing with acknowledgements takes.
+//! The load for NATS JetStream, with as much of its text protocol as acknowledged publishing needs.
 //!
-//! A stream stands for a partition: subject `bench.<n>`, stream `bench<n>`. Each connection has an inbox, and each of its
-//! outstanding messages a slot whose number is the last token of its reply subject, because acknowledgements of several streams
-//! may overtake each other. A message is a whole record batch's worth of bytes, so that requests compare with Kafka's.
+//! A stream corresponds to a partition: subject `bench.<n>`, stream `bench<n>`. Acknowledgements from different streams
+//! may be reordered, so each in-flight message has a slot, whose number is the last token of its reply subject. A
+//! message is as large as a record batch, so that requests are comparable with Kafka's.
 
 use super::clock::{Busy, WindowClock};
 use super::plan::{LoadError, Pace, Window, Writers};
@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 /// Digits of a slot's number in a reply subject.
 const SLOT_DIGITS: usize = 4;
 
-/// What the server says, as far as a publisher must understand it.
+/// The server's protocol operations, as far as a publisher needs them.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Said<'a> {
     /// `INFO`, `+OK`, `PONG`: nothing to do.
     Nothing,
-    /// Answer with `PONG`.
+    /// The client must reply with `PONG`.
     Ping,
     /// `-ERR`.
     Error(&'a [u8]),
@@ -30,7 +30,8 @@ pub enum Said<'a> {
     Message(&'a [u8], &'a [u8]),
 }
 
-/// The first whole thing that was said and its length, or `None` when more must come. Headers (`HMSG`) are never asked for.
+/// Parses the first operation, and returns it with its length, or `None` if it is incomplete. The client does not
+/// enable headers, so `HMSG` never occurs.
 pub fn next_said(bytes: &[u8]) -> Option<(Said<'_>, usize)> {
     let line_len = bytes.windows(2).position(|w| w == b"\r\n")?;
     let line = &bytes[..line_len];
@@ -55,7 +56,7 @@ pub fn next_said(bytes: &[u8]) -> Option<(Said<'_>, usize)> {
     Some((said, after))
 }
 
-/// Opens a connection that has greeted and subscribed to `inbox`.
+/// Opens a connection, sends `CONNECT`, and subscribes to `inbox`.
 fn greet(address: SocketAddr, inbox: &str) -> io::Result<std::net::TcpStream> {
     let mut socket = std::net::TcpStream::connect(address)?;
     socket.set_nodelay(true)?;
@@ -89,7 +90,7 @@ pub fn ask(address: SocketAddr, subject: &str, payload: &str) -> io::Result<Vec<
     }
 }
 
-/// Makes the streams that [`run`] writes to; `bytes_max` is each one's retention, -1 for none.
+/// Creates the streams that [`run`] writes to. `bytes_max` is each one's retention limit, or -1 for none.
 pub fn create_streams(address: SocketAddr, streams: i32, bytes_max: i64) -> io::Result<()> {
     for n in 0..streams {
         let config = serde_json::json!({"name": format!("bench{n}"), "subjects": [format!("bench.{n}")],

@@ -1,18 +1,20 @@
-//! Requests on their way to a socket. Small ones are copied together, so that one call sends all that are due; of large ones
-//! only places are kept, and one vectored call sends several from where they lie.
+//! A connection's send queue.
+//!
+//! Small requests are copied into one buffer, so that one system call sends them all. Large ones are queued by
+//! reference, and sent with vectored writes.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
-/// Requests from here on are sent from where they lie, in bytes.
+/// Requests of at least this many bytes are not copied.
 const LARGE: usize = 8 * 1024;
 
-/// Most pieces in one vectored send.
+/// The most slices in one vectored write.
 const PIECES_MAX: usize = 16;
 
-/// A request that is encoded once: what differs between partitions, then the batch that all of them share and that so stays
-/// in the processor's cache.
+/// A pre-encoded request: a head for its partition, and a batch that all partitions share, which keeps it in the CPU
+/// cache.
 #[derive(Clone, Debug)]
 pub(super) struct Frame {
     /// Length, header, topic, partition.
@@ -33,7 +35,7 @@ impl Frame {
     }
 }
 
-/// What one connection has still to send. A connection's requests are either all small or all large.
+/// The unsent requests of one connection. They are either all small or all large.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     small: Vec<u8>,
@@ -43,7 +45,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Takes a request.
+    /// Queues a request.
     pub(super) fn push(&mut self, frame: &Frame) {
         if frame.len() >= LARGE {
             self.large.push_back(frame.clone());
@@ -53,12 +55,12 @@ impl Outbox {
         }
     }
 
-    /// Takes the bytes of a request.
+    /// Queues a copy of an encoded request.
     pub(crate) fn push_bytes(&mut self, bytes: &[u8]) {
         self.small.extend_from_slice(bytes);
     }
 
-    /// Writes until nothing is left (true) or the socket takes no more.
+    /// Writes until the queue is empty (true) or the socket would block (false).
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
         loop {
             let sent = if !self.small.is_empty() {
@@ -118,7 +120,7 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    /// Takes few bytes at a time and refuses every third call.
+    /// Accepts few bytes at a time, and would block on every third call.
     struct Reluctant {
         taken: Vec<u8>,
         calls: usize,

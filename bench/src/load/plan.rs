@@ -1,4 +1,4 @@
-//! What a run of the load generator does, and why one may end without figures.
+//! The parameters and errors of a load generator run.
 
 use crate::frames::AnswerError;
 use protocol::compress::Codec;
@@ -12,15 +12,15 @@ use std::time::Duration;
 pub struct Plan {
     /// The broker.
     pub address: SocketAddr,
-    /// Who produces.
+    /// The producing connections.
     pub writers: Option<Writers>,
-    /// Who fetches.
+    /// The fetching connections.
     pub readers: Option<Readers>,
-    /// What is counted.
+    /// The warm-up and the measurement window.
     pub window: Window,
 }
 
-/// What few runs need beyond their [`Plan`].
+/// The settings that few runs need in addition to their [`Plan`].
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// TLS for every connection.
@@ -41,27 +41,27 @@ impl Options {
     }
 }
 
-/// Connections that produce to partitions in turn: connection `i` writes to partition `i mod partitions`, or walks over
-/// several where there are more partitions than connections, so that a partition has one writer then.
+/// Producing connections. Connection `i` writes to partition `i mod partitions`. With more partitions than connections,
+/// each connection writes to several round-robin, and each partition has one writer.
 #[derive(Clone, Debug)]
 pub struct Writers {
     /// An existing topic.
     pub topic: String,
-    /// Its partitions.
+    /// Its partition count.
     pub partitions: i32,
     /// In a cluster, the leader of each partition; no partition shares a connection then. Empty for one broker.
     pub leaders: Vec<SocketAddr>,
-    /// Connections.
+    /// The number of connections.
     pub connections: usize,
     /// When requests are sent.
     pub pace: Pace,
-    /// Size of a batch in bytes; below one record's size it holds that one.
+    /// The batch size in bytes. A batch always has at least one record.
     pub batch_bytes: usize,
     /// Size of a record's value in bytes.
     pub record_bytes: usize,
     /// The acks field.
     pub acks: i16,
-    /// What their requests are.
+    /// The kind of request.
     pub sends: Sends,
 }
 
@@ -105,14 +105,14 @@ impl Sends {
 /// When requests are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
-    /// So many are outstanding on each connection.
+    /// A closed loop: each response triggers the next request.
     Closed {
-        /// How many.
+        /// The number of requests in flight per connection.
         depth: usize,
     },
-    /// At fixed times.
+    /// An open loop: requests are due at fixed times.
     Open {
-        /// Requests a second over all connections.
+        /// Requests per second across all connections.
         per_s: f64,
     },
 }
@@ -122,40 +122,40 @@ pub enum Pace {
 pub struct Readers {
     /// An existing topic whose batches are all of one size.
     pub topic: String,
-    /// Its partitions.
+    /// Its partition count.
     pub partitions: i32,
-    /// Connections.
+    /// The number of connections.
     pub connections: usize,
-    /// Most bytes an answer may hold.
+    /// The maximum response size in bytes.
     pub max_bytes: i32,
-    /// Where they go.
+    /// What they do at the end of the log.
     pub goes: Goes,
 }
 
-/// Where readers go when they reach the end.
+/// What a reader does when it reaches the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goes {
-    /// To the start again.
+    /// It starts again at offset 0.
     Round,
-    /// Nowhere: when all have, the run is over.
+    /// It stops. The run ends when all readers have stopped.
     Once,
-    /// They wait for more: latency counts from the time at which a batch was due until its reader has it. The topic is the
-    /// writers' and was empty, and it has a reader for each partition.
+    /// It waits for new records. Latency counts from a batch's scheduled time until its delivery. The readers must use
+    /// the writers' topic, start at its end, and cover every partition.
     Follow,
 }
 
-/// What is counted: after a warm-up by time and by work, for so long and so many bytes at most.
+/// The limits of the warm-up and of the measurement that follows it.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
-    /// Least length of the warm-up.
+    /// The minimum length of the warm-up.
     pub warm_up: Duration,
-    /// Least number of answers in it: a JVM gets faster by work, not by time.
+    /// The minimum number of responses in the warm-up, because a JVM warms up with work, not with time.
     pub warm_up_requests: u64,
-    /// It ends after this long or this many bytes, whatever was reached.
+    /// The warm-up ends after this time, even if the minimums are not met.
     pub warm_up_max: Duration,
-    /// See `warm_up_max`.
+    /// The warm-up also ends after this many bytes.
     pub warm_up_bytes_max: u64,
-    /// Counted.
+    /// The length of the measurement.
     pub duration: Duration,
     /// Ends the run early, so that a fast disk is not filled.
     pub bytes_max: u64,
@@ -174,7 +174,7 @@ impl Default for Window {
     }
 }
 
-/// Why a run ended without figures.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A socket failed.
@@ -185,7 +185,7 @@ pub enum LoadError {
         /// The cause.
         error: io::Error,
     },
-    /// The broker refused a request, or answered what cannot be.
+    /// The broker rejected a request, or sent an invalid response.
     #[error("connection {conn}: {error}")]
     Answer {
         /// Which connection.
@@ -206,10 +206,10 @@ pub enum LoadError {
     Refused {
         /// Which connection.
         conn: usize,
-        /// Its words.
+        /// The server's error text.
         answer: String,
     },
-    /// No answer for a long time.
+    /// No response arrived for this many seconds.
     #[error("no answer for {0} s")]
     Stalled(u64),
     /// A request could not be encoded.

@@ -1,29 +1,30 @@
-//! The fetching side of a connection. Of an answer only the fields in front and the first batch's header are read; the records
-//! are discarded inside the kernel (`MSG_TRUNC`), which costs a consumer's share of neither copies nor cache. So the
-//! consumer is cheaper than any real one, and the broker is what is measured. Whether the bytes are right is for tests.
+//! The fetching side of a connection.
+//!
+//! It parses a response only up to the first batch's header. The kernel discards the records (`MSG_TRUNC`), so they are
+//! neither copied nor cached. That makes it cheaper than any real consumer, so the broker is the bottleneck. It does
+//! not verify the records.
 
 use super::socket::Socket;
 use crate::frames::{AnswerError, FetchHead, FetchTemplate, fetch_head};
 use std::io::{self, Read};
 
-/// Room for the fields in front of an answer's records and one batch header. What else is read here belongs to the next
-/// answer.
+/// The buffer size for the fields that precede a response's records, and one batch header.
 const HEAD_ROOM: usize = 512;
 
-/// Most bytes discarded by one call.
+/// The most bytes that one call discards.
 const DISCARD_MAX: usize = 8 << 20;
 
-/// Memory that the kernel is told to fill and leaves alone; one for all connections.
+/// The buffer for `MSG_TRUNC` reads, which the kernel does not write to. A thread's connections share one.
 pub(super) struct Scratch(Vec<u8>);
 
 impl Scratch {
     pub(super) fn new() -> Scratch {
-        // Zeroed pages are not made until they are touched, and nobody does.
+        // Zeroed pages are allocated only when touched, which only TLS does.
         Scratch(vec![0; DISCARD_MAX])
     }
 }
 
-/// A whole answer.
+/// The summary of a complete response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fetched {
     /// Bytes of whole record batches.
@@ -34,18 +35,18 @@ pub(super) struct Fetched {
     pub high_watermark: i64,
 }
 
-/// What is known of the answer that is coming.
+/// The progress in receiving a response.
 enum State {
-    /// Its first bytes are collected.
+    /// The head is incomplete.
     Head,
-    /// So many bytes are still to be discarded, then it is whole.
+    /// The response is complete once `left` more bytes are discarded.
     Body { left: usize, fetched: Fetched },
 }
 
 /// One connection's fetches, one at a time.
 pub(super) struct Reader {
     template: FetchTemplate,
-    /// The offset that is asked for next.
+    /// The next fetch offset.
     pub offset: i64,
     head: [u8; HEAD_ROOM],
     filled: usize,
@@ -72,7 +73,7 @@ impl Reader {
         self.template.at(self.offset)
     }
 
-    /// Receives; a whole answer, or nothing when the socket has no more.
+    /// Reads from the socket. Returns a complete response, or `None` if the socket would block.
     pub(super) fn receive(&mut self, socket: &mut Socket, scratch: &mut Scratch) -> Result<Option<Fetched>, ReadError> {
         loop {
             if let Some(whole) = self.whole() {
@@ -102,7 +103,7 @@ impl Reader {
         Some(fetched)
     }
 
-    /// Once the head is there: what it says, and how much of the answer is still to come.
+    /// If the head is complete, parses it and starts to discard the rest of the response.
     fn begin_body(&mut self) -> Result<(), ReadError> {
         let bytes = &self.head[..self.filled];
         let Some(prefix) = bytes.first_chunk::<4>() else { return Ok(()) };
@@ -116,7 +117,7 @@ impl Reader {
         Ok(())
     }
 
-    /// All batches of a topic are of one size here, so the first tells where the last whole one ends.
+    /// All batches of the topic have the same size, so the first determines where the last complete one ends.
     fn judge(&self, head: &FetchHead) -> Result<Fetched, AnswerError> {
         let high_watermark = head.high_watermark;
         let Some(first) = head.first else { return Ok(Fetched { bytes: 0, next: None, high_watermark }) };
@@ -132,7 +133,7 @@ impl Reader {
     }
 }
 
-/// `None` when there is nothing now.
+/// Returns `None` if the read would block.
 fn take(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
     loop {
         match read() {
@@ -154,7 +155,7 @@ mod tests {
     use std::net::TcpListener;
     use std::os::fd::AsRawFd;
 
-    /// What a reader makes of an answer that comes in pieces of `step` bytes.
+    /// Feeds a response to a reader in pieces of `step` bytes.
     fn received(answer: &[u8], offset: i64, step: usize) -> Result<Fetched, ReadError> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let mut near = Socket::connect(listener.local_addr().unwrap(), &Default::default()).unwrap();
@@ -172,7 +173,7 @@ mod tests {
                 }
             }
         }
-        // The kernel may still be carrying the last bytes.
+        // The last bytes may still be in transit.
         loop {
             if let Some(whole) = reader.receive(&mut near, &mut scratch)? {
                 return Ok(whole);

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Room for answers to Produce, read at once.
+/// The read buffer size for the writers' responses.
 const ANSWERS_ROOM: usize = 64 * 1024;
 
 /// What one connection does.
@@ -26,7 +26,7 @@ enum Role {
         next: usize,
         /// When each outstanding request was due.
         due: VecDeque<Instant>,
-        /// The begun answer behind the last whole one.
+        /// The start of an incomplete response.
         rest: Vec<u8>,
     },
     Reader {
@@ -45,7 +45,7 @@ struct Conn {
     role: Role,
 }
 
-/// Batches of one partition that no consumer has yet.
+/// The batches of one partition that were sent but not yet delivered.
 #[derive(Debug, Default)]
 struct Undelivered {
     due: VecDeque<Instant>,
@@ -74,7 +74,7 @@ pub fn run(plan: &Plan, on_begin: impl FnMut()) -> Result<Stats, LoadError> {
     run_until(plan, on_begin, || false)
 }
 
-/// The same, which also ends once somebody has seen `enough`.
+/// Like [`run`], but also ends once `enough` returns true.
 pub fn run_until(plan: &Plan, on_begin: impl FnMut(), enough: impl Fn() -> bool) -> Result<Stats, LoadError> {
     run_with(plan, &Options::default(), on_begin, enough)
 }
@@ -243,7 +243,7 @@ impl<'a> Run<'a> {
                 Ok(0) => return Err(LoadError::Socket { conn, error: io::ErrorKind::UnexpectedEof.into() }),
                 Ok(n) => {
                     self.answers_in(conn, &room[..n])?;
-                    // The socket tells again when more comes; less than was asked for is all there was.
+                    // A short plaintext read has drained the socket, and epoll reports when more arrives.
                     if n < room.len() && !self.conns[conn].socket.is_tls() {
                         break;
                     }
@@ -256,7 +256,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Handles every whole answer in what was received, and keeps a begun one.
+    /// Handles every complete response in `received`, and buffers the rest.
     fn answers_in(&mut self, conn: usize, received: &[u8]) -> Result<(), LoadError> {
         let now = Instant::now();
         let sends = self.writers.map_or(Sends::Batches, |w| w.sends);
@@ -331,7 +331,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A consumer has everything below `next`.
+    /// Records the end-to-end latency of the batches below offset `next`.
     fn deliver(&mut self, partition: usize, next: i64, now: Instant) {
         let (records, bytes) = self.batch;
         let at = self.tally.in_window(now);
@@ -362,7 +362,7 @@ impl Conn {
     }
 }
 
-/// The writing connections, with records and bytes of a batch.
+/// The writing connections, and the record count and size of a batch.
 fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
     let now_ms = client::time::now_ms();
     let batches = match writers.sends {

@@ -1,4 +1,4 @@
-//! The generator against a broker that knows what it should have been sent.
+//! Tests the load generator against a fake broker that validates its requests.
 
 use super::fake::Fake;
 use super::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, run, run_until, run_with};
@@ -27,7 +27,7 @@ fn drive(fake: &Fake, writers: Option<Writers>, readers: Option<Readers>, window
     run(&Plan { address: fake.address, writers, readers, window }, || ())
 }
 
-/// Writes until the broker has seen `enough`.
+/// Produces until `enough` returns true.
 fn write_until(fake: &Fake, writers: Writers, enough: impl Fn() -> bool) -> Stats {
     let plan = Plan { address: fake.address, writers: Some(writers), readers: None, window: window(u64::MAX) };
     run_until(&plan, || (), enough).unwrap()
@@ -42,7 +42,7 @@ fn a_closed_loop_reaches_every_partition_with_whole_batches() {
         assert!(stats.writes.requests > 10, "{} requests", stats.writes.requests);
         assert!((0..partitions).all(|p| fake.count("t", p) > 0), "a partition got nothing");
         let stored: usize = (0..partitions).map(|p| fake.count("t", p)).sum();
-        // What is under way at the end is stored and not counted.
+        // Requests that are in flight at the end are stored but not counted.
         let under_way = connections * depth;
         assert!((stats.writes.requests as usize..=stats.writes.requests as usize + under_way).contains(&stored));
     }

@@ -1,4 +1,4 @@
-//! The engine without broker and network, and fio with the same block and depth on the same core and file system.
+//! Measures the storage engine alone, and fio with the same block size, queue depth, core and file system.
 
 use super::{Job, MeasureError};
 use crate::disk::Fio;

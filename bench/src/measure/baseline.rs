@@ -8,10 +8,10 @@ use crate::peers::contender::RINGLOG_NONE;
 use crate::scenario::{ClusterWork, Scenario, Work};
 use std::time::Duration;
 
-/// Most files that fio writes in turn: each needs a whole block, however many there are.
+/// The most files that fio writes round-robin. Each must hold at least one block.
 const FILES_MAX: usize = 100;
 
-/// Most writes that fio keeps in flight: no device takes more at once.
+/// The most writes that fio keeps in flight. Devices have no deeper queues.
 const DEPTH_MAX: usize = 256;
 
 /// One-second runs of fio at the steady load's rate.

@@ -1,7 +1,8 @@
-//! A consumer reads a log from disk that is larger than the memory, while others produce to another topic.
+//! A consumer reads a log that is larger than memory, while producers write to another topic.
 //!
-//! Broker and page cache share one bound on memory, where a control group can be made; where not, the files are put out of the
-//! page cache beforehand, which is the weaker form: what is read ahead then stays. Which it was is kept with the figures.
+//! The broker and its page cache share one memory limit, if a cgroup can be created. Otherwise the files are only
+//! evicted from the page cache beforehand, which is weaker, because read-ahead pages stay cached. The results record
+//! which method was used.
 
 use super::drive::of_side;
 use super::{Job, MeasureError};
@@ -13,10 +14,10 @@ pub(super) const COLD: &str = "cold";
 pub(super) const HOT: &str = "hot";
 pub(super) const PARTITIONS: i32 = 4;
 
-/// Kafka's heap in that bound: it leaves half of it to the page cache, which Kafka lives on.
+/// Kafka's heap under that limit. It leaves half of the memory to the page cache, on which Kafka depends.
 const KAFKA_HEAP_MIB: u64 = 384;
 
-/// 16 KB batches a second that are produced meanwhile: 20 MB/s.
+/// The concurrent produce load, in 16 KB batches per second: 20 MB/s.
 const RATE: &str = "1250";
 
 pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {

@@ -1,4 +1,4 @@
-//! OffsetCommit from many connections, and the coordinator that must be there first.
+//! Measures OffsetCommit from many connections, once the coordinator is ready.
 
 use super::produce::TOPIC;
 use super::{Job, MeasureError, wait_until};
@@ -8,7 +8,7 @@ use crate::peers::Broker;
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long a broker may take to make and load `__consumer_offsets`, in seconds.
+/// How long a broker may take to create and load `__consumer_offsets`, in seconds.
 const COORDINATES_WITHIN_S: u64 = 60;
 
 pub(super) fn run(job: &Job<'_>, connections: usize, depth: usize) -> Result<Value, MeasureError> {
@@ -20,7 +20,7 @@ pub(super) fn run(job: &Job<'_>, connections: usize, depth: usize) -> Result<Val
     job.measure(&broker, &format!("commit --topic {TOPIC} --connections {connections} --depth {depth}"), "writes")
 }
 
-/// Until a group has a coordinator that takes its offsets.
+/// Waits until the group's coordinator accepts offset commits.
 pub(super) fn wait_for_coordinator(broker: &Broker, group: &str, topic: &str) -> Result<(), MeasureError> {
     let (find, commit) = (frames::find_coordinator(group)?, frames::commit(group, topic, 0, 0)?);
     wait_until(&format!("a coordinator for group '{group}'"), COORDINATES_WITHIN_S, Duration::from_millis(20), || {
@@ -32,7 +32,7 @@ pub(super) fn wait_for_coordinator(broker: &Broker, group: &str, topic: &str) ->
         };
         match served {
             Ok(()) => Ok(Some(())),
-            // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR: soon.
+            // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR are retriable.
             Err(AnswerError::Code(14..=16)) => Ok(None),
             Err(error) => Err(MeasureError::Refused { what: format!("a commit of group '{group}'"), error }),
         }

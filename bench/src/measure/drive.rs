@@ -1,4 +1,4 @@
-//! The load generator as a process of its own on its CPUs, and what the broker and the machine did while it measured.
+//! Runs the load generator as a pinned child process, and samples the broker's and the host's resource usage.
 
 use super::{Job, MeasureError};
 use crate::machine::Ticks;
@@ -19,14 +19,14 @@ const UNTIL_FLAT: &str = "--warm-up-until-flat";
 /// The generator's commands that take `--threads`.
 const THREADED: &[&str] = &["produce", "keyed", "commit", "fetch", "end-to-end", "catch-up"];
 
-/// Broker and machine at one time.
+/// A snapshot of the resource usage of the brokers and the host.
 pub(super) struct Sample {
-    /// Of the largest broker.
+    /// The highest of any broker.
     peak_resident: u64,
     compiler_cpu_s: f64,
     usage: Usage,
     ticks: Ticks,
-    /// By the whole machine, to the disk that is measured.
+    /// The bytes that all processes have written to the measured disk.
     disk_bytes: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Job<'_> {
         self.drive_all(std::slice::from_ref(broker), line)
     }
 
-    /// The same with what several brokers used together.
+    /// Like [`Job::drive`], with the combined usage of several brokers.
     pub(super) fn drive_all(&self, brokers: &[Broker], line: &str) -> Result<Value, MeasureError> {
         let mut generator =
             pinned(&self.context.cpus.load, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
@@ -122,7 +122,7 @@ impl Job<'_> {
         Ok(with_usage(figures, &before, &after))
     }
 
-    /// The window's flags, for a run that counts.
+    /// The generator's options for the warm-up and the measurement window.
     pub(super) fn window(&self, warm_bytes_max: u64, bytes_max: u64) -> String {
         let t = self.timing();
         let (warm, requests, until_flat) =
@@ -140,7 +140,7 @@ impl Job<'_> {
         Ok(of_side(self.drive(broker, &format!("{load} {window}"))?, side))
     }
 
-    /// Writes so many bytes, and measures nothing.
+    /// Writes `bytes` bytes to a topic, without measuring.
     pub(super) fn fill(
         &self,
         broker: &Broker,
@@ -177,7 +177,7 @@ pub(super) fn with_usage(mut figures: Value, before: &Sample, after: &Sample) ->
     figures
 }
 
-/// Lifts the figures of one side to the top, and relates the broker's CPU time and the disk's writes to them.
+/// Moves the results of one side to the top level, and derives the CPU time and disk writes per unit of its work.
 pub(super) fn of_side(mut figures: Value, side: &str) -> Value {
     let mut inner = figures[side].take();
     let cpu_s = figures["cpu_s"].as_f64().unwrap_or(f64::NAN);

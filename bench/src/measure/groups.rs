@@ -1,4 +1,4 @@
-//! Groups: how long one takes to come to rest, and what many cost that only live.
+//! Consumer groups: the rebalance time of one group, and the cost of many idle ones.
 
 use super::commits::wait_for_coordinator;
 use super::produce::TOPIC;
@@ -7,7 +7,7 @@ use crate::members::Protocol;
 use crate::peers::Broker;
 use serde_json::Value;
 
-/// Members of a classic group say that they live as often as the Java client's, in milliseconds.
+/// The heartbeat interval in the classic protocol, which is the Java client's default.
 const HEARTBEAT_MS: u64 = 3_000;
 
 pub(super) fn settle(

@@ -1,4 +1,4 @@
-//! Memory of a broker that does nothing, alone and with many connections.
+//! The memory of an idle broker: empty, with many partitions, and with many connections.
 
 use super::{Job, MeasureError, SETTLE, restart};
 use crate::{frames, load};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Over which idle CPU time is taken.
+/// The period over which idle CPU time is measured.
 const WATCHED: Duration = Duration::from_secs(3);
 
 pub(super) fn resident(job: &Job<'_>) -> Result<Value, MeasureError> {
@@ -19,7 +19,7 @@ pub(super) fn resident(job: &Job<'_>) -> Result<Value, MeasureError> {
     Ok(json!({"resident_mb": after.resident as f64 / 1e6, "cpu_share": cpu_share}))
 }
 
-/// From the first request until every partition has a leader; then what they hold in memory while nothing happens.
+/// Measures the time until all new partitions have a leader, and then their idle memory.
 pub(super) fn partitions(job: &Job<'_>, partitions: i32) -> Result<Value, MeasureError> {
     let broker = job.start()?;
     std::thread::sleep(SETTLE);
@@ -37,7 +37,7 @@ pub(super) fn partitions(job: &Job<'_>, partitions: i32) -> Result<Value, Measur
     Ok(json!({"created_s": created, "kib_per_partition": each, "resident_mb": after as f64 / 1e6}))
 }
 
-/// Each connection has said what every client says first, and had its answer.
+/// Measures the memory per idle connection, after one ApiVersions round trip on each.
 pub(super) fn connections(job: &Job<'_>, count: usize) -> Result<Value, MeasureError> {
     let broker = job.start()?;
     std::thread::sleep(SETTLE);

@@ -1,6 +1,7 @@
-//! Kafka's own producer, unmodified, at a fixed rate: what the broker's CPU time is then. Its latencies are whole
-//! milliseconds, so end to end is measured afterwards by our generator, at the same rate, on the same warm broker; not both at
-//! once, since they would share a core.
+//! Measures the broker's CPU time under Kafka's unmodified producer at a fixed rate.
+//!
+//! That producer reports whole milliseconds, so the load generator measures end-to-end latency afterwards, at the same
+//! rate on the same warm broker. Running both at once would make them share a core.
 
 use super::kafka_tools::Report;
 use super::{Job, MeasureError};
@@ -14,14 +15,14 @@ const TOPIC: &str = "java";
 const FOLLOWED: &str = "followed";
 const PARTITIONS: i32 = 4;
 
-/// Records of 1 KB a second: 50 MB/s.
+/// With 1 KB records, this is 50 MB/s.
 const RECORDS_PER_S: u64 = 50_000;
 const RECORD_BYTES: usize = 1_000;
 
-/// Batches of our own, end to end: 1 KB records in batches of 16 KB at the same 50 MB/s.
+/// The load generator's rate: the same 50 MB/s, as 1 KB records in 16 KB batches.
 const BATCHES_PER_S: &str = "3125";
 
-/// Seconds after the producer's first report that do not count: its own JVM compiles.
+/// The seconds after the producer's first report that are ignored, because its own JVM is warming up.
 const SETTLE_S: u64 = 5;
 
 pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
@@ -45,7 +46,7 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
 fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>, MeasureError> {
     let failed = |reason: String| MeasureError::Load { program: "Kafka's ProducerPerformance".into(), reason };
     let payload = broker.folder().join("payload.txt");
-    // One line of one size: filling every record by chance would cost the producer more than sending it.
+    // Use a fixed payload, because randomizing each record would cost the producer more than sending it.
     std::fs::write(&payload, "x".repeat(RECORD_BYTES) + "\n").map_err(|e| failed(e.to_string()))?;
     let mut producer = Process(start(job, broker, &payload).map_err(|e| failed(e.to_string()))?);
     let watched = producer.0.stdout.take().and_then(|stdout| watch(stdout, broker, job));
@@ -70,7 +71,7 @@ fn start(job: &Job<'_>, broker: &Broker, payload: &std::path::Path) -> std::io::
         .spawn()
 }
 
-/// Reads the tool's reports, one a second: usage at the window's ends, and the records and seconds between.
+/// Reads the tool's reports, one per second. Returns the usage at both ends of the window, and its records and seconds.
 fn watch(stdout: ChildStdout, broker: &Broker, job: &Job<'_>) -> Option<(Usage, Usage, f64, f64)> {
     let warm = SETTLE_S + if job.is_jvm() { job.timing().warm_jvm_s } else { job.timing().warm_s };
     let mut reports = BufReader::new(stdout).lines().map_while(Result::ok).filter_map(|line| Report::parse(&line));

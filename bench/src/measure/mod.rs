@@ -1,5 +1,6 @@
-//! One run of one scenario on one empty broker: warmed up, measured, its data removed. What the kinds of
-//! work have in common is here, each kind has a file of its own.
+//! Runs one scenario on one empty broker: warms it up, measures it, and removes its data.
+//!
+//! This file has the shared parts, and each kind of workload has its own module.
 
 mod append;
 mod baseline;
@@ -37,21 +38,21 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Until a start's work is over.
+/// The pause for a broker to finish its startup work.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// Where and how it is measured.
+/// The programs, host resources and durations of a measurement.
 #[derive(Clone, Debug)]
 pub struct Context {
     /// The programs.
     pub tools: Tools,
-    /// Folder on the disk to be measured.
+    /// A directory on the disk to measure.
     pub dir: std::path::PathBuf,
     /// The CPUs of the broker and of the load.
     pub cpus: Placement,
-    /// How long.
+    /// The durations and sizes of the runs.
     pub timing: Timing,
-    /// A shell command that keeps the processors full in `cluster-busy`.
+    /// A shell command that saturates the CPUs in `cluster-busy`.
     pub busy_with: Option<String>,
 }
 
@@ -71,27 +72,27 @@ impl Context {
     }
 }
 
-/// Why there are no figures.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MeasureError {
-    /// A broker.
+    /// A broker could not be started.
     #[error(transparent)]
     Broker(#[from] BrokerError),
-    /// A disk whose power is cut.
+    /// A disk of the power loss scenario failed.
     #[error(transparent)]
     Disk(#[from] rigs::disk::DiskError),
-    /// A request of ours.
+    /// A setup step failed with an I/O error.
     #[error("{what}: {error}")]
     Ask {
-        /// What was asked for.
+        /// The step.
         what: String,
         /// The cause.
         error: std::io::Error,
     },
-    /// The broker refused one.
+    /// The broker rejected a setup request.
     #[error("{what}: {error}")]
     Refused {
-        /// What was asked for.
+        /// The purpose of the request.
         what: String,
         /// The cause.
         error: AnswerError,
@@ -99,26 +100,26 @@ pub enum MeasureError {
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
     Encode(#[from] protocol::EncodeError),
-    /// The load generator, or another program that drives.
+    /// The load generator or another client program failed.
     #[error("{program}: {reason}")]
     Load {
         /// Which program.
         program: String,
-        /// What it said.
+        /// Its error message.
         reason: String,
     },
-    /// Partitions without a leader, a broker that does not come back.
+    /// A wait timed out, such as for leaders or for a restart.
     #[error("{what} did not happen within {seconds} s")]
     Late {
         /// What was waited for.
         what: String,
-        /// How long.
+        /// The timeout.
         seconds: u64,
     },
-    /// A node of a cluster.
+    /// A node of a cluster exited unexpectedly.
     #[error("node {0} has ended by itself")]
     Ended(usize),
-    /// Work that this contender cannot do.
+    /// This contender does not support the workload.
     #[error("{0} cannot do this")]
     Cannot(&'static str),
 }
@@ -144,7 +145,7 @@ pub(crate) fn run_against(
             .map_err(|reason| MeasureError::Load { program: "Kafka's Java clients".into(), reason })?;
     }
 
-    // What the run before left in the page cache is written first.
+    // Let the previous run's write-back finish, so that it does not slow down this one.
     disk::wait_until_idle(&context.dir);
     let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();
     let tls =
@@ -253,8 +254,8 @@ impl Job<'_> {
         Ok(broker)
     }
 
-    /// Makes a topic in the contender's durability class and waits until all of it is led. `retain`: bytes of a partition that
-    /// are kept, in four segments.
+    /// Creates a topic with the contender's durability, and waits for its leaders. `retain` is the retention limit of a
+    /// partition in bytes, which is divided into four segments.
     fn topic(&self, broker: &Broker, name: &str, partitions: i32, retain: Option<u64>) -> Result<(), MeasureError> {
         if self.contender.peer == Peer::Nats {
             let bytes_max = retain.and_then(|b| i64::try_from(b).ok()).unwrap_or(-1);
@@ -283,14 +284,14 @@ impl Job<'_> {
             .request(&frames::create_topic(name, partitions, 1, &configs)?)
             .map_err(|error| MeasureError::Ask { what: what(), error })?;
         match frames::created(&answer) {
-            // Kafka says so when many partitions take longer than a request may; it goes on.
+            // With many partitions Kafka returns REQUEST_TIMED_OUT, but still creates the topic.
             Ok(()) | Err(AnswerError::Code(7)) => wait_for_leaders(broker, name, partitions),
             Err(error) => Err(MeasureError::Refused { what: what(), error }),
         }
     }
 }
 
-/// Until every partition of a topic has a leader that serves it: Kafka's metadata name one a moment before it does.
+/// Waits until every partition has a leader that serves fetches. Kafka reports a leader shortly before it does.
 pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) -> Result<(), MeasureError> {
     let request = frames::metadata(topic)?;
     let mut served = 0;
@@ -304,7 +305,7 @@ pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) ->
     })
 }
 
-/// Calls `look` every `interval` until it finds something or fails, for at most `seconds`.
+/// Calls `probe` every `interval` until it returns a value or fails, for at most `seconds`.
 fn wait_until<T>(
     what: &str,
     seconds: u64,
@@ -321,7 +322,7 @@ fn wait_until<T>(
     Err(MeasureError::Late { what: what.into(), seconds })
 }
 
-/// The first partition from `from` on that does not answer a fetch of its start.
+/// The first partition, starting at `from`, for which a fetch of offset 0 fails.
 fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i32, MeasureError> {
     let Ok(mut socket) = load::connect(broker.address, &broker.protection) else { return Ok(from) };
     for partition in from..partitions {
@@ -334,7 +335,7 @@ fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i
     Ok(partitions)
 }
 
-/// Whether `path` is there, with what to do when it is not.
+/// Checks that `path` exists. The error includes `remedy`.
 pub fn present(path: &Path, cure: &str) -> Result<(), String> {
     if path.exists() { Ok(()) } else { Err(format!("{} is not there: {cure}", path.display())) }
 }

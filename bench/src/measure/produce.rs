@@ -1,4 +1,4 @@
-//! Produce and fetch: a topic, a load, its window.
+//! The produce and fetch scenarios on a single broker.
 
 use super::drive::of_side;
 use super::restart::a_record_each;
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 pub(super) const TOPIC: &str = "bench";
 
-/// What all partitions together keep in steady retention, in bytes.
+/// The total retention limit of all partitions in the `-steady` scenarios, in bytes.
 const RETAINED: u64 = 2 << 30;
 
-/// What a fetch reads round and round, in batches: it fits into the memory that ours keeps of recent batches, and any page cache.
+/// The number of batches that are fetched repeatedly. They fit into Ringlog's in-memory tail, and into the page cache.
 const HOT_BATCHES: u64 = 2_000;
 
 pub(super) fn produce(job: &Job<'_>, work: &Produce) -> Result<Value, MeasureError> {
@@ -44,7 +44,7 @@ pub(super) fn json(job: &Job<'_>, work: Json) -> Result<Value, MeasureError> {
     Ok(of_side(job.drive(&broker, &line)?, "writes"))
 }
 
-/// The disk is slow from the start; the partitions' first records, which make their files, come before the window.
+/// The disk is throttled from the start. Each partition's first record creates its files, so it precedes the window.
 pub(super) fn slow_disk(job: &Job<'_>, work: &Produce, writes_per_s: u64) -> Result<Value, MeasureError> {
     let what = "slowing the disk, which takes root and the blkio controller of cgroup v1".to_owned();
     let group =

@@ -1,6 +1,7 @@
-//! SIGKILL under load, then the same command on what is left: time from the start of the process until every partition has a
-//! leader and some, spread over all, take records. With many partitions also what each of them, with a record, holds in memory
-//! while nobody uses it.
+//! Measures recovery after a SIGKILL under load: the time from process start until every partition has a leader, and an
+//! evenly spread sample accepts records.
+//!
+//! With many partitions, it also measures the idle memory per non-empty partition.
 
 use super::{Job, MeasureError, SETTLE, wait_until};
 use crate::frames;
@@ -9,20 +10,20 @@ use crate::peers::Broker;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Partitions of the large logs: a gigabyte each in the full run, so that all of it is in begun segments, where a recovery
-/// must look.
+/// The partitions of the large logs. Each has 1 GB in a full run, so all data is in active segments, which recovery
+/// must scan.
 const PARTITIONS: i32 = 20;
 
-/// Most partitions of one topic: Kafka refuses ten thousand in one request.
+/// The most partitions per topic. Kafka rejects 10,000 in one request.
 const TOPIC_PARTITIONS: i32 = 1_000;
 
-/// How many partitions of a topic must take a record before it counts as ready.
+/// How many partitions of a topic must accept a record before it counts as ready.
 const TRIED: i32 = 16;
 
 /// How long a start may take, in seconds.
 const READY_WITHIN_S: u64 = 900;
 
-/// Until a broker that nobody uses has given back what it will: ours looks every ten seconds for what lies idle.
+/// The wait for an idle broker to release memory. Ringlog checks for idle resources every ten seconds.
 const IDLE: Duration = Duration::from_secs(30);
 
 /// A topic and its partitions.
@@ -65,7 +66,7 @@ pub(super) fn partitions(job: &Job<'_>, partitions: i32) -> Result<Value, Measur
     Ok(figures)
 }
 
-/// So many partitions, in topics that any broker takes.
+/// Divides `partitions` among topics that are small enough for any broker.
 pub(super) fn topics_of(partitions: i32) -> Vec<Topic> {
     let count = (partitions / TOPIC_PARTITIONS).max(1);
     (0..count).map(|n| (format!("restart-{n}"), partitions / count)).collect()
@@ -80,7 +81,7 @@ pub(super) fn until_led(broker: &Broker, topic: &Topic) -> Result<(), MeasureErr
     })
 }
 
-/// Each partition gets a record or two, so that none is an empty folder.
+/// The load generator's command line that writes a record or two to each partition, so that none is empty.
 pub(super) fn a_record_each(topic: &str, partitions: i32) -> String {
     let bytes = u64::try_from(partitions).unwrap_or(0) * 2 * 170;
     let load = format!("produce --topic {topic} --partitions {partitions} --connections 50 --batch 1 --record 100");
@@ -93,7 +94,7 @@ fn killed_under_load(job: &Job<'_>, broker: &mut Broker, topics: &[Topic]) -> Re
         let load = scope.spawn(move || some_load(address, &topics[0]));
         std::thread::sleep(Duration::from_millis(1_500));
         let begin = broker.kill_and_restart();
-        // It ends by itself when the broker is gone.
+        // The load ends when its connection breaks.
         let acknowledged = load.join().unwrap_or(0);
         let ready = ready_after(broker, topics, begin?)?;
         let resident = broker.usage().resident;
@@ -130,7 +131,7 @@ fn ready_after(broker: &Broker, topics: &[Topic], begin: Instant) -> Result<Dura
     Ok(begin.elapsed())
 }
 
-/// What a topic must answer.
+/// The requests that must succeed before a topic counts as ready.
 struct ReadinessProbe {
     metadata: Vec<u8>,
     leaders: usize,

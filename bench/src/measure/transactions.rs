@@ -7,7 +7,7 @@ use crate::scenario::TransactionWork;
 use crate::transactors::PARTITIONS;
 use serde_json::Value;
 
-/// So many times a JVM's usual warm-up. The client's compiler shares one core with it, and is busy for half a minute.
+/// The multiple of a JVM's usual warm-up. The client shares one core with its JIT compiler, which is busy for 30 s.
 const WARM_UPS: u64 = 2;
 
 pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, MeasureError> {
@@ -39,7 +39,7 @@ fn by_java(job: &Job<'_>, broker: &Broker, work: &[&str]) -> Result<Value, Measu
         .arg(format!("{0}/*:{0}/../../ecosystem/libs/*", libs.display()))
         .arg(source)
         .arg(broker.address.to_string())
-        // The client is a JVM, whoever the broker is.
+        // The client is a JVM, so it gets this warm-up against either broker.
         .args([WARM_UPS * job.timing().warm_jvm_s, job.timing().seconds].map(|seconds| seconds.to_string()))
         .args(work);
     job.watch(std::slice::from_ref(broker), java)

@@ -1,6 +1,7 @@
-//! A member of the classic protocol as the Java consumer is one: joins, is told its id, joins with it, syncs, and says from time to
-//! time that it lives, each time a heartbeat's interval after the last, whether that was answered or not. The leader deals out all
-//! partitions in ranges.
+//! A member of a classic group that behaves like the Java consumer.
+//!
+//! It joins, rejoins with its assigned member id, and syncs. It then sends heartbeats at a fixed interval, without
+//! waiting for responses. The group leader assigns all partitions in ranges.
 
 use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
 use crate::frames::{self, AnswerError};
@@ -18,20 +19,20 @@ const SYNC: i16 = 3;
 const HEARTBEAT: i16 = 3;
 const LEAVE: i16 = 3;
 
-/// What it waits for.
+/// The member's state in the rebalance protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// To be let in.
+    /// It waits for the JoinGroup response.
     Joining,
-    /// To be told its partitions.
+    /// It waits for its assignment in the SyncGroup response.
     Syncing,
-    /// For a change.
+    /// It has its assignment, and sends heartbeats.
     Stable,
-    /// For the answer to its last words.
+    /// It waits for the LeaveGroup response.
     Leaving,
 }
 
-/// See the module.
+/// A member that uses the classic rebalance protocol.
 #[derive(Debug)]
 pub(super) struct Classic {
     group: String,
@@ -42,7 +43,7 @@ pub(super) struct Classic {
     generation: i32,
     owned: usize,
     state: State,
-    /// What each request under way was sent in.
+    /// The state in which each in-flight request was sent.
     sent: VecDeque<State>,
 }
 
@@ -69,7 +70,7 @@ impl Member for Classic {
 
     fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
         match self.sent.pop_front().unwrap_or(self.state) {
-            // A heartbeat was behind the one that told of the rebalance.
+            // This heartbeat was already in flight when an earlier one reported the rebalance.
             State::Stable if self.state != State::Stable => Ok(Next::Wait),
             State::Joining => self.joined(answer),
             State::Syncing => self.synced(answer),
@@ -93,7 +94,7 @@ impl Member for Classic {
 }
 
 impl Classic {
-    /// One that is about to join.
+    /// Creates a member that has not joined yet.
     pub(super) fn new(group: &str, topic: &str, partitions: i32, heartbeat: Duration) -> Classic {
         let (group, topic) = (group.to_owned(), topic.to_owned());
         Classic {
@@ -164,7 +165,7 @@ impl Classic {
         Ok(Next::Send(self.sync(&members)?))
     }
 
-    /// SyncGroup; `members` are all of them where this one leads, else none.
+    /// Encodes a SyncGroup request. `members` is the whole group for the leader, and empty for the others.
     fn sync(&mut self, members: &[&str]) -> Result<Vec<u8>, MembersError> {
         self.sent.push_back(State::Syncing);
         let assignments = members.iter().enumerate().map(|(index, member)| SyncGroupRequestAssignment {
@@ -186,7 +187,7 @@ impl Classic {
         if synced.error_code != 0 {
             return self.recover("SyncGroup", synced.error_code);
         }
-        // Behind the version, one topic and its name: how many partitions.
+        // The partition count follows the version, the topic count and the topic name.
         let at = 8 + self.topic.len();
         let count = synced.assignment.get(at..at + 4).and_then(|b| b.first_chunk::<4>()).copied();
         self.owned = count.map_or(0, |c| u32::from_be_bytes(c) as usize);
@@ -213,7 +214,7 @@ impl Classic {
     /// Handles an error code of the coordinator.
     fn recover(&mut self, what: &'static str, code: i16) -> Result<Next, MembersError> {
         match code {
-            // The next heartbeat is due as it is.
+            // The next heartbeat is already scheduled.
             14..=16 if self.state == State::Stable => return Ok(Next::Wait),
             // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
             14..=16 => return Ok(Next::After(RETRY)),
@@ -232,7 +233,7 @@ fn refused(what: &'static str, code: i16) -> MembersError {
     MembersError::Answer { what, error: AnswerError::Code(code) }
 }
 
-/// An answer behind its correlation id.
+/// Decodes the response body that follows the correlation id.
 fn decode<'a, T>(
     what: &'static str,
     answer: &'a [u8],

@@ -1,5 +1,7 @@
-//! The members' connections, one each, and the loop: answers that have come, requests that are due. Each says first that it is Kafka's
-//! Java client, and keeps that client's times: a broker that treats clients by their name treats these as it would treat that one.
+//! The event loop, with one connection per member.
+//!
+//! Each member identifies itself as Kafka's Java client and keeps that client's timing, because a broker may treat
+//! clients differently by their software name.
 
 use super::{Member, MemberState, MembersError, Next};
 use crate::frames;
@@ -13,26 +15,26 @@ use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// Whom members say to be.
+/// The client software name and version in ApiVersions.
 const SOFTWARE: &str = "apache-kafka-java";
 const SOFTWARE_VERSION: &str = "4.3.1";
 
-/// Room for what one read brings.
+/// The read buffer size.
 const ROOM: usize = 64 * 1024;
 
 /// One member and its connection.
 struct Hand {
     member: Box<dyn Member>,
     socket: TcpStream,
-    /// What the socket has not taken yet.
+    /// The bytes that the socket has not accepted yet.
     out: Outbox,
-    /// The answer that has begun to come.
+    /// The partly received response.
     incoming: Incoming,
-    /// When it sends next; none while that hangs on an answer.
+    /// When it sends next. `None` while that depends on a response.
     due: Option<Instant>,
     /// When it last sent something.
     sent: Instant,
-    /// The broker has heard who it is.
+    /// Whether the ApiVersions response has arrived.
     is_known: bool,
 }
 
@@ -41,9 +43,9 @@ pub(super) struct Connections {
     poll: Poll,
     hands: Vec<Option<Hand>>,
     timers: BinaryHeap<Reverse<(Instant, usize)>>,
-    /// Answers so far.
+    /// The number of responses so far.
     pub(super) answered: u64,
-    /// When a member that was in was last sent to join again, or a new one joined.
+    /// When a stable member last had to rejoin, or a new one was added.
     pub(super) last_joined: Instant,
 }
 
@@ -53,7 +55,7 @@ impl Connections {
         Ok(Connections { poll, hands: Vec::new(), timers: BinaryHeap::new(), answered: 0, last_joined })
     }
 
-    /// A member more; it joins after `delay`. Its number is the answer.
+    /// Adds a member that joins after `delay`, and returns its number.
     pub(super) fn add(
         &mut self,
         address: SocketAddr,
@@ -80,7 +82,7 @@ impl Connections {
         Ok(number)
     }
 
-    /// A member says that it goes, whatever is under way; it is gone when it was answered.
+    /// Makes a member leave, even with requests in flight. It is removed when the response arrives.
     pub(super) fn dismiss(&mut self, number: usize) -> Result<(), MembersError> {
         let Some(hand) = self.hands[number].as_mut() else { return Ok(()) };
         hand.due = None;
@@ -89,7 +91,7 @@ impl Connections {
         hand.flush().map_err(|error| MembersError::Socket { member: number, error })
     }
 
-    /// The place that all members agree on, and what they have there together.
+    /// The generation and total partition count, if all members are stable in the same generation.
     pub(super) fn agreed(&self) -> Option<MemberState> {
         let mut places = self.hands.iter().flatten().map(|h| h.member.place());
         let first = places.next()??;
@@ -104,12 +106,12 @@ impl Connections {
         self.hands.iter().flatten().map(|h| h.member.interval()).max().unwrap_or_default()
     }
 
-    /// How many members are in, each in whatever group.
+    /// The number of stable members across all groups.
     pub(super) fn settled(&self) -> usize {
         self.hands.iter().flatten().filter(|h| h.member.place().is_some()).count()
     }
 
-    /// Waits for something to do, and does it.
+    /// Runs one iteration of the event loop: handles responses, then sends the requests that are due.
     pub(super) fn turn(&mut self) -> Result<(), MembersError> {
         let mut events = Events::with_capacity(1024);
         let now = Instant::now();
@@ -144,7 +146,7 @@ impl Connections {
         Ok(())
     }
 
-    /// Takes what came for a member; false when it has left.
+    /// Handles a member's responses. Returns false once it has left.
     fn ready(&mut self, number: usize, hand: &mut Hand) -> Result<bool, MembersError> {
         let failed = |error| MembersError::Socket { member: number, error };
         hand.flush().map_err(failed)?;
@@ -188,7 +190,7 @@ impl Hand {
         self.out.flush(&mut self.socket).map(drop)
     }
 
-    /// The answers that are whole, without their lengths.
+    /// Returns the complete responses, without their length prefixes.
     fn receive(&mut self) -> io::Result<Vec<Vec<u8>>> {
         let (mut answers, mut room) = (Vec::new(), [0; ROOM]);
         loop {

@@ -1,6 +1,7 @@
-//! A member of the consumer protocol (KIP-848): one request for everything, as the Java client sends it. An assignment is taken
-//! at once, given-up partitions first, and acknowledged with the next heartbeat, which does not wait. Other heartbeats come an interval
-//! after the last was sent, and not before that is answered.
+//! A member of a group with the consumer protocol (KIP-848), which behaves like the Java client.
+//!
+//! It revokes and takes partitions instantly, and acknowledges a new assignment with an immediate heartbeat. Other
+//! heartbeats are due one interval after the previous one was sent, but not before its response.
 
 use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY};
 use crate::frames::{self, AnswerError};
@@ -15,27 +16,27 @@ const VERSION: i16 = 1;
 /// The epoch with which a member leaves.
 const LEAVES: i32 = -1;
 
-/// See the module.
+/// A member that uses the consumer rebalance protocol.
 #[derive(Debug)]
 pub(super) struct Consumer {
     group: String,
     topic: String,
     id: String,
-    /// 0 until it was let in.
+    /// The member epoch, which is 0 until it has joined.
     epoch: i32,
     owned: Vec<TopicPartitions>,
-    /// Whether it has not told the broker yet that it owns these.
+    /// Whether the next heartbeat must report `owned`.
     unsaid: bool,
-    /// What the broker asks for.
+    /// The heartbeat interval that the broker requires.
     interval: Duration,
-    /// Heartbeats under way before its last words.
+    /// The number of heartbeats in flight. Only the one that leaves the group can overlap another.
     under_way: usize,
 }
 
 impl Consumer {
-    /// One that is about to join; `number` makes its id.
+    /// Creates a member that has not joined yet. Its id is derived from `number`.
     pub(super) fn new(group: &str, topic: &str, number: usize) -> Consumer {
-        // As a client does: an id of its own, in a UUID's form.
+        // The client generates the member id, in the form of a UUID.
         let id = format!("00000000-0000-4000-8000-{:012x}", number + 1);
         let (group, topic) = (group.to_owned(), topic.to_owned());
         Consumer { group, topic, id, epoch: 0, owned: Vec::new(), unsaid: true, interval: Duration::ZERO, under_way: 0 }
@@ -81,7 +82,7 @@ impl Member for Consumer {
                 self.unsaid = true;
                 return Ok(Next::After(RETRY));
             }
-            // UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH: a client begins anew.
+            // UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH: the member must rejoin.
             25 | 110 => {
                 (self.epoch, self.owned, self.unsaid) = (0, Vec::new(), true);
                 return Ok(Next::After(RETRY));
@@ -91,7 +92,7 @@ impl Member for Consumer {
         if self.epoch == LEAVES {
             return Ok(Next::Nothing);
         }
-        // The first one is acknowledged even if there is nothing in it, as the Java client does.
+        // The first assignment is acknowledged even if it is empty, as the Java client does.
         let is_first = self.epoch == 0;
         self.epoch = response.member_epoch;
         self.interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));

@@ -1,6 +1,8 @@
-//! Members of groups that speak the protocol themselves, all in one thread: what is measured is the broker and not a client's
-//! library. [`classic`] and [`consumer`] are the members of the two protocols, each a machine that is told an answer and
-//! says what to do next; [`connections`] has their connections and the loop; [`run`] says what they do and what is counted.
+//! Simulated consumer group members. They implement the protocol directly on one thread, so that the broker is measured
+//! instead of a client library.
+//!
+//! [`classic`] and [`consumer`] are the state machines of the two protocols, [`connections`] has the event loop, and
+//! [`run`] has the workloads.
 
 mod classic;
 mod connections;
@@ -13,13 +15,13 @@ use crate::frames::AnswerError;
 use std::io;
 use std::time::Duration;
 
-/// A member's longest silence in milliseconds: the Java client's default.
+/// The Java client's default `session.timeout.ms`.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 
-/// How long members wait for each other in milliseconds: the Java client's `max.poll.interval.ms`.
+/// The rebalance timeout: the Java client's default `max.poll.interval.ms`.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 
-/// Before a request is sent again that the coordinator was not ready for.
+/// The backoff while the coordinator is not ready.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Which protocol members speak.
@@ -46,17 +48,17 @@ impl Protocol {
 enum Next {
     /// Sends this at once.
     Send(Vec<u8>),
-    /// Sends what [`Member::due`] says after this long.
+    /// Sends [`Member::next_request`] after this delay.
     After(Duration),
-    /// Sends what [`Member::due`] says so long after its last request, or now if that is over.
+    /// Sends [`Member::next_request`] this long after its previous request, or now if that time has passed.
     Since(Duration),
-    /// Nothing that was not due already.
+    /// Keeps its current schedule.
     Wait,
     /// Nothing: it has left.
     Nothing,
 }
 
-/// Where a member is: a generation or epoch, and how many partitions it has in it.
+/// A stable member's generation or epoch, and its partition count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct MemberState {
     generation: i32,
@@ -65,28 +67,28 @@ struct MemberState {
 
 /// A member of either protocol.
 trait Member {
-    /// What it sends now that its time has come: to join, or a sign of life.
+    /// Encodes the request that is due: a join or a heartbeat.
     fn due(&mut self) -> Result<Vec<u8>, MembersError>;
 
-    /// Takes the answer, without its length prefix, to what it sent last.
+    /// Handles the response, without its length prefix, to the oldest request in flight.
     fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError>;
 
-    /// How soon after a heartbeat it sends the next one, whatever is under way; none for one that waits for the answer.
+    /// The delay until the next heartbeat, if that does not wait for a response.
     fn overlaps(&self) -> Option<Duration> {
         None
     }
 
-    /// Between two of its heartbeats.
+    /// The heartbeat interval.
     fn interval(&self) -> Duration;
 
-    /// Its last words.
+    /// Encodes the request that leaves the group.
     fn leave(&mut self) -> Result<Vec<u8>, MembersError>;
 
-    /// Where it is; nowhere while it joins.
+    /// Its generation and assignment. `None` during a rebalance.
     fn place(&self) -> Option<MemberState>;
 }
 
-/// Why members could not do what they should.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembersError {
     /// A socket failed.
@@ -97,10 +99,10 @@ pub enum MembersError {
         /// The cause.
         error: io::Error,
     },
-    /// The broker refused a request, or answered what cannot be.
+    /// The broker rejected a request, or sent an invalid response.
     #[error("{what}: {error}")]
     Answer {
-        /// What was asked.
+        /// The request's API.
         what: &'static str,
         /// The cause.
         error: AnswerError,
@@ -111,7 +113,7 @@ pub enum MembersError {
     /// The poller failed.
     #[error("poll: {0}")]
     Poll(#[from] io::Error),
-    /// The group did not come to rest.
+    /// The group did not become stable in time.
     #[error("{0} after {1} s")]
     Late(String, u64),
 }

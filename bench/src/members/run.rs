@@ -1,5 +1,4 @@
-//! What members do, and what is counted: how long a group takes to come to rest after one joins or leaves, and what many groups
-//! cost that only say that they live.
+//! The group workloads: the rebalance time after a member joins or leaves, and the cost of many idle groups.
 
 use super::classic::Classic;
 use super::connections::Connections;
@@ -10,29 +9,29 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// How long a group may take to come to rest, in seconds.
+/// How long a group may take to become stable, in seconds.
 const SETTLES_WITHIN_S: u64 = 120;
 
-/// What members do.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The broker.
     pub address: SocketAddr,
-    /// Groups.
+    /// The number of groups.
     pub groups: usize,
-    /// Members of each.
+    /// The number of members per group.
     pub members: usize,
     /// Which protocol they speak.
     pub protocol: Protocol,
-    /// What they read.
+    /// The topic that they subscribe to.
     pub topic: String,
-    /// Its partitions.
+    /// Its partition count.
     pub partitions: i32,
-    /// Between two heartbeats; in the consumer protocol the broker says.
+    /// The heartbeat interval. In the consumer protocol, the broker sets it instead.
     pub heartbeat: Duration,
-    /// Not counted.
+    /// The length of the warm-up, which is not measured.
     pub warm_up: Duration,
-    /// Counted; rounds that have begun are ended.
+    /// The length of the measurement. A round that has begun is completed.
     pub duration: Duration,
 }
 
@@ -45,7 +44,7 @@ impl Plan {
         }
     }
 
-    /// Everybody in, their first requests spread over one heartbeat's time, so that their heartbeats are.
+    /// Joins all members. Their joins are spread over one heartbeat interval, which spreads their heartbeats too.
     fn gather(&self) -> Result<Connections, MembersError> {
         let (mut connections, count) = (Connections::new()?, self.groups * self.members);
         for number in 0..count {
@@ -57,27 +56,27 @@ impl Plan {
     }
 }
 
-/// How long rounds took, or what heartbeats there were.
+/// The rebalance times and response count of one run.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// From a new member's first request until all are at rest.
+    /// The times from a new member's first request until the group is stable.
     pub joins: Vec<Duration>,
-    /// From a member's last words until all others are at rest.
+    /// The times from a member's leave request until the group is stable.
     pub leaves: Vec<Duration>,
-    /// Both, where the change comes right behind another, before the members' next heartbeats.
+    /// The same for joins and leaves that closely follow another change, before the members' next heartbeats.
     pub again: Vec<Duration>,
-    /// The part of each since the last member learned that there is a rebalance: the broker's own, without the members' pauses.
+    /// The part of each rebalance after the last member learned of it: the broker's share, without heartbeat delays.
     pub tails: Vec<Duration>,
-    /// Answers.
+    /// The number of responses.
     pub answered: u64,
-    /// Counted time.
+    /// The measured time.
     pub elapsed: Duration,
-    /// Share of it in which this thread worked.
+    /// The fraction of it in which this thread was busy.
     pub generator_busy: f64,
 }
 
 impl Figures {
-    /// Medians in milliseconds, answers a second.
+    /// The median times in milliseconds, and the responses per second.
     pub fn to_json(&self) -> Value {
         let ms = |times: &[Duration]| median(times).map(|d| d.as_secs_f64() * 1e3);
         let both: Vec<Duration> = self.joins.iter().chain(&self.leaves).copied().collect();
@@ -100,7 +99,7 @@ fn median(times: &[Duration]) -> Option<Duration> {
     sorted.get(sorted.len() / 2).copied()
 }
 
-/// One group: a member more, a member less, again and again. `on_begin` is called when the warm-up is over.
+/// Repeatedly adds a member to one group and removes it. `on_begin` is called when the warm-up is over.
 pub fn settle(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, MembersError> {
     let mut connections = plan.gather()?;
     rest(&mut connections, plan)?;
@@ -125,7 +124,7 @@ pub fn settle(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, Member
     }
 }
 
-/// A member more and a member less, each in a group that is at rest, and then the same once more in quick succession.
+/// Measures a join and a leave in a group that has been stable for a while, and then both in quick succession.
 fn round(connections: &mut Connections, plan: &Plan, figures: &mut Figures) -> Result<(), MembersError> {
     pause(connections, rest_for(connections, 2 * figures.joins.len()))?;
     let (number, took) = join(connections, plan, figures)?;
@@ -141,8 +140,8 @@ fn round(connections: &mut Connections, plan: &Plan, figures: &mut Figures) -> R
     Ok(())
 }
 
-/// Between one and two heartbeats' time, so that each member has sent one since the last change, and changes come at every moment
-/// between two heartbeats alike: the golden ratio spreads them.
+/// A pause of one to two heartbeat intervals, so that each member has sent a heartbeat since the last change. The
+/// golden ratio spreads the changes evenly across the interval.
 fn rest_for(connections: &Connections, number: usize) -> Duration {
     connections.interval().mul_f64(1.0 + (number as f64 * 0.618_034).fract())
 }
@@ -171,18 +170,18 @@ fn leave(
 ) -> Result<Duration, MembersError> {
     let begin = Instant::now();
     connections.dismiss(number)?;
-    // Until the others have its partitions, too, they do not have all.
+    // The group is not stable until the others own the departed member's partitions.
     let settled = rest(connections, plan)?;
     figures.tails.extend(tail(connections, plan, settled));
     Ok(settled - begin)
 }
 
-/// The broker's own part. In the consumer protocol there is none: what one member may have hangs on what another says.
+/// The broker's share of a rebalance. The consumer protocol has none, because an assignment waits for revocations.
 fn tail(connections: &Connections, plan: &Plan, settled: Instant) -> Option<Duration> {
     (plan.protocol == Protocol::Classic).then(|| settled - connections.last_joined)
 }
 
-/// Whether all members agree and have every partition between them.
+/// Whether all members are in the same generation, and together own every partition.
 fn is_at_rest(connections: &Connections, plan: &Plan) -> bool {
     connections.agreed().is_some_and(|place| Ok(place.partitions) == usize::try_from(plan.partitions))
 }
@@ -203,7 +202,7 @@ fn until(connections: &mut Connections, what: &str, is_so: impl Fn(&Connections)
     Ok(())
 }
 
-/// Groups that only live. `on_begin` is called when all are in and the warm-up is over.
+/// Runs idle groups that only send heartbeats. `on_begin` is called when all have joined and the warm-up is over.
 pub fn heartbeats(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, MembersError> {
     let mut connections = plan.gather()?;
     pause(&mut connections, plan.warm_up)?;

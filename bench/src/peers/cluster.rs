@@ -1,5 +1,5 @@
-//! Three nodes on loopback, each broker and controller, from the same file for Ringlog and for Kafka. All timeouts are each
-//! system's defaults. What is done to the nodes is in [`measure`](crate::measure).
+//! Starts three combined broker and controller nodes on loopback, with the same properties for Ringlog and Kafka. Each
+//! system keeps its default timeouts. Faults are injected by [`measure`](crate::measure).
 
 use super::process::{Broker, BrokerError, Tools, confined, fresh_folder, run_tool};
 use super::{Contender, Peer, kafka};
@@ -10,7 +10,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-/// Nodes of a cluster, and replicas of a partition. A node's id is its index.
+/// The number of nodes, and the replication factor. A node's id is its index.
 pub const NODES: usize = 3;
 
 /// Formats and starts the nodes, and waits until they listen. Their data is on `disks`, if there are any.

@@ -1,43 +1,43 @@
-//! Systems, each with what its acknowledgement means: no figure is printed without it.
+//! The systems under test, each with its durability. No result is printed without the durability.
 
 /// A system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// Ours.
+    /// The Ringlog broker.
     Ringlog,
-    /// Ours over QUIC, through a gateway on the processor of the load.
+    /// Ringlog over QUIC, through a gateway on the load generator's CPUs.
     Gateway,
-    /// Our QUIC transport alone, without broker and disk.
+    /// Ringlog's QUIC transport, without broker and disk.
     Transport,
     /// Apache Kafka 4.3.1.
     Kafka,
     /// NATS JetStream.
     Nats,
-    /// Our engine alone, without broker and network.
+    /// Ringlog's storage engine, without broker and network.
     Engine,
-    /// fio: what the disk gives.
+    /// fio, as the disk's baseline.
     Fio,
 }
 
-/// What an acknowledgement means.
+/// The durability class: what an acknowledgement guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// The device has it.
+    /// The data is durable.
     Fsync,
-    /// Nothing was flushed: Kafka's default is the page cache, `durability=none` of ours a completed direct write.
+    /// The data is not flushed. It is in the page cache for Kafka, and written with direct I/O for Ringlog.
     NoSync,
 }
 
-/// A system in one class.
+/// A system with a durability class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contender {
     /// The system.
     pub peer: Peer,
-    /// Its class.
+    /// Its durability class.
     pub class: Class,
 }
 
-/// Ours as it comes.
+/// Ringlog with its defaults.
 pub const RINGLOG: Contender = Contender { peer: Peer::Ringlog, class: Class::Fsync };
 /// Ours with `durability=none`.
 pub const RINGLOG_NONE: Contender = Contender { peer: Peer::Ringlog, class: Class::NoSync };
@@ -45,7 +45,7 @@ pub const RINGLOG_NONE: Contender = Contender { peer: Peer::Ringlog, class: Clas
 pub const GATEWAY: Contender = Contender { peer: Peer::Gateway, class: Class::Fsync };
 /// Our QUIC transport in a process of its own.
 pub const TRANSPORT: Contender = Contender { peer: Peer::Transport, class: Class::NoSync };
-/// Kafka as it comes.
+/// Kafka with its defaults.
 pub const KAFKA: Contender = Contender { peer: Peer::Kafka, class: Class::NoSync };
 /// Kafka with `flush.messages=1` on the topic.
 pub const KAFKA_FSYNC: Contender = Contender { peer: Peer::Kafka, class: Class::Fsync };
@@ -57,7 +57,7 @@ pub const ENGINE: Contender = Contender { peer: Peer::Engine, class: Class::Fsyn
 pub const FIO: Contender = Contender { peer: Peer::Fio, class: Class::NoSync };
 
 impl Contender {
-    /// Its name in results, on one word.
+    /// Its id in the results.
     pub fn id(self) -> &'static str {
         match (self.peer, self.class) {
             (Peer::Ringlog, Class::Fsync) => "ringlog",
@@ -72,7 +72,7 @@ impl Contender {
         }
     }
 
-    /// Its name for people.
+    /// Its display name.
     pub fn name(self) -> &'static str {
         match self.peer {
             Peer::Ringlog => "Ringlog",
@@ -99,7 +99,7 @@ impl Contender {
         }
     }
 
-    /// Topic settings that make its class.
+    /// The topic setting that selects its durability class, if that is not the default.
     pub fn topic_settings(self) -> Option<(&'static str, &'static str)> {
         match (self.peer, self.class) {
             (Peer::Ringlog, Class::NoSync) => Some(("durability", "none")),

@@ -1,4 +1,4 @@
-//! A bound on a broker's memory, page cache included, or on its disk: a control group of its own (version 1), where we may make one.
+//! A cgroup (v1) that limits a broker's memory, including its page cache, or its disk writes.
 
 use nix::sys::stat::{major, minor};
 use std::fs;
@@ -13,7 +13,7 @@ const ROOT: &str = "/sys/fs/cgroup";
 #[derive(Debug)]
 pub struct ControlGroup {
     path: PathBuf,
-    /// The bound: bytes, or writes a second.
+    /// The limit, in bytes or in writes per second.
     pub limit: u64,
 }
 
@@ -23,14 +23,14 @@ impl ControlGroup {
         ControlGroup::new("memory", "memory.limit_in_bytes", "", limit)
     }
 
-    /// A group that may write `limit` times a second to the disk of `dir`.
+    /// A group that is limited to `limit` writes per second on the disk of `dir`.
     pub fn writes(dir: &Path, limit: u64) -> io::Result<ControlGroup> {
         let device = fs::metadata(dir)?.dev();
         let numbers = format!("{}:{} ", major(device), minor(device));
         ControlGroup::new("blkio", "blkio.throttle.write_iops_device", &numbers, limit)
     }
 
-    /// Fails where the controller is not there or we are not root.
+    /// Fails if the controller is not mounted, or without root.
     fn new(controller: &str, file: &str, of: &str, limit: u64) -> io::Result<ControlGroup> {
         let path = Path::new(ROOT).join(controller).join(format!("ringlog-bench-{}", std::process::id()));
         fs::create_dir(&path)?;
@@ -47,7 +47,7 @@ impl ControlGroup {
 
 impl Drop for ControlGroup {
     fn drop(&mut self) {
-        // The kernel lets go of a process a moment after it was reaped.
+        // The kernel removes a process from the group shortly after it is reaped.
         for _ in 0..50 {
             if fs::remove_dir(&self.path).is_ok() {
                 return;

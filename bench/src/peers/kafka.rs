@@ -1,5 +1,7 @@
-//! How Kafka 4.3.1 is started: KRaft in one process, G1 by name (on one core the JVM would quietly take the serial
-//! collector), buffers of a megabyte, threads for its CPUs. The page cache stays the kernel's.
+//! Starts Kafka 4.3.1 as one combined KRaft node, with 1 MiB socket buffers and thread counts that match its CPUs.
+//!
+//! G1 is selected explicitly, because on one core the JVM would default to the serial collector. The page cache is not
+//! limited.
 
 use super::process::{BrokerError, KafkaTuning, Setup, free_address, run_tool};
 use std::fs;
@@ -18,7 +20,7 @@ const JVM: &[&str] = &[
     "-Djava.awt.headless=true",
 ];
 
-/// Program and arguments; also writes the configuration and formats the folder.
+/// Returns the command line. Also writes the configuration and formats the log directory.
 pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<Vec<String>, BrokerError> {
     let config = folder.join("server.properties");
     let classpath = format!("{}/*", setup.tools.kafka_libs.display());
@@ -27,7 +29,7 @@ pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> 
     Ok(java(setup.kafka_heap_mib, &[], classpath, &config))
 }
 
-/// The JVM's command line, with a heap of so many MiB.
+/// The JVM's command line, with a heap of `heap` MiB.
 pub(super) fn java(heap: u64, options: &[&str], classpath: String, config: &Path) -> Vec<String> {
     let mut words = vec!["java".to_owned(), format!("-Xms{heap}m"), format!("-Xmx{heap}m")];
     words.extend(JVM.iter().chain(options).map(|w| (*w).to_owned()));
@@ -35,7 +37,7 @@ pub(super) fn java(heap: u64, options: &[&str], classpath: String, config: &Path
     words
 }
 
-/// Threads and buffers for so many CPUs, as lines of a configuration.
+/// The properties that set the thread counts for `cpus` CPUs, and the socket buffers.
 pub(super) fn tuning(tuning: &KafkaTuning, cpus: usize) -> String {
     let network = tuning.network_threads.map_or(cpus.max(2), |threads| threads as usize);
     let io = tuning.io_threads.map_or(cpus.max(4), |threads| threads as usize);

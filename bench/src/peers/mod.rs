@@ -1,6 +1,8 @@
-//! Who is measured. [`contender`] names systems and what their acknowledgement means; [`ringlog`], [`kafka`] and [`nats`]
-//! say how each is started; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory;
-//! [`cluster`] starts three that belong together, [`regions`] those at the ends of a long line.
+//! The systems under test.
+//!
+//! [`contender`] lists them with their durability. [`ringlog`], [`kafka`] and [`nats`] build their command lines,
+//! [`process`] manages the processes, and [`group`] limits their resources. [`cluster`] starts three nodes, and
+//! [`regions`] starts those at both ends of a WAN link.
 
 pub mod cluster;
 pub mod contender;

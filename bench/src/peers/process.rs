@@ -1,5 +1,5 @@
-//! Broker processes under measurement: started on their CPUs with a fresh folder, asked for their CPU time and memory, killed by
-//! pid, started again on what they left.
+//! Broker processes: starts them on their CPUs with a new directory, reads their CPU time and memory, kills them, and
+//! restarts them on the same data.
 
 use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
 use crate::placement::CpuList;
@@ -16,19 +16,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Kernel clock ticks a second in /proc/PID/stat; fixed at 100 in Linux's user interface.
+/// The clock ticks per second in /proc/PID/stat, which Linux's ABI fixes at 100.
 const TICKS_PER_S: f64 = 100.0;
 
-/// Folders of brokers begin like this, the id of the process that made them follows.
+/// The prefix of a broker's temporary directory. The id of the benchmark process follows.
 const FOLDER_PREFIX: &str = "ringlog-bench-";
 
-/// How long a broker may take until it listens, in seconds: Kafka reads every begun segment of a killed one's logs.
+/// How long a broker may take to listen, in seconds. After a kill, Kafka scans every active segment.
 const LISTENS_WITHIN_S: u64 = 600;
 
 /// The programs.
 #[derive(Clone, Debug)]
 pub struct Tools {
-    /// Our binary.
+    /// The Ringlog binary.
     pub ringlog: PathBuf,
     /// Its `--io`.
     pub io: String,
@@ -60,17 +60,17 @@ impl Default for KafkaTuning {
 /// How one broker is started.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup<'a> {
-    /// Which.
+    /// The system to start.
     pub contender: Contender,
     /// The programs.
     pub tools: &'a Tools,
     /// The CPUs that it gets.
     pub cpus: &'a CpuList,
-    /// Where its folder is made.
+    /// The parent of its temporary directory.
     pub parent: &'a Path,
     /// Broker settings under Kafka's names; JetStream has none of them.
     pub properties: &'a [(String, String)],
-    /// Where its memory or its disk is bounded.
+    /// The cgroup that limits its memory or disk.
     pub group: Option<&'a ControlGroup>,
     /// Kafka's heap.
     pub kafka_heap_mib: u64,
@@ -87,7 +87,7 @@ pub enum BrokerError {
         /// The cause.
         error: io::Error,
     },
-    /// It ended or never listened.
+    /// The process exited, or did not listen in time.
     #[error("{what} does not listen after {seconds} s; its output is in {log}")]
     NotListening {
         /// Which program.
@@ -100,7 +100,7 @@ pub enum BrokerError {
     /// A file could not be written or read.
     #[error("{path}: {error}")]
     File {
-        /// Which.
+        /// The file's path.
         path: String,
         /// The cause.
         error: io::Error,
@@ -116,7 +116,7 @@ impl BrokerError {
 /// A running broker. Dropping it kills the process and removes its folder.
 #[derive(Debug)]
 pub struct Broker {
-    // The folder goes with it, so there is nothing to shut down gently for.
+    // Its directory is deleted too, so a graceful shutdown would gain nothing.
     gateway: Option<Process>,
     child: Process,
     words: Vec<String>,
@@ -134,7 +134,7 @@ pub struct Broker {
 pub struct Usage {
     /// User and system time in seconds, all threads.
     pub cpu_s: f64,
-    /// The same of the gateway in front of it.
+    /// The CPU time of its gateway, if it has one.
     pub gateway_cpu_s: Option<f64>,
     /// Resident memory in bytes.
     pub resident: u64,
@@ -167,7 +167,7 @@ impl Broker {
         Ok(Broker { child, gateway: None, words, what, address, protection: Protection::default(), folder })
     }
 
-    /// Puts a gateway on `cpus` in front of it, whose address is the broker's from now on.
+    /// Starts a gateway on `cpus` in front of the broker. `address` is the gateway's from then on.
     pub fn start_gateway(&mut self, tools: &Tools, cpus: &CpuList) -> Result<(), BrokerError> {
         let upstream = format!("quic://{}", self.address);
         self.address = free_address()?;
@@ -180,7 +180,7 @@ impl Broker {
         self.wait_for_port()
     }
 
-    /// SIGKILL, then at once the same command again. Returns when the new process was started; it does not listen yet.
+    /// Sends SIGKILL and restarts at once. Returns the new process's start time, without waiting for it to listen.
     pub fn kill_and_restart(&mut self) -> Result<Instant, BrokerError> {
         self.child.kill();
         let begin = Instant::now();
@@ -188,7 +188,7 @@ impl Broker {
         Ok(begin)
     }
 
-    /// Fails when the process has ended or does not listen for very long.
+    /// Waits until the broker listens. Fails if it exits or times out.
     pub fn wait_for_port(&mut self) -> Result<(), BrokerError> {
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(LISTENS_WITHIN_S) && self.runs() {
@@ -212,19 +212,19 @@ impl Broker {
         matches!(self.child.0.try_wait(), Ok(None))
     }
 
-    /// Sends a signal, unless the process has ended: its id may be another's then.
+    /// Sends a signal, unless the process has exited and its pid may have been reused.
     pub fn signal(&mut self, signal: Signal) {
         if self.runs() {
             let _ = kill(Pid::from_raw(self.pid() as i32), signal);
         }
     }
 
-    /// The file with its output, of all its starts.
+    /// The file with its output, across restarts.
     pub fn log(&self) -> PathBuf {
         self.folder.path().join("output.log")
     }
 
-    /// Its data.
+    /// The temporary directory with its configuration and data.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -244,7 +244,7 @@ impl Broker {
         }
     }
 
-    /// The most resident memory since the process started, in bytes.
+    /// The peak resident memory since the process started, in bytes.
     pub fn peak_resident(&self) -> u64 {
         self.status_bytes("VmHWM:")
     }
@@ -270,20 +270,20 @@ pub(crate) fn cpu_s(process: &Process) -> f64 {
 
 /// User and system seconds in the `stat` of a process or thread.
 pub(crate) fn stat_cpu_s(stat: &str) -> f64 {
-    // The command in parentheses may hold blanks; utime and stime are the 12th and 13th field after it.
+    // The command in parentheses may contain spaces. utime and stime are the 12th and 13th fields after it.
     let after: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |i: usize| after.get(i).and_then(|t| t.parse::<f64>().ok()).unwrap_or(0.0);
     (ticks(11) + ticks(12)) / TICKS_PER_S
 }
 
-/// The command on its cores, and in its group. Each step replaces the process, so that its id stays the one we know.
+/// Wraps a command to run on `cpus` and in `group`. Each wrapper execs the next, so the pid stays the same.
 pub(super) fn confined(program: Vec<String>, cpus: impl ToString, group: Option<&ControlGroup>) -> Vec<String> {
     let mut words = Vec::new();
     if let Some(group) = group {
         let enter = format!("echo $$ > '{}' && exec \"$@\"", group.procs().display());
         words.extend(["sh".to_owned(), "-c".to_owned(), enter, "sh".to_owned()]);
     }
-    // It ends with us, however we end.
+    // The child is killed when its parent dies, for whatever reason.
     words.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpus.to_string()].map(str::to_owned));
     words.extend(program);
     words
@@ -297,13 +297,13 @@ pub(crate) fn pinned(cpus: impl ToString, program: impl AsRef<OsStr>) -> Command
     command
 }
 
-/// A folder for one broker, with a name that [`sweep`] knows.
+/// Creates a broker's directory, with a name that [`remove_stale_dirs`] recognizes.
 pub(super) fn fresh_folder(parent: &Path) -> Result<tempfile::TempDir, BrokerError> {
     let prefix = format!("{FOLDER_PREFIX}{}-", std::process::id());
     tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(|e| BrokerError::file(parent, e))
 }
 
-/// Runs a program to its end; fails with what it said.
+/// Runs a program to completion. The error has its stderr.
 pub(super) fn run_tool(what: &str, program: &str, words: &[&str]) -> Result<(), BrokerError> {
     let failed = |error| BrokerError::Start { what: what.into(), error };
     let output = Command::new(program).args(words).stdin(Stdio::null()).output().map_err(failed)?;
@@ -313,7 +313,7 @@ pub(super) fn run_tool(what: &str, program: &str, words: &[&str]) -> Result<(), 
     Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())))
 }
 
-/// Removes the folders that comparisons left which were killed.
+/// Removes the broker directories that killed benchmark processes left behind.
 pub fn sweep(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();
@@ -362,7 +362,7 @@ mod tests {
     fn only_the_folders_of_the_dead_are_swept() {
         let parent = tempfile::tempdir().unwrap();
         let mine = format!("{FOLDER_PREFIX}{}-abc", std::process::id());
-        // Process ids end below this.
+        // Linux's process ids are all below 4194999.
         for name in [&mine, "ringlog-bench-4194999-abc", "ringlog-bench-notes", "data"] {
             fs::create_dir(parent.path().join(name)).unwrap();
         }

@@ -1,5 +1,8 @@
-//! What stands at the two ends of a line: a Ringlog and its follower region, or two Kafkas and MirrorMaker 2 at the far one. Each site is a
-//! network namespace of its own, so the ports are the usual ones. Everything that crosses the link is encrypted with the same cipher.
+//! The brokers at both ends of a WAN link: Ringlog with a follower region, or two Kafka brokers with MirrorMaker 2 at
+//! the far end.
+//!
+//! Each site has its own network namespace, so both use the standard ports. All traffic across the link is encrypted
+//! with the same cipher.
 
 use super::cluster::{kafka_node, our_node};
 use super::process::{Broker, Tools, confined, fresh_folder, run_tool};
@@ -26,26 +29,27 @@ const MIRROR: &str = "clusters=A,B\nA->B.enabled=true\nA->B.topics=wan\nsync.top
     checkpoints.topic.replication.factor=1\nheartbeats.topic.replication.factor=1\noffset.storage.replication.factor=1\n\
     status.storage.replication.factor=1\nconfig.storage.replication.factor=1\n";
 
-/// A connection for each partition, the system's buffers, large fetches and large batches. Nothing lingers: the target is near.
+/// One connection per partition, the OS's socket buffers, and large fetches and batches. The target is local, so the
+/// producer does not linger.
 const MIRROR_TUNED: &str = "tasks.max=9\nA.consumer.receive.buffer.bytes=-1\nA.consumer.max.partition.fetch.bytes=8388608\n\
     A.consumer.fetch.max.bytes=67108864\nA.consumer.max.poll.records=20000\nB.producer.batch.size=1048576\nB.producer.linger.ms=0\n\
     B.producer.buffer.memory=134217728\nB.producer.max.request.size=8388608\n";
 
-/// What copies.
+/// The mechanism that replicates the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copier {
     /// A follower region, with `inter.broker.transport` and `num.replica.fetchers`, or 0 for its default.
     Region(&'static str, u8),
-    /// MirrorMaker 2, tuned or as it comes.
+    /// MirrorMaker 2, tuned (true) or with its defaults.
     Mirror(bool),
 }
 
-/// The processes, which end with this.
+/// The running processes. Dropping this kills them.
 #[derive(Debug)]
 pub struct Regions {
-    /// The broker that is written to.
+    /// The source broker.
     pub near: SocketAddr,
-    /// The one that has the copy.
+    /// The broker that has the replicated topic.
     pub far: SocketAddr,
     /// The topic's name there.
     pub copy: String,
@@ -53,7 +57,7 @@ pub struct Regions {
 }
 
 impl Regions {
-    /// Starts all, makes the topic, and has it copied.
+    /// Starts all processes, creates the topic, and sets up its replication.
     pub fn start(copier: Copier, line: &Line, context: &Context) -> Result<Regions, Failure> {
         Regions::start_with(copier, PARTITIONS, line, context)
     }
@@ -109,7 +113,7 @@ impl Regions {
         Ok(Regions { near, far, copy, processes })
     }
 
-    /// What all of them have used so far.
+    /// The total CPU seconds of all processes so far.
     pub fn cpu_s(&self) -> f64 {
         self.processes.iter().map(|process| process.usage().cpu_s).sum()
     }
@@ -156,7 +160,7 @@ impl RemoteBroker {
     }
 }
 
-/// Three nodes of ours at one site, linked by `transport`.
+/// Starts three Ringlog nodes at one site, connected by `transport`.
 pub fn three_nodes(transport: &str, site: &Site, context: &Context) -> Result<Vec<Broker>, Failure> {
     let text = format!(
         "controller.quorum.voters=0@127.0.0.1:9100,1@127.0.0.1:9101,2@127.0.0.1:9102\ninter.broker.transport={transport}\n{}",
@@ -198,7 +202,7 @@ fn tls_address(plaintext: SocketAddr) -> SocketAddr {
     SocketAddr::new(plaintext.ip(), plaintext.port() + TLS_PORT_OFFSET)
 }
 
-/// Starts a broker and controller, by its id, its address and its controller's port.
+/// Starts a combined broker and controller. `place` has its id, its address and its controller's port.
 fn node(
     context: &Context,
     site: &Site,

@@ -1,4 +1,4 @@
-//! Replaces the generated part of a Markdown page. It stands between two markers, and the text around them stays.
+//! Replaces the generated part of a Markdown page, between two markers. The text around them is kept.
 
 const END: &str = "<!-- end of figures -->";
 

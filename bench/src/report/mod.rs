@@ -1,8 +1,7 @@
-//! What is told of the results: one line a run while they come, a table at the end, one HTML page with everything, and the table of
-//! the documentation.
+//! Presents the results: a progress line per run, a final table, an HTML report, and the manual's tables.
 //!
-//! [`summary`] judges, once for all; [`table`] prints; [`page`] writes the HTML with [`plots`], which draw with [`svg`]; [`manual`]
-//! writes the performance pages.
+//! [`summary`] computes the verdicts for all of them. [`table`] prints text, [`page`] writes HTML with [`plots`], which
+//! use [`svg`], and [`manual`] writes the performance pages.
 
 pub mod manual;
 mod markdown;
@@ -20,10 +19,10 @@ pub use page::{machine_readable, page};
 pub use summary::{Row, summarize};
 pub use table::{line, table};
 
-/// From here on the generator, not the broker, may be what was measured.
+/// At this utilization or above, the load generator may be the bottleneck instead of the broker.
 pub const GENERATOR_BUSY_MAX: f64 = 0.95;
 
-/// A number with about three significant digits, thousands apart.
+/// Formats a number with about three significant digits and thousands separators.
 pub(crate) fn number(v: f64) -> String {
     if !v.is_finite() {
         return "–".to_owned();

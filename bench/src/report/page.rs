@@ -1,4 +1,4 @@
-//! The page: everything in one file, nothing loaded from elsewhere, readable in light and in dark.
+//! The HTML report: one self-contained file, with a light and a dark theme.
 
 use super::summary::{Judged, Row, columns};
 use super::svg::escape;
@@ -173,7 +173,7 @@ fn figures(out: &mut String, row: &Row<'_>) {
     out.push_str("</table></div>");
 }
 
-/// The whole comparison for machines: every scenario with its goals, its verdicts and its pairs.
+/// The JSON report: every scenario with its goals, verdicts and medians.
 pub fn machine_readable(rows: &[Row<'_>], session: &str) -> Value {
     json!({"session": session, "rows": Vec::from_iter(rows.iter().map(row_json))})
 }
@@ -211,7 +211,7 @@ mod tests {
             "p99_at_5_us": 900, "p99_at_10_us": 2_000, "window_p99_us": [9_000, 4_000], "fio_p99_us": 3_000})
     }
 
-    /// Every scenario with three pairs, names that would be markup among them.
+    /// Three pairs for every scenario, with some strings that need escaping.
     fn filled() -> (Vec<Scenario>, Results) {
         let (scenarios, folder) = (table::all(), tempfile::tempdir().unwrap());
         let mut results = Results::open(&folder.path().join("r.jsonl"), "s<&>", false).unwrap();
@@ -227,7 +227,7 @@ mod tests {
         (scenarios, results)
     }
 
-    /// Every tag that opens closes, in order; returns how many there were.
+    /// Asserts that all tags are balanced, and returns their count.
     fn well_formed(html: &str) -> usize {
         let body = html.strip_prefix("<!DOCTYPE html>\n").unwrap();
         let (mut open, mut count, mut rest) = (Vec::new(), 0, body);

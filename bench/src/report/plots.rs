@@ -1,4 +1,5 @@
-//! The drawings: ratios with their intervals and goals, latency by percentile, throughput and the slowest answer second by second.
+//! The HTML report's plots: ratios with their intervals and goals, latency by percentile, and throughput and maximum
+//! latency per second.
 
 use super::summary::Row;
 use super::svg::{Anchor, Scale, Svg};
@@ -85,7 +86,7 @@ pub(super) fn latency(row: &Row<'_>) -> Option<String> {
     let mut svg = Svg::new(WIDTH, HEIGHT, &format!("latency by percentile: {}", row.scenario.title));
     let (left, right, top, bottom) = MARGINS;
     let y = Scale::log(low / 1.2, high * 1.2, HEIGHT - bottom, top);
-    // Each nine gets the same room.
+    // Each additional nine of the percentile gets the same width.
     let x = Scale::log(1.0, 100_000.0, left, WIDTH - right);
     let place = |percent: f64| x.at(100.0 / (100.0 - percent).max(0.001));
     vertical(&mut svg, &y, "latency, µs");
@@ -105,7 +106,7 @@ pub(super) fn timeline(row: &Row<'_>) -> Option<String> {
     over_time(row, 0, "throughput, MB/s")
 }
 
-/// The slowest answer of each second: a stall shows here.
+/// The maximum latency in each second, which reveals stalls.
 pub(super) fn slowest(row: &Row<'_>) -> Option<String> {
     over_time(row, 1, "slowest answer, µs")
 }

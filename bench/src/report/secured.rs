@@ -1,4 +1,4 @@
-//! What `bench security` has measured, against its goals.
+//! The results of `bench security`, compared with its goals.
 
 use crate::estimate::Estimate;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Results judged: each scenario with its figures, its ratios, its goals and what makes them doubtful.
+//! Summarizes each scenario's results: its estimates, ratios, verdicts and warnings.
 
 use super::GENERATOR_BUSY_MAX;
 use crate::estimate::Estimate;
@@ -9,7 +9,7 @@ use crate::results::{Pair, Results, estimate, measured, usable};
 use crate::scenario::{ClusterWork, Produce, SWEEP_STEPS, Scenario, TransactionWork, Work};
 use crate::warm_up::COMPILER_SHARE_MAX;
 
-/// How far from its rate an open loop may end, as a part of it: a backlog of the warm-up that is worked off counts, too.
+/// The fraction by which an open loop may miss its rate. It may also exceed it, by draining the warm-up's backlog.
 const RATE_TOLERANCE: f64 = 0.02;
 
 /// Parts of the two warnings that the manual states in its own form.
@@ -23,9 +23,9 @@ pub struct Judged {
     pub goal: Goal,
     /// The ratio it was judged by, where it is one.
     pub ratio: Option<Estimate>,
-    /// Ours, or by how much it is more where that is the goal.
+    /// Ringlog's value, or its excess over the rival's if the goal limits that.
     pub ours: Option<Estimate>,
-    /// Ours in parts of fio's, where that may meet the goal.
+    /// Ringlog's value as a fraction of fio's, if that can meet the goal.
     pub of_disk: Option<Estimate>,
     /// Whether it was met.
     pub verdict: Verdict,
@@ -36,17 +36,17 @@ pub struct Judged {
 pub struct Row<'a> {
     /// The scenario.
     pub scenario: &'a Scenario,
-    /// Whose figures there are, ours first.
+    /// The systems that have results, Ringlog first.
     pub contenders: Vec<Contender>,
-    /// Pairs that count.
+    /// The pairs that the estimates use.
     pub pairs: Vec<&'a Pair>,
-    /// All pairs.
+    /// The number of pairs, including those excluded for CPU steal.
     pub pairs_measured: usize,
     /// Its goals.
     pub goals: Vec<Judged>,
-    /// What fio wrote.
+    /// fio's throughput in MB/s.
     pub fio: Option<Estimate>,
-    /// What makes it doubtful.
+    /// The reasons to doubt the results.
     pub warnings: Vec<String>,
 }
 
@@ -263,7 +263,7 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     Some(Row { scenario, contenders, pairs, pairs_measured: all.len(), goals, fio, warnings })
 }
 
-/// An open loop whose rate was not held tells how long a queue got, not how fast answers are.
+/// Warns if an open loop missed its rate, because its latency then reflects a growing queue.
 fn off_rate(scenario: &Scenario, pairs: &[&Pair], contender: Contender) -> Option<String> {
     let per_s = match scenario.work {
         Work::Produce(Produce { pace: Pace::Open { per_s }, .. }) => per_s,
@@ -275,12 +275,12 @@ fn off_rate(scenario: &Scenario, pairs: &[&Pair], contender: Contender) -> Optio
     off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} {unit} per second", contender.name()))
 }
 
-/// The engine alone is its own generator.
+/// The append benchmark has no separate load generator.
 fn takes_a_generator(scenario: &Scenario) -> bool {
     !matches!(scenario.work, Work::Append { .. })
 }
 
-/// How much less than its goal asks a run did.
+/// The note of a run that was shorter than its goal requires.
 fn shortened<'a>(scenario: &Scenario, pairs: &[&'a Pair]) -> Option<&'a str> {
     pairs.iter().find_map(|pair| pair.of(scenario.ours.id())?["shortened"].as_str())
 }
@@ -326,12 +326,12 @@ impl Row<'_> {
         columns
     }
 
-    /// Ours divided by the rival's.
+    /// The ratio of Ringlog's value to the rival's.
     pub fn ratio(&self, key: &'static str) -> Option<Estimate> {
         measured(self.scenario, &self.pairs, Metric { key, title: "", unit: "" }).ratio
     }
 
-    /// The pair whose throughput ratio is the middle one: what is drawn second by second is one run, not a mixture.
+    /// The pair with Ringlog's median throughput. Time series show this one run instead of a mixture.
     pub fn typical(&self) -> Option<&Pair> {
         let ours = self.scenario.ours.id();
         let mut pairs = self.pairs.clone();
@@ -347,7 +347,8 @@ mod tests {
     use crate::report::{into_page, table};
     use serde_json::{Value, json};
 
-    /// What the terminal report and the page of the cluster say of such runs; the page of one node says nothing of them.
+    /// Checks the terminal report and the manual's cluster section for these runs, which the single-broker section
+    /// omits.
     fn check(runs: &[Value], verdict: &str, expect: &str) {
         let scenario = crate::scenario::table::all().into_iter().find(|s| s.name == "cluster-random-kills").unwrap();
         let pair = |figures: &Value| Pair {

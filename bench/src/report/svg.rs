@@ -1,5 +1,5 @@
-//! A writer for the few shapes that the plots are made of. Our own, since a few shapes need no plotting library; colours are
-//! classes, so that one style sheet serves light and dark.
+//! A minimal SVG writer, since a few shapes need no plotting library. Colours are CSS classes, so that one style sheet
+//! serves both themes.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ const FILE_STYLE: &str = "text{font:13px sans-serif;fill:#1f2328}.title{font-wei
     .paper{fill:#fff}.grid{stroke:#e1e4e8}\
     @media(prefers-color-scheme:dark){text{fill:#e6edf3}.tick{fill:#9ea7b3}.paper{fill:#0d1117}.grid{stroke:#30363d}}";
 
-/// Text in which nothing is markup.
+/// Escapes text for HTML and SVG.
 pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -21,7 +21,7 @@ pub(super) enum Anchor {
     End,
 }
 
-/// A drawing in the making.
+/// An SVG image under construction.
 #[derive(Debug)]
 pub(super) struct Svg {
     width: f64,
@@ -31,7 +31,7 @@ pub(super) struct Svg {
 }
 
 impl Svg {
-    /// An empty drawing; `title` is for those who cannot see it.
+    /// An empty image. `title` is its label for screen readers.
     pub(super) fn new(width: f64, height: f64, title: &str) -> Svg {
         Svg { width, height, title: escape(title), body: String::new() }
     }
@@ -81,7 +81,7 @@ impl Svg {
     }
 }
 
-/// From values to places on an axis.
+/// Maps values to coordinates on an axis.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scale {
     low: f64,
@@ -103,7 +103,7 @@ impl Scale {
         Scale { low, high: if high > low { high } else { low * 10.0 }, from, to, log: true }
     }
 
-    /// Where a value lies; values beyond the ends lie at them.
+    /// The coordinate of a value, clamped to the axis.
     pub(super) fn at(&self, v: f64) -> f64 {
         let v = v.clamp(self.low, self.high);
         let share = if self.log {

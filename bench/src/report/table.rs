@@ -7,7 +7,7 @@ use crate::peers::Contender;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// One run's main figures, while the comparison goes on.
+/// One run's main results, for the progress output.
 pub fn line(contender: Contender, figures: &Value) -> String {
     const SHOWN: &[(&str, &str)] = &[
         ("mb_per_s", "MB/s"),

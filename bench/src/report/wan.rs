@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
-/// Behind this line of a page the tables stand.
+/// The marker after which the tables are inserted into a page.
 pub const MARK: &str = "<!-- figures: bench wan -->\n";
 
 /// One for each two contenders, of which the second is dashed. Distinct on light and dark backgrounds, and with colour blindness.

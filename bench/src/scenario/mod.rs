@@ -1,5 +1,6 @@
-//! Named workloads: what is driven, between whom, and what is asked of the outcome. The scenarios themselves are in
-//! [`table`]; how each kind is carried out is in [`measure`](crate::measure).
+//! The types that describe a scenario: its workload, its contenders and its goals.
+//!
+//! [`table`] lists the scenarios, and [`measure`](crate::measure) runs them.
 
 pub mod table;
 
@@ -18,17 +19,17 @@ pub struct Scenario {
     pub name: String,
     /// The row of the table of goals; 0 for figures without a goal there.
     pub row: u8,
-    /// For people.
+    /// Its display name.
     pub title: String,
-    /// What is done.
+    /// The workload.
     pub work: Work,
-    /// Us.
+    /// The Ringlog variant that the goals apply to.
     pub ours: Contender,
-    /// Whom the ratio is taken with.
+    /// The system that ratios are computed against.
     pub rival: Option<Contender>,
-    /// Who is measured beside them for information, where asked for.
+    /// Further systems that are measured for information, if `--peers` selects them.
     pub others: Vec<Contender>,
-    /// What is asked of it.
+    /// Its goals.
     pub goals: Vec<Goal>,
     /// Part of `--quick`.
     pub quick: bool,
@@ -49,43 +50,43 @@ impl Scenario {
         }
     }
 
-    /// Whether it takes three nodes.
+    /// Whether it needs three nodes.
     pub fn is_cluster(&self) -> bool {
         matches!(self.work, Work::Cluster(_) | Work::Sweep(Sweep { replicated: true, .. }))
     }
 }
 
-/// What is done.
+/// A workload.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Work {
     /// Produce.
     Produce(Produce),
     /// Produce compressed JSON events.
     Json(Json),
-    /// Produce to a disk that takes few writes.
+    /// Produce to a disk with limited IOPS.
     SlowDisk {
         /// The load.
         load: Produce,
-        /// What the disk takes.
+        /// The IOPS limit.
         writes_per_s: u64,
     },
     /// Frames through the QUIC transport alone.
     Streams,
-    /// Fetch what is in memory, round and round.
+    /// Fetch the same cached records repeatedly.
     Fetch {
-        /// Most bytes of an answer.
+        /// The maximum response size in bytes.
         max_bytes: i32,
         /// Consumers of the one partition.
         consumers: usize,
     },
-    /// OffsetCommit for one partition, a group a connection.
+    /// OffsetCommit for one partition, with one group per connection.
     Commits {
         /// Connections, and groups.
         connections: usize,
-        /// Requests that each keeps outstanding.
+        /// The number of requests in flight per connection.
         depth: usize,
     },
-    /// A group that a member joins and leaves.
+    /// The rebalances of a group when a member joins or leaves.
     Settle {
         /// Members that stay.
         members: usize,
@@ -94,9 +95,9 @@ pub enum Work {
         /// Which protocol they speak.
         protocol: Protocol,
     },
-    /// So many groups of one member each that only says that it lives.
+    /// This many idle groups, each with one member that only sends heartbeats.
     Groups(usize),
-    /// Read a log larger than the memory while others produce.
+    /// Read a log that is larger than memory, beside a produce load.
     Cold,
     /// Kafka's own Java producer at a fixed rate; then end to end at the same rate.
     Java,
@@ -104,17 +105,17 @@ pub enum Work {
     RestartLogs,
     /// SIGKILL, then start with many partitions.
     RestartPartitions(i32),
-    /// Make so many partitions, and do nothing with them.
+    /// Create this many partitions, and leave them idle.
     CreatePartitions(i32),
-    /// Nothing.
+    /// An idle broker.
     Idle,
-    /// Nothing, with so many connections.
+    /// This many idle connections.
     Connections(usize),
     /// Appends to the engine in one process; the same with fio.
     Append {
-        /// Bytes of a batch.
+        /// The batch size in bytes.
         block: usize,
-        /// Batches that are under way at once.
+        /// The number of batches in flight.
         depth: usize,
     },
     /// Three nodes.
@@ -125,7 +126,7 @@ pub enum Work {
     Steady(Segments),
     /// Each consumer reads the same freshly produced gigabyte once.
     Replay {
-        /// How many.
+        /// The number of consumers.
         consumers: usize,
     },
     /// One consumer reads a gigabyte from disk.
@@ -199,20 +200,20 @@ macro_rules! sweep_steps {
 /// Fixed rates, so that systems, pairs and machines can be compared point by point.
 pub(crate) const SWEEP_STEPS: &[SweepStep] = sweep_steps![5, 10, 20, 40, 80, 160, 320, 640, 1280];
 
-/// What is done in transactions.
+/// A transactional workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionWork {
-    /// So many producers commit 10 records over 3 partitions, one transaction right after the other.
+    /// This many Java producers commit transactions of 10 records over 3 partitions, back to back.
     Producers(usize),
-    /// The same requests from this program, which leaves most of its core free.
+    /// The same requests from the load generator, which leaves most of its core free.
     LightProducers(usize),
-    /// One Java producer, and a consumer of committed records.
+    /// End-to-end latency from one Java producer to a `read_committed` consumer.
     Seen,
     /// Kafka Streams counts words with `exactly_once_v2`.
     Streams,
 }
 
-/// What is done with three nodes. Every partition has three replicas, of which two must be in sync.
+/// A workload on three nodes, with replication factor 3 and `min.insync.replicas=2`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ClusterWork {
     /// Produce, to each partition's leader.
@@ -221,15 +222,15 @@ pub enum ClusterWork {
     Keyed,
     /// A fault of each node in turn, under Kafka's Java producer.
     InTurn(Fault),
-    /// No fault, but full processors.
+    /// Saturated CPUs, without a fault.
     Busy,
-    /// SIGKILL of a random node, again and again.
+    /// Repeated SIGKILL of a random node.
     RandomKills,
-    /// All nodes lose their power at once, again and again.
+    /// Repeated power loss on all nodes at once.
     PowerCuts,
     /// SIGKILL of a node that leads a third of many partitions.
     Partitions,
-    /// Nothing.
+    /// An idle cluster.
     Idle,
     /// Single records to one partition, beside none and then this many idle partitions.
     IdlePartitions(i32),
@@ -258,9 +259,9 @@ pub struct Produce {
     pub connections: usize,
     /// When requests are sent.
     pub pace: Pace,
-    /// Bytes of a batch.
+    /// The batch size in bytes.
     pub batch: usize,
-    /// Bytes of a record's value.
+    /// The record value size in bytes.
     pub record: usize,
     /// Small segments and retention by size, so that files are recycled during the run; else the log grows.
     pub steady: bool,
@@ -273,34 +274,34 @@ impl Produce {
     }
 }
 
-/// How long things take.
+/// The durations and sizes of the runs. Its `Debug` output is part of the session id.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Timing {
-    /// Counted seconds of a run.
+    /// The measured seconds per run.
     pub seconds: u64,
-    /// Least seconds of warm-up for what is compiled beforehand.
+    /// The minimum warm-up in seconds for a system without a JIT compiler.
     pub warm_s: u64,
-    /// Least seconds of warm-up for a JVM.
+    /// The minimum warm-up in seconds for a JVM.
     pub warm_jvm_s: u64,
-    /// Least requests of warm-up for a JVM.
+    /// The minimum number of warm-up requests for a JVM.
     pub warm_jvm_requests: u64,
-    /// Its most.
+    /// The maximum warm-up in seconds.
     pub warm_jvm_max_s: u64,
     /// Seconds that fio writes before each pair.
     pub fio_s: u64,
-    /// Logs before a restart, in bytes.
+    /// The size of the logs before a restart, in bytes.
     pub restart_bytes: u64,
     /// What a cold consumer reads, in bytes.
     pub cold_bytes: u64,
-    /// The memory that broker and page cache get then, in bytes.
+    /// The memory limit for the broker and its page cache during that read, in bytes.
     pub cold_limit: u64,
-    /// Seconds for which a cluster's processors are kept full.
+    /// How long a cluster's CPUs are saturated, in seconds.
     pub busy_s: u64,
     /// Seconds for which random nodes are killed.
     pub kills_s: u64,
-    /// How often all nodes lose their power.
+    /// The number of power cuts.
     pub power_cuts: u64,
-    /// Partitions of the cluster that has many.
+    /// The partition count of `cluster-10k`.
     pub cluster_partitions: i32,
     /// Records per second of the keyed load, for each of the broker's CPUs.
     pub keyed_rate: u32,
@@ -325,7 +326,7 @@ impl Timing {
         keyed_rate: 5_000,
     };
 
-    /// For a look in about half an hour.
+    /// For a comparison in about half an hour.
     pub const QUICK: Timing = Timing {
         seconds: 5,
         warm_s: 2,
@@ -353,7 +354,7 @@ impl Timing {
         self.seconds.div_ceil(4).max(1)
     }
 
-    /// How long one run of `work` will take, roughly: for the plan, never for a figure.
+    /// A rough estimate of one run's duration. It is used only for scheduling.
     pub fn expect(&self, work: &Work, contender: Contender) -> Duration {
         use crate::peers::Peer;
         let jvm = contender.peer == Peer::Kafka;

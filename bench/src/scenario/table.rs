@@ -1,4 +1,4 @@
-//! Every scenario, in the order of the table of goals. Thresholds stand here and nowhere else.
+//! Every scenario, in the order of the table of goals. Their thresholds are defined only here.
 
 use super::{ClusterWork, Fault, Json, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
 use crate::goal::{
@@ -12,7 +12,7 @@ use crate::members::Protocol;
 use crate::peers::contender::{ENGINE, FIO, GATEWAY, KAFKA, KAFKA_FSYNC, NATS, RINGLOG, RINGLOG_NONE, TRANSPORT};
 use protocol::compress::Codec;
 
-/// The part of fio's throughput that also meets a throughput goal.
+/// The fraction of fio's throughput that also meets a throughput goal.
 const OF_DISK: f64 = 0.9;
 
 /// A Java producer keeps this many requests in flight.
@@ -56,7 +56,7 @@ const SINGLE: Produce = Produce { partitions: 1, connections: 1, pace: Pace::Clo
 
 const SINGLE_1MB: Produce = Produce { batch: 1_000_000, record: 10_000, ..SINGLE };
 
-/// All of them.
+/// All scenarios.
 pub fn all() -> Vec<Scenario> {
     let mut all = produce_large();
     all.extend(produce_16k());
@@ -123,7 +123,7 @@ fn produce_16k() -> Vec<Scenario> {
     vec![a, b, quick(c), d, quick(e)]
 }
 
-/// Our durable writes by active partitions.
+/// Ringlog's durable writes, by the number of active partitions.
 fn durable() -> Vec<Scenario> {
     let one = |partitions: i32| {
         let title = format!("durable produce 16 KB, 64 connections, {partitions} active partitions");
@@ -395,7 +395,7 @@ fn cluster() -> Vec<Scenario> {
             RandomKills,
             &[LOST, DOUBLED, REORDERED].map(never),
         ),
-        // Kafka does not flush, and so promises nothing here.
+        // Kafka does not fsync, so it guarantees nothing here.
         Scenario {
             rival: None,
             ..one(

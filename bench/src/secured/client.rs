@@ -1,4 +1,4 @@
-//! One connection, with TLS or without, that never sleeps: it asks the same again and again.
+//! A busy-polling client that repeats one request on one connection, with or without TLS.
 
 use crate::frames::AnswerError;
 use crate::load::Pace;
@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 pub(super) const HOST: &str = "localhost";
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Holds the longest answer several times.
+/// The receive buffer holds several of the largest responses.
 const ROOM_BYTES: usize = 4 << 20;
 
 pub(super) struct Client(Stream);
 
-/// What is asked again and again.
+/// The request to repeat, its response check, and its pace.
 #[derive(Clone, Copy)]
 pub(super) struct Load<'a> {
     pub(super) request: &'a [u8],
@@ -29,9 +29,9 @@ pub(super) struct Load<'a> {
 #[derive(Default)]
 pub(super) struct Counted {
     pub(super) per_s: f64,
-    /// Of requests and answers.
+    /// The bytes of requests and responses together.
     pub(super) bytes: usize,
-    /// From when each request was due.
+    /// Measured from each request's scheduled time.
     pub(super) latencies: Latency,
 }
 
@@ -43,13 +43,13 @@ impl Client {
         protection.open(socket, HOST).map(Client)
     }
 
-    /// The answer, without its length.
+    /// Sends one request, and returns the response without its length prefix.
     pub(super) fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
         self.0.send(request.to_vec())?;
         Incoming::new(ROOM_BYTES).read(&mut self.0)
     }
 
-    /// Asks while `goes_on`, which is called in every turn, then waits for the last answers.
+    /// Sends requests while `should_continue`, which every iteration calls, and then waits for the last responses.
     pub(super) fn run(
         &mut self,
         load: Load<'_>,
@@ -101,7 +101,7 @@ impl Client {
     }
 }
 
-/// How many bytes a socket has moved without waiting.
+/// The byte count of a non-blocking read or write, or 0 if it would block.
 pub(super) fn at_once(moved: io::Result<usize>) -> io::Result<usize> {
     match moved {
         Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -1,4 +1,7 @@
-//! What protection costs: brokers that differ in one thing, given the same load in short turns, so that what else the machine does hits all alike.
+//! Measures the overhead of TLS, ACLs and quotas.
+//!
+//! Brokers that differ in one setting get the same load in short alternating turns, so that noise on the host affects
+//! them equally.
 
 mod client;
 mod storm;
@@ -22,11 +25,12 @@ const RULES: usize = 10_000;
 const IDLE: usize = 1_000;
 const STORM: usize = 10_000;
 const TURN: Duration = Duration::from_millis(500);
-/// So many turns take the time of one where small differences are looked for: the speed of a shared machine changes within a second.
+/// Turns are shorter by this factor where small differences matter, because a shared host's speed varies within a
+/// second.
 const BRIEF: u32 = 10;
-/// Written before anything counts. Memory that a virtual machine touches for the first time costs more than all else here.
+/// The bytes written as a warm-up. In a virtual machine, first touching a page costs more than anything measured here.
 const WARM_BYTES: usize = 1 << 30;
-/// For the same reason a log stays short, so that its memory is used again.
+/// For the same reason, retention keeps the log short, so that its memory is reused.
 const SHORT_LOG: [(&str, &str); 5] = [
     ("log.segment.bytes", "67108864"),
     ("log.retention.bytes", "134217728"),
@@ -41,13 +45,14 @@ struct Variant {
     client: Client,
 }
 
-/// What a turn came to.
+/// The result of one turn.
 struct Turn {
     counted: Counted,
     cpu_s: f64,
 }
 
-/// All figures of a contender, each from so many `turns`. For those that a disk's changing pace would drown, the data is in `ram`.
+/// Measures a contender with `turns` turns per figure. The tmpfs directory `ram` holds the data where the disk's
+/// variance would hide the effect.
 pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize) -> Result<Value, Failure> {
     let certificates = Certificates::issue()?;
     let (secure, with_tls) = (certificates.client.clone(), certificates.broker_properties());
@@ -57,7 +62,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
         ("allow.everyone.if.no.acl.found", "true"),
     ];
     let start = |dir, properties, protection| Variant::start(contender, context, dir, properties, protection);
-    // A JVM gets faster by work.
+    // A JVM needs more work to warm up.
     let warm = if contender.peer == Peer::Kafka { 16 } else { 2 };
     let compare = |variants: &mut [&mut Variant], load| in_turns(variants, load, TURN, warm, turns);
     let closely = |variants: &mut [&mut Variant], load| {
@@ -68,7 +73,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     let (mut plain, mut tls) = (start(&context.dir, &[], &open)?, start(&context.dir, &with_tls, &secure)?);
     let mut figures = json!({ "contender": contender.id() });
 
-    // Before any load, whose memory they would use again.
+    // Measure idle connections before any load, because they would reuse its freed memory.
     let before = tls.broker.usage().resident;
     let greeted = |_| {
         Client::connect(tls.broker.address, &secure)
@@ -133,7 +138,7 @@ fn produce(batch_bytes: usize) -> Result<Vec<u8>, Failure> {
     Ok(frames::produce(TOPIC, 0, -1, &batch)?)
 }
 
-/// An offset from which on both have a megabyte or two, written a moment ago.
+/// Writes a megabyte or two to both brokers after a common offset, and returns that offset.
 fn latest(one: &mut Variant, other: &mut Variant, request: &[u8]) -> Result<i64, Failure> {
     let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.ask(request)?)?);
     let mut ends = [write(one)?, write(other)?];
@@ -180,7 +185,7 @@ impl Variant {
     }
 }
 
-/// The counted turns of each variant.
+/// Runs `load` on each variant in rotating order. Returns each variant's turns after the first `warm`.
 fn in_turns(
     variants: &mut [&mut Variant],
     load: Load<'_>,

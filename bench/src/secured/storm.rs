@@ -1,5 +1,7 @@
-//! Many clients that begin a handshake at once. Their first flights are made beforehand and they send no second, so that the processor of
-//! the load stays free. The broker's key exchange and signature are all in its first answer.
+//! A connection storm: many clients start a TLS handshake at once.
+//!
+//! Each sends only a pregenerated ClientHello, which spares the load generator's CPU. The broker's first flight already
+//! includes its key exchange and signature.
 
 use super::client::{HOST, at_once};
 use crate::wan::Failure;
@@ -10,13 +12,13 @@ use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// A client whose first packet was dropped tries again at longer and longer pauses. Nobody waits for those that are left after this.
+/// A client whose SYN was dropped retries with exponential backoff, so the storm is cut off after this time.
 const LONGEST: Duration = Duration::from_secs(30);
 
 pub(super) struct Storm {
     address: SocketAddr,
     hellos: Vec<Vec<u8>>,
-    /// With its first flight, and how much of that is sent.
+    /// Each pending client, with its ClientHello and the number of its bytes that were sent.
     waiting: VecDeque<(TcpStream, Vec<u8>, usize)>,
     answered: Vec<TcpStream>,
     pub(super) begin: Instant,
@@ -29,7 +31,7 @@ impl Storm {
         Ok(Storm { address, hellos, waiting: VecDeque::new(), answered: Vec::new(), begin: Instant::now() })
     }
 
-    /// Connects one client, and looks after one. Whether any is still waited for.
+    /// Connects one client and polls one. Returns whether the storm continues.
     pub(super) fn step(&mut self) -> io::Result<bool> {
         if let Some(hello) = self.hellos.pop() {
             self.waiting.push_front((TcpStream::connect(self.address)?, hello, 0));
@@ -40,7 +42,7 @@ impl Storm {
             Ok(count) if sent < hello.len() => self.waiting.push_back((socket, hello, sent + count)),
             Ok(0) => self.waiting.push_back((socket, hello, sent)),
             Ok(_) => self.answered.push(socket),
-            // A broker whose backlog is full resets some, and they come again.
+            // A broker with a full listen backlog resets some connections, and those clients reconnect.
             Err(_) => self.waiting.push_back((TcpStream::connect(self.address)?, hello, 0)),
         }
         Ok(self.begin.elapsed() < LONGEST)

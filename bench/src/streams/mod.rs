@@ -17,31 +17,31 @@ use std::time::{Duration, Instant};
 use transport_quic::STEERING_BYTE;
 use transport_quic::tls::{self, Identity, NodeTls, Trusted};
 
-/// Bytes of a large frame behind its length. The frames in the other direction have one.
+/// The payload size of a large frame. Frames in the other direction have one byte.
 const FRAME: usize = 1_000_000;
 
 /// Requests in flight, as a Java producer has them.
 const DEPTH: usize = 5;
 
-/// Why there are no figures.
+/// Why a run failed.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// What to do.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan<'a> {
-    /// Not counted.
+    /// The length of the warm-up, which is not measured.
     pub warm_up: Duration,
-    /// Counted.
+    /// The length of the measurement.
     pub duration: Duration,
     /// The receiver's driver.
     pub io: &'a str,
-    /// Its processor.
+    /// The receiver's CPU.
     pub receiver_cpu: usize,
-    /// The other side's.
+    /// The sender's CPU.
     pub sender_cpu: usize,
 }
 
-/// Who sends the large frames to whom.
+/// The sender and receiver of the large frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transfer {
     /// A quinn server to a quinn client, both with quinn's defaults.
@@ -84,7 +84,7 @@ struct Clocks {
     process: f64,
 }
 
-/// The figures of a produce transfer as a broker's would be, with the receiver in the broker's place.
+/// Measures a produce transfer, and returns the results under a broker's keys. The receiver counts as the broker.
 pub fn run(plan: &Plan<'_>) -> Result<Value, Error> {
     let [sender, receiver] = measure(Transfer::Produce, plan)?;
     let busy = |meter: &Meter| meter.per_gb(|it| it.thread) / meter.per_gb(|it| it.wall);

@@ -1,5 +1,5 @@
-//! Two network namespaces, each with a TUN device, and a thread that carries packets between them. It needs root, and no module of the
-//! kernel. The namespaces have no name, and end with this process.
+//! An emulated WAN link: two network namespaces with a TUN device each, and a thread that forwards packets between
+//! them. It needs root, but no qdisc module. The namespaces are anonymous, and end with this process.
 
 use super::way::{Shape, Way};
 use super::{Failure, lock};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
 const DEVICE: &str = "line";
-/// Most that the thread sleeps before it looks whether it is to end.
+/// The longest that the thread sleeps before it checks for shutdown.
 const LOOK: Duration = Duration::from_millis(50);
 /// Lets one TCP connection have some round trips in flight, as after a loss.
 const TCP_BUFFERS: &str = "4096 131072 33554432";
@@ -55,7 +55,7 @@ pub(super) struct Observed {
     pub(super) host_busy: f64,
 }
 
-/// One end.
+/// One end of the link.
 #[derive(Debug)]
 pub struct Site {
     namespace: File,
@@ -63,12 +63,12 @@ pub struct Site {
     pub ip: IpAddr,
 }
 
-/// See the module.
+/// A running link between two sites. Dropping it stops the forwarding thread.
 #[derive(Debug)]
 pub struct Line {
-    /// Where records are written.
+    /// The source site.
     pub near: Site,
-    /// Where they are copied to.
+    /// The remote site.
     pub far: Site,
     state: Arc<Mutex<State>>,
     carrier: Option<JoinHandle<()>>,
@@ -84,7 +84,7 @@ struct State {
     /// The part of both that was UDP's.
     udp_bytes: usize,
     is_ending: bool,
-    /// Packets, and those of them that came over a millisecond late.
+    /// The number of forwarded packets, and of those that were over a millisecond late.
     carried: (u64, u64),
 }
 
@@ -107,7 +107,7 @@ impl Site {
         Ok((site, device))
     }
 
-    /// Does `work` there: the sockets, threads and processes that it makes stay.
+    /// Runs `work` in this site's namespace. The sockets, threads and processes that it creates stay there.
     pub fn within<T>(&self, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
         let home = File::open(OWN_NAMESPACE)?;
         setns(&self.namespace, CloneFlags::CLONE_NEWNET)?;
@@ -118,7 +118,7 @@ impl Site {
 }
 
 impl Line {
-    /// With this `congestion` control of TCP at both ends.
+    /// Creates a link with the TCP congestion control `congestion` and large TCP buffers at both ends.
     pub fn new(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
         let line = Line::untuned(shape, congestion, seed)?;
         for site in [&line.near, &line.far] {
@@ -145,7 +145,7 @@ impl Line {
         Ok(Line { near, far, state, carrier: Some(std::thread::spawn(move || carry(&[one, other], &shared, seed))) })
     }
 
-    /// It is like this from now on.
+    /// Changes the link's properties.
     pub fn set(&self, shape: Shape) {
         lock(&self.state).shape = shape;
     }
@@ -165,7 +165,7 @@ impl Line {
         Ok(())
     }
 
-    /// Sleeps for `time`.
+    /// Observes the link for `time`, and blocks meanwhile.
     pub(super) fn observe(&self, time: Duration) -> Observed {
         let take = || {
             let mut state = lock(&self.state);
@@ -198,7 +198,7 @@ impl Drop for Line {
 }
 
 fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
-    // A line does not wait for a processor. Without the right to that, late packets tell.
+    // A real link never waits for a CPU, so raise the priority. If that fails, the share of late packets shows it.
     // SAFETY: a call with integers alone; 0 is this thread.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -20) };
     let (began, mut room) = (Instant::now(), [0; 2048]);
@@ -225,7 +225,7 @@ fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
                 let payload_bytes = packet.len().saturating_sub(if is_udp { UDP_HEADERS } else { TCP_HEADERS });
                 state.payload_bytes[side] += payload_bytes;
                 state.udp_bytes += if is_udp { payload_bytes } else { 0 };
-                // What the other end does not take is lost.
+                // A packet that the other end does not accept is dropped.
                 let _ = (&devices[1 - side]).write(&packet);
             }
         }
@@ -241,7 +241,7 @@ fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
     }
 }
 
-/// Without offloads, so that the kernel hands over packets as a wire has them.
+/// Opens the TUN device without offloads, so that packets have their on-the-wire size.
 fn open_device() -> io::Result<File> {
     let file = File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun")?;
     // SAFETY: all zeros is a valid ifreq.

@@ -1,8 +1,8 @@
 //! QUIC against TLS over TCP on an emulated WAN link: replication, MirrorMaker 2, and Java clients.
 //!
-//! [`way`] is what a link does to packets, and [`line`] puts that between two network namespaces. [`cells`] lists the measurements;
-//! [`replication`], with its [`traffic`], and [`clients`] carry them out. [`progress`] computes the figures, and
-//! [`report::wan`](crate::report::wan) presents them.
+//! [`direction`] models the link's effect on packets, and [`link`] applies it between two network namespaces. [`cells`]
+//! lists the measurements; [`replication`], with its [`traffic`], and [`clients`] carry them out. [`progress`] computes
+//! the figures, and [`report::wan`](crate::report::wan) presents them.
 
 mod cells;
 mod clients;
@@ -34,29 +34,29 @@ pub const CLEAN: Shape =
     Shape { round_trip: Duration::from_millis(100), bytes_per_s: 12.5e6, loss: 0.0, burst: 1.0, is_cut: false };
 /// A sweep for [`Plan::losses`]: the share of the packets that are lost, and how many in a row.
 pub const LOSSES: [(f64, f64); 5] = [(0.0, 1.0), (0.001, 1.0), (0.01, 1.0), (0.02, 1.0), (0.01, 4.0)];
-/// How long the line is cut.
+/// The length of the link outage.
 pub const OUTAGE: Duration = Duration::from_secs(30);
 
-/// After a change of the line or the pace, until counting begins.
+/// The warm-up after a change of the link or the rate.
 const SETTLE: Duration = Duration::from_secs(4);
-/// What is written has so long to arrive.
+/// The longest wait for records to be replicated, or for a change of the cluster's membership.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Of each node in turn, for each transport.
+/// The number of kills per transport. They alternate between the active controller and another node.
 const KILLS: usize = 12;
 
-/// One way to copy.
+/// One replication setup.
 #[derive(Clone, Copy, Debug)]
 pub struct Contender {
     /// On the command line and in results.
     pub name: &'static str,
-    /// For people.
+    /// Its display name.
     pub title: &'static str,
     copier: Copier,
-    /// Of TCP.
+    /// The TCP congestion control.
     congestion: &'static str,
 }
 
-/// All of them.
+/// All replication setups.
 pub const CONTENDERS: [Contender; 8] = [
     Contender { name: "quic", title: "QUIC", copier: Copier::Region("quic", 0), congestion: "bbr" },
     Contender { name: "quic-1", title: "QUIC, 1 fetcher", copier: Copier::Region("quic", 1), congestion: "bbr" },
@@ -91,11 +91,11 @@ pub const CONTENDERS: [Contender; 8] = [
 /// What is measured of one contender.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Of [`LOSSES`].
+    /// The loss rates and burst lengths, such as those in [`LOSSES`].
     pub losses: Vec<(f64, f64)>,
-    /// Counted at each loss.
+    /// The measured time at each loss rate.
     pub time: Duration,
-    /// Whether the line is cut, too.
+    /// Whether to measure an outage too.
     pub has_outage: bool,
 }
 
@@ -113,12 +113,12 @@ pub fn measure(
     Ok(())
 }
 
-/// Kills the nodes of a cluster in turn, and measures until another one no longer names them to clients.
+/// Kills nodes of a cluster repeatedly, and measures the time until another node drops them from its Metadata response.
 pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
     let line = Line::new(CLEAN, "reno", 1)?;
     let mut nodes = three_nodes(transport, &line.near, context)?;
     line.near.within(|| {
-        // How many brokers a node names, and the controller.
+        // Returns the broker count and controller id that a node reports.
         let look = |address| -> Result<(usize, i32), Failure> {
             let answer = ask(address, &frames::metadata(TOPIC)?)?;
             let answer = MetadataResponse::decode(&mut frames::body(&answer)?, frames::METADATA_VERSION)?;

@@ -1,28 +1,28 @@
-//! One direction of a long line: what becomes of each packet. No I/O, and the same for a seed.
+//! One direction of a WAN link: delays or drops each packet. It does no I/O, and is deterministic for a seed.
 
 use std::time::Duration;
 
-/// What a line is like.
+/// The properties of a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Shape {
-    /// There and back.
+    /// The round-trip time.
     pub round_trip: Duration,
-    /// Of IP packets, in each direction.
+    /// The bandwidth for IP packets, in each direction.
     pub bytes_per_s: f64,
-    /// Share of the packets that are lost on the way.
+    /// The packet loss rate.
     pub loss: f64,
-    /// So many in a row on average; 1 loses each by itself.
+    /// The mean number of consecutive packets in a loss. With 1, losses are independent.
     pub burst: f64,
-    /// Nothing gets through.
+    /// Whether the link is down.
     pub is_cut: bool,
 }
 
-/// A queue of one round trip's bytes, a rate, then losses and a delay.
+/// A drop-tail queue of one bandwidth-delay product, followed by a rate limit, random loss and a delay.
 #[derive(Debug)]
 pub(super) struct Way {
     random: u64,
     is_in_burst: bool,
-    /// When all that was queued has left.
+    /// When the last queued packet has been transmitted.
     free_at: Duration,
 }
 
@@ -31,14 +31,14 @@ impl Way {
         Way { random: seed, is_in_burst: false, free_at: Duration::ZERO }
     }
 
-    /// When a packet of so many bytes arrives that is sent `now`, if it does.
+    /// The arrival time of a packet that is sent `now`, or `None` if it is dropped.
     pub(super) fn send(&mut self, shape: &Shape, now: Duration, bytes: usize) -> Option<Duration> {
         if shape.is_cut || self.free_at > now + shape.round_trip {
             return None;
         }
-        // A packet that is lost has had its time on the line.
+        // A lost packet still consumes bandwidth.
         self.free_at = self.free_at.max(now) + Duration::from_secs_f64(bytes as f64 / shape.bytes_per_s);
-        // Gilbert's two states: all is lost in the one, nothing in the other.
+        // The Gilbert model: one state loses every packet, and the other none.
         let odds = match self.is_in_burst {
             _ if shape.burst <= 1.0 => shape.loss,
             true => 1.0 - 1.0 / shape.burst,

@@ -52,7 +52,7 @@ pub struct Plan {
     pub record_bytes: usize,
     /// The rate of all producers together.
     pub records_per_s: f64,
-    /// What is counted. Its limits on requests apply to delivered records.
+    /// The measurement window. Its limits on requests apply to delivered records.
     pub window: Window,
 }
 

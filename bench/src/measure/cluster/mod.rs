@@ -1,4 +1,5 @@
-//! Three nodes under load and under faults. [`nodes`] looks at the cluster, [`producer`] is the client that suffers the faults.
+//! Three-node scenarios, under load and with faults. [`nodes`] observes the cluster, and [`producer`] is the client
+//! that runs during the faults.
 
 mod idle_partitions;
 mod keyed;
@@ -25,17 +26,18 @@ use std::time::{Duration, Instant};
 
 const ALL: [usize; NODES] = [0, 1, 2];
 
-/// Between two random kills.
+/// The interval between random kills.
 const KILL_EVERY: Duration = Duration::from_secs(3);
 
-/// The longest that a randomly killed node stays down: ours is back before it is fenced in some cases, later in others.
+/// The longest downtime of a randomly killed node. Ringlog restarts before it is fenced in some cases, and after in
+/// others.
 const DOWN_MS_MAX: u64 = 2_000;
 
-/// Threads that spin on each processor to keep it full.
+/// The number of spinning threads per CPU.
 const SPINNERS: usize = 2;
 /// The longest that a cluster works between two power cuts, in milliseconds.
 const POWERED_MS_MAX: u64 = 1_000;
-/// A node's disk where power is cut. Its file is sparse.
+/// The size of each node's disk in the power loss scenario. The backing file is sparse.
 const DISK_BYTES: u64 = 8 << 30;
 
 pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureError> {
@@ -87,7 +89,7 @@ fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value
     Ok(figures)
 }
 
-/// The active controller stays so until its turn comes, so it is among those that are hit.
+/// Applies the fault to each node in turn. The active controller keeps its role until its turn, so it is hit too.
 fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, MeasureError> {
     let (signal, settings) = match fault {
         Fault::Kill => (Signal::SIGKILL, None),
@@ -146,7 +148,7 @@ fn spin(job: &Job<'_>) {
     thread::scope(|scope| {
         for cpu in Vec::from_iter(job.context.cpus.all().iter()).repeat(SPINNERS) {
             scope.spawn(move || {
-                // A thread that cannot be pinned spins elsewhere; `machine_busy` tells.
+                // A thread that cannot be pinned spins on another CPU, which `machine_busy` reveals.
                 let _ = machine::pin(cpu);
                 while begin.elapsed().as_secs() < seconds {}
             });
@@ -154,7 +156,7 @@ fn spin(job: &Job<'_>) {
     });
 }
 
-/// How the command ends does not matter: one that ends early makes a shortened run.
+/// The exit status is ignored. If the command exits early, the run is reported as shortened.
 fn run_on_all_cpus(job: &Job<'_>, command: &str) -> Result<(), MeasureError> {
     let ended = Command::new("taskset").args(["-c", &job.context.cpus.all().to_string(), "sh", "-c", command]).status();
     ended.map(drop).map_err(|error| MeasureError::Load { program: command.into(), reason: error.to_string() })
@@ -183,20 +185,20 @@ fn random_kills(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureEr
 fn make_disks(job: &Job<'_>) -> Result<Vec<Disk>, MeasureError> {
     let refused = |reason| MeasureError::Load { program: "a disk whose power can be cut".into(), reason };
     FileSystem::Ext4.missing().map_or(Ok(()), |reason| Err(refused(reason)))?;
-    // Mounts are listed by their whole paths.
+    // The mount table has absolute paths.
     let folder = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
     rigs::disk::remove_leftovers(&folder)?;
     ALL.iter().map(|_| Ok(Disk::make_sized(&folder, FileSystem::Ext4, DISK_BYTES)?)).collect()
 }
 
-/// Each cut comes after every partition has taken records again, whether or not all replicas are back in sync.
+/// Each power cut waits until every partition accepts records again, but not until the ISR is complete.
 fn power_cuts(job: &Job<'_>, cluster: &mut Cluster, disks: &[Disk]) -> Result<Value, MeasureError> {
     let mut producer = Producer::start(job, cluster, None)?;
     let (cuts, random) = (job.timing().power_cuts, RandomState::new());
     for cut in 0..cuts {
         sleep(Duration::from_millis(random.hash_one(cut) % POWERED_MS_MAX));
         cluster.check_alive()?;
-        // No node is to see that another has gone.
+        // Freeze all nodes first, so that none sees another fail.
         cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGSTOP));
         disks.iter().try_for_each(Disk::cut_power)?;
         cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGKILL));
@@ -244,7 +246,7 @@ fn idle(cluster: &mut Cluster) -> Result<Value, MeasureError> {
     Ok(json!({"resident_mb": resident as f64 / 1e6, "cpu_share": (cpu_s() - before) / SETTLE.as_secs_f64()}))
 }
 
-/// What the report says of a run that did less than its goal asks; null for a full one.
+/// The report's note for a run that was shorter than its goal requires, or null for a full run.
 fn shortened(done: u64, asked: u64, unit: &str) -> Value {
     json!((done < asked).then(|| format!("{done} of {asked} {unit}")))
 }

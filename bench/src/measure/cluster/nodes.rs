@@ -1,4 +1,4 @@
-//! A running cluster as its clients and its logs show it, and waiting for what it should come to.
+//! Observes a running cluster through its metadata and logs, and waits for it to reach a state.
 
 use crate::frames::{self, AnswerError, Led};
 use crate::measure::restart::Topic;
@@ -11,15 +11,15 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks at the cluster.
+/// How often the cluster is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// How long anything is waited for, in seconds.
+/// The timeout of every wait, in seconds.
 const WITHIN_S: u64 = 120;
 
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Broker>,
-    /// The node that is killed or frozen, and so is not asked.
+    /// The node that is killed or frozen, and therefore gets no requests.
     pub(super) away: Option<usize>,
     topics: Vec<Topic>,
     fencing_words: Option<&'static str>,
@@ -39,7 +39,7 @@ impl Cluster {
         })
     }
 
-    /// Makes a topic with a replica on every node, and writes a record to each partition.
+    /// Creates a topic with a replica on every node, and writes a record to each partition.
     pub(super) fn create(&mut self, topic: Topic) -> Result<(), MeasureError> {
         self.create_empty(topic.clone())?;
         self.write_to((0..topic.1).map(|partition| (topic.0.clone(), partition)).collect())
@@ -47,14 +47,14 @@ impl Cluster {
 
     /// Creates a topic with a replica on every node, without waiting for its leaders.
     pub(super) fn create_empty(&mut self, topic: Topic) -> Result<(), MeasureError> {
-        // Partitions that are placed while a node is still fenced get their leaders among the others.
+        // A node that is still fenced would get no leaders, so wait until all are live.
         let request = frames::metadata(&topic.0)?;
         let knows_all = |node: &Broker| frames::brokers(&node.request(&request).ok()?).ok().filter(|n| *n == NODES);
         self.until("three live brokers", |c| c.nodes.iter().try_for_each(|node| knows_all(node).map(drop)))?;
         let request = frames::create_topic(&topic.0, topic.1, NODES as i16, &[])?;
         self.until("making a topic", |c| {
             let created = frames::created(&c.nodes[0].request(&request).ok()?);
-            // It exists when an earlier try timed out and went on.
+            // TOPIC_ALREADY_EXISTS means that an earlier attempt timed out but succeeded.
             matches!(created, Ok(()) | Err(AnswerError::Code(36))).then_some(())
         })?;
         self.topics.push(topic);
@@ -74,7 +74,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until the other nodes name a leader for every partition that is not the node that is away.
+    /// Waits until the live nodes report a live leader for every partition.
     pub(super) fn until_moved(&mut self) -> Result<Vec<Led>, MeasureError> {
         self.until("new leaders", |c| c.agreed(|led| Some(led.leader) != c.away))
     }
@@ -117,13 +117,13 @@ impl Cluster {
         wait_until(what, WITHIN_S, LOOK_EVERY, || self.check_alive().map(|()| look(self)))
     }
 
-    /// Fails when a node has ended by itself.
+    /// Fails if a node has exited unexpectedly.
     pub(super) fn check_alive(&mut self) -> Result<(), MeasureError> {
         let ended = (0..NODES).find(|id| Some(*id) != self.away && !self.nodes[*id].runs());
         ended.map_or(Ok(()), |id| Err(MeasureError::Ended(id)))
     }
 
-    /// Waits for the end of a node that was told to stop.
+    /// Waits for a node to exit after a signal.
     pub(super) fn until_ended(&mut self, id: usize) -> Result<(), MeasureError> {
         let what = format!("the end of node {id}");
         wait_until(&what, WITHIN_S, LOOK_EVERY, || Ok((!self.nodes[id].runs()).then_some(())))
@@ -133,12 +133,12 @@ impl Cluster {
         self.nodes.iter().enumerate().filter(|(id, _)| Some(*id) != self.away)
     }
 
-    /// All partitions, if every node that is there says that all are led and `good`.
+    /// Returns all partitions if every live node reports that each has a leader and satisfies `good`.
     fn agreed(&self, good: impl Fn(&Led) -> bool) -> Option<Vec<Led>> {
         self.present().try_fold(Vec::new(), |_, (_, node)| self.view(node, &good))
     }
 
-    /// The same of one node.
+    /// Like [`Cluster::agreed`], for one node.
     fn view(&self, node: &Broker, good: impl Fn(&Led) -> bool) -> Option<Vec<Led>> {
         let mut all = Vec::new();
         for (topic, partitions) in &self.topics {

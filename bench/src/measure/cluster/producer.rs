@@ -1,4 +1,4 @@
-//! Kafka's Java producer in a process of its own. `Counting.java` drives it, and says what the commands mean.
+//! Kafka's Java producer in a child process. `Counting.java` drives it, and documents the commands.
 
 use super::nodes::Cluster;
 use crate::measure::produce::TOPIC;
@@ -18,7 +18,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// Makes the topic, and returns when the producer is warm. `setting` is its only one that is no default.
+    /// Creates the topic, and returns when the producer is warm. `setting` overrides one default.
     pub(super) fn start(
         job: &Job<'_>,
         cluster: &mut Cluster,
@@ -44,7 +44,7 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Waits until every partition goes on; returns the longest gap on any of them since the last call.
+    /// Waits until every partition makes progress. Returns the longest gap on any of them since the last call.
     pub(super) fn gap_ms(&mut self) -> Result<u64, MeasureError> {
         self.ask("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
     }
@@ -59,7 +59,7 @@ impl Producer {
             return Err(failed("no pipes"));
         };
         writeln!(stdin, "{command}").map_err(failed)?;
-        // One line answers one command, so the buffer takes nothing of the next answer.
+        // Each command gets one line, so the temporary buffer cannot swallow part of the next response.
         let line = BufReader::new(stdout).lines().next().ok_or_else(|| failed("it has ended"))?.map_err(failed)?;
         serde_json::from_str(&line).map_err(|_| failed(&line))
     }

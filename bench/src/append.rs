@@ -61,14 +61,14 @@ struct Log {
 
 /// Runs a plan in a temporary directory under `dir`.
 pub fn run(plan: &Plan, dir: &Path) -> Result<Stats, Error> {
-    let folder = tempfile::Builder::new().prefix("ringlog-append-").tempdir_in(dir)?;
-    let mut log = Log::open(folder.path(), driver(&plan.io)?);
+    let temp_dir = tempfile::Builder::new().prefix("ringlog-append-").tempdir_in(dir)?;
+    let mut log = Log::open(temp_dir.path(), driver(&plan.io)?);
     let batch = batch(&value(plan.block));
     let begin = Instant::now();
     let measure_from = begin + plan.warm_up;
     let end = measure_from + plan.duration;
     let mut stats = Stats::default();
-    let mut under_way: VecDeque<Instant> = VecDeque::new();
+    let mut in_flight: VecDeque<Instant> = VecDeque::new();
     let mut counted = log.durable();
     let mut cpu_from = crate::load::cpu_time();
     let mut counting = false;
@@ -80,16 +80,16 @@ pub fn run(plan: &Plan, dir: &Path) -> Result<Stats, Error> {
         if now >= end {
             break;
         }
-        while under_way.len() < plan.depth && log.append(&batch)? {
-            under_way.push_back(now);
+        while in_flight.len() < plan.depth && log.append(&batch)? {
+            in_flight.push_back(now);
         }
         log.turn();
         let now = Instant::now();
         while counted < log.durable() {
             counted += 1;
-            if let Some(since) = under_way.pop_front() {
+            if let Some(since) = in_flight.pop_front() {
                 let at = now.saturating_duration_since(measure_from);
-                stats.writes.answered(now - since, batch.len(), 1, at);
+                stats.writes.record_response(now - since, batch.len(), 1, at);
             }
         }
     }
@@ -171,11 +171,11 @@ impl Log {
             self.set.handle(done);
         }
         self.set.poll(self.io.now(), self.io.wall());
-        let mut said = false;
+        let mut has_events = false;
         while self.set.poll_storage_event().is_some() {
-            said = true;
+            has_events = true;
         }
-        if !said {
+        if !has_events {
             self.io.park(self.set.next_deadline());
         }
     }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_counted_is_durable_and_in_files() {
+    fn a_run_counts_durable_batches_and_removes_its_directory() {
         let plan = Plan {
             block: 64 << 10,
             depth: 4,
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_is_the_brokers_alone_is_refused() {
+    fn a_broker_only_driver_is_rejected() {
         assert!(matches!(driver("glommio"), Err(Error::Driver(name)) if name == "glommio"));
     }
 }

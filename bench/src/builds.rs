@@ -4,7 +4,7 @@
 //! them equally. That resolves differences of a few percent, whereas whole runs vary by 20%.
 
 use crate::estimate::Estimate;
-use crate::load::{self, Goes, Pace, Plan, Readers, Window, Writers};
+use crate::load::{self, Pace, Plan, ReadMode, Readers, Window, Writers};
 use crate::measure::Context;
 use crate::peers::contender::RINGLOG;
 use crate::peers::{Broker, Setup, Tools};
@@ -22,7 +22,7 @@ const TOPIC: &str = "bench";
 const WARM_UP: Duration = Duration::from_millis(50);
 const TURN: Duration = Duration::from_millis(250);
 /// The number of warm-up turns per broker, which are not measured.
-const FIRST_TURNS: usize = 4;
+const WARM_UP_TURNS: usize = 4;
 /// What the fetch load reads repeatedly. It fits the logs' in-memory tails.
 const FETCHED_BYTES: u64 = 16 << 20;
 
@@ -73,8 +73,8 @@ impl Load {
             Load::Records => (Some(writers(1, 16)), None),
             Load::Batches => (Some(writers(16_000, 1)), None),
             Load::Fetches => {
-                let (partitions, goes) = (PARTITIONS, Goes::Round);
-                (None, Some(Readers { topic, partitions, connections: 64, max_bytes: 16 << 10, goes }))
+                let (partitions, mode) = (PARTITIONS, ReadMode::Repeat);
+                (None, Some(Readers { topic, partitions, connections: 64, max_bytes: 16 << 10, mode }))
             }
             Load::OneProducer | Load::Producers => {
                 let producers = if self == Load::Producers { 64 } else { 1 };
@@ -105,10 +105,10 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
         let brokers = [start(context, &context.tools.ringlog)?, start(context, earlier)?];
         brokers.iter().try_for_each(|broker| load.prepare(broker.address))?;
         let mut rates = [Vec::new(), Vec::new()];
-        for turn in 0..FIRST_TURNS + turns {
+        for turn in 0..WARM_UP_TURNS + turns {
             for side in [turn % 2, 1 - turn % 2] {
                 let rate = load.turn(brokers[side].address)?;
-                rates[side].extend((turn >= FIRST_TURNS).then_some(rate));
+                rates[side].extend((turn >= WARM_UP_TURNS).then_some(rate));
             }
         }
         let ratios: Vec<f64> = rates[0].iter().zip(&rates[1]).map(|(ours, theirs)| ours / theirs).collect();
@@ -127,6 +127,6 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
 fn start(context: &Context, binary: &Path) -> Result<Broker, Failure> {
     let tools = &Tools { ringlog: binary.to_owned(), ..context.tools.clone() };
     let broker = Broker::start(&Setup { tools, ..context.setup(RINGLOG) })?;
-    frames::created(&load::ask(broker.address, &frames::create_topic(TOPIC, PARTITIONS, 1, &[])?)?)?;
+    frames::created(&load::send_request(broker.address, &frames::create_topic(TOPIC, PARTITIONS, 1, &[])?)?)?;
     Ok(broker)
 }

@@ -39,10 +39,10 @@ impl Plan {
     }
 
     /// The estimated duration of a pair.
-    pub fn expect(&self, scenario: &Scenario) -> Duration {
+    pub fn estimate(&self, scenario: &Scenario) -> Duration {
         let timing = &self.context.timing;
-        let runs: Duration = self.contenders(scenario).iter().map(|c| timing.expect(&scenario.work, *c)).sum();
-        runs + Duration::from_secs(Baseline::expect_s(scenario, timing.fio_s))
+        let runs: Duration = self.contenders(scenario).iter().map(|c| timing.estimate(&scenario.work, *c)).sum();
+        runs + Duration::from_secs(Baseline::estimate_s(scenario, timing.fio_s))
     }
 
     /// The timeout after which a pair is considered hung. A `--busy-with` command may take any time.
@@ -50,12 +50,12 @@ impl Plan {
         if self.context.busy_with.is_some() {
             return Duration::MAX;
         }
-        GRACE + 4 * (self.expect(scenario) + Duration::from_secs(self.context.timing.warm_jvm_max_s))
+        GRACE + 4 * (self.estimate(scenario) + Duration::from_secs(self.context.timing.warm_jvm_max_s))
     }
 
     /// The estimated duration of the whole plan.
-    pub fn expect_all(&self) -> Duration {
-        let once: Duration = self.scenarios.iter().map(|s| self.expect(s)).sum();
+    pub fn estimate_total(&self) -> Duration {
+        let once: Duration = self.scenarios.iter().map(|s| self.estimate(s)).sum();
         once * u32::try_from(self.rounds).unwrap_or(u32::MAX)
     }
 
@@ -97,7 +97,7 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
             if results.has(&scenario.name, round, &ids) {
                 continue;
             }
-            if plan.budget.is_some_and(|b| begin.elapsed() + plan.expect(scenario) > b) {
+            if plan.budget.is_some_and(|b| begin.elapsed() + plan.estimate(scenario) > b) {
                 outcome.left += 1;
                 continue;
             }
@@ -125,7 +125,7 @@ fn pair(
     let context = &plan.context;
     let baseline = Baseline::measure(context, scenario);
     let fio_mb_per_s = baseline.mb_per_s;
-    if Baseline::expect_s(scenario, context.timing.fio_s) > 0 {
+    if Baseline::estimate_s(scenario, context.timing.fio_s) > 0 {
         let result = fio_mb_per_s
             .map(|it| format!("{it:.0} MB/s"))
             .or(baseline.flush_us.map(|it| format!("{it:.0} µs per flush")));
@@ -181,13 +181,13 @@ mod tests {
     #[test]
     fn a_quick_run_is_planned_for_half_an_hour() {
         let quick: Vec<Scenario> = table::all().into_iter().filter(|s| s.quick).collect();
-        let expected = plan(Timing::QUICK, quick, 1).expect_all();
+        let expected = plan(Timing::QUICK, quick, 1).estimate_total();
         assert!(expected <= Duration::from_secs(30 * 60), "{} s", expected.as_secs());
         assert!(expected >= Duration::from_secs(5 * 60), "{} s leave room for more", expected.as_secs());
     }
 
     #[test]
-    fn peers_that_were_not_asked_for_do_not_take_part() {
+    fn unselected_peers_are_not_measured() {
         let all = table::all();
         let find = |name: &str| all.iter().find(|s| s.name == name).unwrap();
         let mut plan = plan(Timing::FULL, Vec::new(), 5);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_another_when_what_is_measured_is() {
+    fn the_session_id_changes_with_the_settings() {
         let a = plan(Timing::FULL, Vec::new(), 5);
         assert_eq!(a.session(), plan(Timing::FULL, table::all(), 3).session(), "more of the same is the same");
         assert_ne!(a.session(), plan(Timing::QUICK, Vec::new(), 5).session());

@@ -133,14 +133,14 @@ pub(crate) fn wait_until_idle(path: &Path) {
 }
 
 /// Writes back the files under `dir`, and evicts them from the page cache.
-pub fn evict(folder: &Path) {
+pub fn evict(dir: &Path) {
     settle();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+    let mut dirs = vec![dir.to_path_buf()];
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if let Ok(file) = fs::File::open(&path) {
                 let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
             }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fios_bandwidth_is_found_behind_its_notes() {
+    fn fio_output_is_parsed_after_its_notes() {
         let output = b"note: both iodepth >= 1 and so on\n{\"jobs\":[{\"write\":{\"bw_bytes\":2500000000}}]}";
         assert_eq!(fio_mb_per_s(output), Some(2500.0));
         assert_eq!(fio_mb_per_s(b"fio: engine not found"), None);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_somewhere() {
+    fn free_space_is_reported() {
         assert!(free_bytes(Path::new("/")) > 0);
     }
 }

@@ -39,16 +39,16 @@ fn try_start(context: &Context) -> Result<(), String> {
     match Broker::start(&context.setup(RINGLOG)) {
         Ok(_) => Ok(()),
         Err(BrokerError::NotListening { log, .. }) => {
-            Err(first_words(&std::fs::read_to_string(&log).unwrap_or_default()))
+            Err(error_line(&std::fs::read_to_string(&log).unwrap_or_default()))
         }
         Err(error) => Err(error.to_string()),
     }
 }
 
 /// The line of a program's output that best explains its failure.
-fn first_words(output: &str) -> String {
-    let says = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
-    let line = output.lines().find(says).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
+fn error_line(output: &str) -> String {
+    let is_error = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
+    let line = output.lines().find(is_error).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
     line.unwrap_or("it ended without a word").trim().to_owned()
 }
 
@@ -128,23 +128,23 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_scenarios_that_tell_drivers_apart_exist() {
+    fn the_default_scenarios_exist() {
         let all = all();
         assert!(SCENARIOS.iter().all(|name| all.iter().any(|s| s.name == *name)));
     }
 
     #[test]
-    fn a_refusal_is_told_in_its_own_words() {
+    fn the_error_line_is_extracted_from_the_output() {
         let clap = "error: invalid value 'glommio' for '--io <IO>'\n  [possible values: auto, uring, posix]\n";
-        assert_eq!(first_words(clap), "error: invalid value 'glommio' for '--io <IO>'");
-        assert_eq!(first_words("starting\nno such thing\n\n"), "no such thing");
-        assert_eq!(first_words(""), "it ended without a word");
+        assert_eq!(error_line(clap), "error: invalid value 'glommio' for '--io <IO>'");
+        assert_eq!(error_line("starting\nno such thing\n\n"), "no such thing");
+        assert_eq!(error_line(""), "it ended without a word");
     }
 
     #[test]
     fn the_table_has_a_line_for_each_driver_that_was_measured() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut results = Results::open(&folder.path().join("r"), "s", false).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut results = Results::open(&dir.path().join("r"), "s", false).unwrap();
         let runs =
             vec![("uring".to_owned(), json!({"mb_per_s": 900.0})), ("posix".to_owned(), json!({"mb_per_s": 700.0}))];
         let pair = Pair { scenario: "1m-1".into(), round: 0, fio_mb_per_s: None, runs, facts: json!({}) };

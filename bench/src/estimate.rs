@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_interval_covers_the_truth_about_as_often_as_it_says() {
+    fn the_interval_has_about_its_nominal_coverage() {
         // Of 200 samples with 15 values around 10, about 95% should have the true median in their interval. The
         // tolerance allows for the small sample size.
         let mut random = Random::new(1);

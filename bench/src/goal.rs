@@ -86,7 +86,7 @@ pub const ERRORS: Metric = Metric { key: "errors", title: "failed", unit: "recor
 /// Records that were acknowledged and cannot be read.
 pub const LOST: Metric = Metric { key: "lost", title: "lost", unit: "records" };
 /// Records that are read more than once.
-pub const DOUBLED: Metric = Metric { key: "doubled", title: "doubled", unit: "records" };
+pub const DUPLICATED: Metric = Metric { key: "doubled", title: "doubled", unit: "records" };
 /// Records that are read after a later one.
 pub const REORDERED: Metric = Metric { key: "reordered", title: "reordered", unit: "records" };
 
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn two_pairs_settle_nothing() {
+    fn two_pairs_are_inconclusive() {
         let two = Estimate { low: 9.0, median: 9.0, high: 9.0, count: 2 };
         let goal = Goal { metric: MB_PER_S, bound: Bound::RatioMin(8.0) };
         assert_eq!(goal.judge(&Measured { ratio: Some(two), ..Measured::default() }), Verdict::Unsure);

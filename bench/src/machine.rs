@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_and_stolen_time_are_told_from_work() {
+    fn idle_and_stolen_time_do_not_count_as_busy() {
         let before = Ticks::parse("cpu  100 0 100 700 50 0 0 50 0 0\ncpu0 1 1 1 1");
         let after = Ticks::parse("cpu  150 0 150 780 70 0 0 100 0 0\n");
         let (busy, steal) = after.shares_since(&before);
@@ -104,9 +104,9 @@ mod tests {
     }
 
     #[test]
-    fn one_program_is_told_from_another() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("p");
+    fn different_binaries_have_different_fingerprints() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("p");
         assert_eq!(fingerprint(&path), "missing");
         fs::write(&path, b"one").unwrap();
         let one = fingerprint(&path);

@@ -87,8 +87,8 @@ impl Results {
         let (mine, others): (Vec<Value>, Vec<Value>) = lines.into_iter().partition(of_session);
         let mine = if fresh { Vec::new() } else { mine };
         let foreign = others.len();
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
+        if let Some(dir) = path.parent() {
+            fs::create_dir_all(dir)?;
         }
         // Rewrite the file, so that the next line is not appended to a truncated one.
         let kept: String = others.iter().chain(&mine).map(|v| format!("{v}\n")).collect();
@@ -170,9 +170,9 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_on_behind_its_last_whole_pair() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("deep/results.jsonl");
+    fn a_session_resumes_after_its_last_complete_pair() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("deep/results.jsonl");
         let mut results = Results::open(&path, "a", false).unwrap();
         results.add(pair(0, 800.0, 200.0, 0.0)).unwrap();
         results.add(pair(1, 900.0, 200.0, 0.0)).unwrap();
@@ -190,8 +190,8 @@ mod tests {
 
     #[test]
     fn sessions_do_not_mix_and_a_fresh_one_forgets_its_own_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("results.jsonl");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("results.jsonl");
         Results::open(&path, "a", false).unwrap().add(pair(0, 800.0, 200.0, 0.0)).unwrap();
         let mut b = Results::open(&path, "b", false).unwrap();
         assert_eq!((b.pairs.len(), b.foreign), (0, 1));

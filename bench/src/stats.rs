@@ -96,7 +96,7 @@ pub struct Side {
 
 impl Side {
     /// Records a response that arrived `at` after the window began.
-    pub fn answered(&mut self, latency: Duration, bytes: usize, records: usize, at: Duration) {
+    pub fn record_response(&mut self, latency: Duration, bytes: usize, records: usize, at: Duration) {
         self.latency.advance(at);
         self.latency.record(latency);
         self.requests += 1;
@@ -205,7 +205,7 @@ mod tests {
     fn each_whole_window_has_its_own_p99() {
         let mut side = Side::default();
         for (at_ms, us) in [(0, 900), (3_999, 10), (4_000, 20), (12_500, 30)] {
-            side.answered(Duration::from_micros(us), 1, 1, Duration::from_millis(at_ms));
+            side.record_response(Duration::from_micros(us), 1, 1, Duration::from_millis(at_ms));
         }
         assert_eq!(side.latency.by_window(Duration::from_secs(13)), [900, 20, 0]);
         assert_eq!(side.latency.by_window(Duration::from_secs(16)), [900, 20, 0, 30]);
@@ -218,7 +218,7 @@ mod tests {
         for n in 0..1_200 {
             let thread = if n % 2 == 0 && n < 500 { &mut even } else { &mut odd };
             for stats in [&mut one, thread] {
-                stats.writes.answered(Duration::from_micros(n * n), 100, 2, Duration::from_millis(10 * n));
+                stats.writes.record_response(Duration::from_micros(n * n), 100, 2, Duration::from_millis(10 * n));
             }
         }
         even.merge(&odd);
@@ -226,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn answers_fall_into_their_second_and_the_begun_one_is_left_out() {
+    fn the_timeline_omits_the_incomplete_last_second() {
         let mut stats = Stats { elapsed: Duration::from_millis(2_500), ..Stats::default() };
         for (at_ms, us) in [(0, 10), (999, 400), (2_100, 20)] {
-            stats.writes.answered(Duration::from_micros(us), 1_000_000, 1, Duration::from_millis(at_ms));
+            stats.writes.record_response(Duration::from_micros(us), 1_000_000, 1, Duration::from_millis(at_ms));
         }
         let json = stats.to_json();
         assert_eq!(json["writes"]["timeline"], json!([[2.0, 400], [0.0, 0]]));

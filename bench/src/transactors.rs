@@ -19,9 +19,9 @@ pub const PARTITIONS: i32 = 3;
 const RECORDS: i32 = 10;
 const VALUE: [u8; 100] = [7; 100];
 /// How long one request may take, with its retries.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The Java producer's pause after CONCURRENT_TRANSACTIONS.
-const RETRY: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Why a run failed.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -42,14 +42,14 @@ pub struct Plan {
 }
 
 /// Commits transactions back to back. `on_begin` is called when the warm-up is over.
-pub fn run(plan: &Plan, begun: impl FnOnce()) -> Result<Value, Failure> {
+pub fn run(plan: &Plan, on_begin: impl FnOnce()) -> Result<Value, Failure> {
     let producers = (0..plan.producers).map(|n| Producer::connect(plan, n)).collect::<Result<Vec<_>, _>>()?;
     let from = Instant::now() + plan.warm_up;
     let (window, seconds) = (from..from + plan.duration, plan.duration.as_secs_f64());
     std::thread::scope(|scope| {
         let threads: Vec<_> = producers.into_iter().map(|it| scope.spawn(|| it.transact_until(&window))).collect();
         std::thread::sleep(plan.warm_up);
-        begun();
+        on_begin();
         let (before, mut latency, mut count) = (cpu_time(), Latency::default(), 0_u32);
         for thread in threads {
             for took in thread.join().map_err(|_| "a producer has panicked")?? {
@@ -77,11 +77,12 @@ struct Producer<'a> {
 
 impl Producer<'_> {
     fn connect(plan: &Plan, number: usize) -> Result<Producer<'_>, Failure> {
-        let (connection, id) = (Connection::open_with_timeout(plan.address, PATIENCE)?, format!("bench-{number}"));
+        let (connection, id) =
+            (Connection::open_with_timeout(plan.address, REQUEST_TIMEOUT)?, format!("bench-{number}"));
         let mut it = Producer { topic: &plan.topic, id: id.clone(), connection, producer_id: -1, epoch: -1 };
         // This makes the broker create `__transaction_state`.
         let find = FindCoordinatorRequest { key: id.as_str().into(), key_type: 1, ..Default::default() };
-        it.call(3, &find, |answer| (answer.error_code, ()))?;
+        it.call(3, &find, |response| (response.error_code, ()))?;
         let init = requests::init_producer_id(&id, 60_000);
         (it.producer_id, it.epoch) = it.call(5, &init, |it| (it.error_code, (it.producer_id, it.producer_epoch)))?;
         Ok(it)
@@ -109,8 +110,8 @@ impl Producer<'_> {
         });
         let entries = batches.iter().map(|(index, batch)| (self.topic, *index, batch.as_slice()));
         let produce = ProduceRequest { transactional_id: Some(id.as_str().into()), ..requests::produce_many(entries) };
-        self.call(12, &produce, |answer| {
-            let mut codes = answer.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code);
+        self.call(12, &produce, |response| {
+            let mut codes = response.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code);
             (codes.find(|code| *code != 0).unwrap_or(0), ())
         })?;
         let end = Transactional(&id, (self.producer_id, self.epoch)).end(true);
@@ -126,12 +127,12 @@ impl Producer<'_> {
         request: &Q,
         read: impl Fn(Q::Response<'_>) -> (i16, T),
     ) -> Result<T, Failure> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + REQUEST_TIMEOUT;
         loop {
             let (code, wanted) = read(self.connection.ask(version, request)?.read());
             match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => return Ok(wanted),
-                code if code.is_retriable() && Instant::now() < end => std::thread::sleep(RETRY),
+                code if code.is_retriable() && Instant::now() < end => std::thread::sleep(RETRY_BACKOFF),
                 code => return Err(format!("{:?} of {} was answered by {code}", Q::KEY, self.id).into()),
             }
         }

@@ -77,7 +77,7 @@ fn run_slice(target: &mut impl Target, plan: &Plan, stats: &mut Stats) -> Result
         }
         let Some((submitted, ticket)) = in_flight.pop_front() else { break };
         target.wait_until_durable(ticket)?;
-        stats.writes.answered(submitted.elapsed(), plan.block, 1, stats.elapsed + (now - begin));
+        stats.writes.record_response(submitted.elapsed(), plan.block, 1, stats.elapsed + (now - begin));
     }
 
     let cpu = stats.elapsed.mul_f64(stats.generator_busy) + cpu_time().saturating_sub(cpu_before);

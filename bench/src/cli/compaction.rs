@@ -55,8 +55,8 @@ pub(super) fn codec(word: &str) -> Result<Codec, String> {
 impl Compaction {
     pub(crate) fn run(&self) -> Result<(), String> {
         let context = self.host.context(Timing::FULL);
-        bench::measure::present(&context.tools.ringlog, "`cargo build --release -p node` first")?;
-        bench::peers::process::sweep(&context.dir);
+        bench::measure::check_exists(&context.tools.ringlog, "`cargo build --release -p node` first")?;
+        bench::peers::process::remove_stale_dirs(&context.dir);
         let load_cpu = context.cpus.load.first();
         bench::machine::pin(load_cpu).map_err(|error| format!("pinning to CPU {load_cpu}: {error}"))?;
         let contenders: &[Contender] = if self.ours_only { &[RINGLOG] } else { &[RINGLOG, KAFKA] };
@@ -128,11 +128,11 @@ fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
         let ratio = ours / theirs;
         text += &format!("{ratio:.2} × Kafka's MB per CPU second (≥ {CPU_GOAL}: {}), ", word(ratio >= CPU_GOAL));
     }
-    if let Some(slower) = of(RINGLOG, Figures::slower) {
-        text += &format!("p99 of others {slower:.2} × idle (≤ {P99_GOAL}: {})", word(slower <= P99_GOAL));
+    if let Some(slowdown) = of(RINGLOG, Figures::slowdown) {
+        text += &format!("p99 of others {slowdown:.2} × idle (≤ {P99_GOAL}: {})", word(slowdown <= P99_GOAL));
     }
-    if let Some(slower) = of(KAFKA, Figures::slower) {
-        text += &format!("; Kafka's {slower:.2} ×");
+    if let Some(slowdown) = of(KAFKA, Figures::slowdown) {
+        text += &format!("; Kafka's {slowdown:.2} ×");
     }
     text + "; medians"
 }
@@ -140,7 +140,7 @@ fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bench::compaction::Noticed;
+    use bench::compaction::ClientLatency;
 
     #[test]
     fn goals_are_judged_by_medians() {
@@ -150,14 +150,14 @@ mod tests {
             seconds: 1.0,
             cpu_s,
             seconds_beside: 1.0,
-            idle: Noticed { produced_p99_us: 100, delivered_p99_us: 200, slowest_us: 300 },
-            busy: Noticed { produced_p99_us: busy, delivered_p99_us: 200, slowest_us: 900 },
+            idle: ClientLatency { produced_p99_us: 100, delivered_p99_us: 200, slowest_us: 300 },
+            busy: ClientLatency { produced_p99_us: busy, delivered_p99_us: 200, slowest_us: 900 },
         };
         let rounds = [(RINGLOG, 0.1, 120), (KAFKA, 0.4, 400), (RINGLOG, 0.2, 150), (RINGLOG, 9.0, 999)];
         let rounds = rounds.map(|(contender, cpu_s, busy)| (contender, figures(cpu_s, busy)));
-        let said = verdict(Codec::Lz4, &rounds);
+        let text = verdict(Codec::Lz4, &rounds);
         let expected = "lz4: 2.00 × Kafka's MB per CPU second (≥ 3: missed), p99 of others 1.50 × idle (≤ 1.5: met); \
                         Kafka's 4.00 ×; medians";
-        assert_eq!(said, expected);
+        assert_eq!(text, expected);
     }
 }

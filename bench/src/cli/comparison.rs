@@ -130,7 +130,7 @@ impl Compare {
         }
         self.check_programs(&plan)?;
         machine::raise_file_limit();
-        bench::peers::process::sweep(&plan.context.dir);
+        bench::peers::process::remove_stale_dirs(&plan.context.dir);
         let session = plan.session();
         let mut results = Results::open(&self.files.results, &session, self.fresh)
             .map_err(|e| format!("{}: {e}", self.files.results.display()))?;
@@ -138,7 +138,7 @@ impl Compare {
         let outcome = compare::run(&plan, &mut results).map_err(|e| e.to_string())?;
         // A run that only failed leaves the previous report in place.
         if outcome.failed.is_empty() || !results.pairs.is_empty() {
-            self.files.tell(&results, &session)?;
+            self.files.print_results(&results, &session)?;
         }
         conclude(&outcome)
     }
@@ -193,16 +193,16 @@ impl Compare {
 
     fn check_programs(&self, plan: &Plan) -> Result<(), String> {
         let tools = &plan.context.tools;
-        measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
+        measure::check_exists(&tools.ringlog, "`cargo build --release -p node` first")?;
         preflight::check_host(&plan.context)?;
         // If only some scenarios need Java, they fail by themselves and the others run.
         let only_java = !plan.scenarios.is_empty() && plan.scenarios.iter().all(Scenario::needs_java_clients);
         if plan.peers.contains(&Peer::Kafka) || only_java {
-            measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
+            measure::check_exists(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
             preflight::check_program("java", "-version", "a JDK, version 17 or later")?;
         }
         if plan.peers.contains(&Peer::Nats) {
-            measure::present(&tools.nats, "`cargo xtask install-peers` builds it")?;
+            measure::check_exists(&tools.nats, "`cargo xtask install-peers` builds it")?;
         }
         Ok(())
     }
@@ -222,12 +222,12 @@ impl Report {
             let rows = report::summarize(&scenarios, &results);
             manual::publish(page, manual::comparison::records(&rows))?;
         }
-        self.files.tell(&results, &session)
+        self.files.print_results(&results, &session)
     }
 }
 
 impl Files {
-    fn tell(&self, results: &Results, session: &str) -> Result<(), String> {
+    fn print_results(&self, results: &Results, session: &str) -> Result<(), String> {
         let scenarios = table::all();
         let rows = report::summarize(&scenarios, results);
         println!("{}", report::table(&rows));
@@ -245,8 +245,8 @@ impl Files {
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
     let failed = |e: std::io::Error| format!("{}: {e}", path.display());
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder).map_err(failed)?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir).map_err(failed)?;
     }
     std::fs::write(path, text).map_err(failed)
 }
@@ -257,9 +257,9 @@ fn list(plan: &Plan) {
         let who: Vec<&str> = plan.contenders(s).iter().map(|c| c.id()).collect();
         let row = if s.row == 0 { "-".to_owned() } else { s.row.to_string() };
         println!("{row:>3}  {:<22} {} [{}]", s.name, s.title, who.join(", "));
-        println!("     {:<22} about {} s a pair; {}", "", plan.expect(s).as_secs(), goals.join("; "));
+        println!("     {:<22} about {} s a pair; {}", "", plan.estimate(s).as_secs(), goals.join("; "));
     }
-    let minutes = plan.expect_all().as_secs().div_ceil(60);
+    let minutes = plan.estimate_total().as_secs().div_ceil(60);
     println!("{} scenarios, {} rounds: about {minutes} minutes", plan.scenarios.len(), plan.rounds);
 }
 
@@ -271,7 +271,7 @@ fn announce(plan: &Plan, results: &Results, session: &str) {
         c.cpus.load,
         c.timing.seconds,
         plan.rounds,
-        plan.expect_all().as_secs().div_ceil(60)
+        plan.estimate_total().as_secs().div_ceil(60)
     );
     if c.cpus.broker.count() > 1 {
         println!("Ringlog runs {} shards; goals that are not ratios were set for one", c.cpus.broker.count());

@@ -1,7 +1,7 @@
 //! The load generator's commands.
 
 use bench::append;
-use bench::load::{self, Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, nats};
+use bench::load::{self, LoadError, Options, Pace, Plan, ReadMode, Readers, RequestKind, Window, Writers, nats};
 use bench::peers::tls;
 use bench::stats::Stats;
 use clap::{Args, ValueEnum};
@@ -109,7 +109,7 @@ impl Records {
             batch_bytes: self.batch,
             record_bytes: self.record,
             acks: self.acks,
-            sends: self.codec.map_or(Sends::Batches, Sends::Json),
+            kind: self.codec.map_or(RequestKind::Batches, RequestKind::Json),
             ..Writers::new(&target.topic, target.partitions, target.connections)
         }
     }
@@ -162,7 +162,10 @@ impl Produce {
                 return Err("--codec needs --protocol kafka".into());
             }
             let json = self.target.json;
-            return tell(nats::run(self.target.bootstrap, &writers, self.times.window(), || begun(json)), json);
+            return print_results(
+                nats::run(self.target.bootstrap, &writers, self.times.window(), || signal_begin(json)),
+                json,
+            );
         }
         self.drive(writers, (!self.consume_from.is_empty()).then(|| self.consumers()))
     }
@@ -178,7 +181,7 @@ impl Produce {
             partitions: self.target.partitions,
             connections: usize::try_from(self.target.partitions).unwrap_or(1),
             max_bytes: 1 << 20,
-            goes: Goes::Follow,
+            mode: ReadMode::Follow,
         }
     }
 
@@ -207,7 +210,7 @@ pub(crate) struct Commit {
 impl Commit {
     pub(crate) fn run(&self) -> Result<(), String> {
         let writers = Writers::new(&self.target.topic, self.target.partitions, self.target.connections);
-        let writers = Writers { pace: Pace::Closed { depth: self.depth }, sends: Sends::Commits, ..writers };
+        let writers = Writers { pace: Pace::Closed { depth: self.depth }, kind: RequestKind::Commits, ..writers };
         drive(&self.target, Some(writers), None, &self.times, &[])
     }
 }
@@ -233,7 +236,7 @@ impl Fetch {
             partitions: self.target.partitions,
             connections: self.target.connections,
             max_bytes: self.max_bytes,
-            goes: if self.once { Goes::Once } else { Goes::Round },
+            mode: if self.once { ReadMode::Once } else { ReadMode::Repeat },
         };
         drive(&self.target, None, Some(readers), &self.times, &[])
     }
@@ -266,7 +269,7 @@ impl CatchUp {
             partitions: self.cold_partitions,
             connections: usize::try_from(self.cold_partitions).unwrap_or(1),
             max_bytes: self.max_bytes,
-            goes: Goes::Once,
+            mode: ReadMode::Once,
         };
         drive(&self.target, Some(self.records.writers(&self.target)), Some(readers), &self.times, &[])
     }
@@ -335,17 +338,17 @@ fn drive(
         ..times.options()
     };
     let plan = Plan { address: target.bootstrap, writers, readers, window: times.window() };
-    tell(load::run_with(&plan, &options, || begun(target.json), || false), target.json)
+    print_results(load::run_with(&plan, &options, || signal_begin(target.json), || false), target.json)
 }
 
 /// Signals the end of the warm-up to the parent process.
-pub(super) fn begun(json: bool) {
+pub(super) fn signal_begin(json: bool) {
     if json {
         println!("{}", bench::measure::BEGIN);
     }
 }
 
-pub(super) fn tell(stats: Result<Stats, LoadError>, json: bool) -> Result<(), String> {
+pub(super) fn print_results(stats: Result<Stats, LoadError>, json: bool) -> Result<(), String> {
     let stats = stats.map_err(|e| e.to_string())?;
     println!("{}", if json { stats.to_json().to_string() } else { stats.to_string() });
     Ok(())

@@ -38,9 +38,9 @@ impl Drivers {
     pub(crate) fn run(&self) -> Result<(), String> {
         let timing = Timing { seconds: self.seconds, warm_s: self.warm, ..Timing::FULL };
         let context = self.host.context(timing);
-        measure::present(&context.tools.ringlog, "`cargo build --release -p node` first")?;
+        measure::check_exists(&context.tools.ringlog, "`cargo build --release -p node` first")?;
         machine::raise_file_limit();
-        bench::peers::process::sweep(&context.dir);
+        bench::peers::process::remove_stale_dirs(&context.dir);
         let scenarios = self.chosen()?;
         let (works, refused) = drivers::usable(&context, &self.drivers);
         refused.iter().for_each(|reason| println!("{reason}"));

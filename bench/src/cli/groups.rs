@@ -1,6 +1,6 @@
 //! `settle` and `live`: the consumer group benchmarks.
 
-use super::drive::begun;
+use super::drive::signal_begin;
 use bench::members::{self, Figures, MembersError, Plan, Protocol};
 use clap::Args;
 use std::net::SocketAddr;
@@ -42,11 +42,11 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn settle(&self) -> Result<(), String> {
-        self.tell(members::settle(&Plan { groups: 1, ..self.plan() }, || begun(self.json)))
+        self.print_results(members::settle(&Plan { groups: 1, ..self.plan() }, || signal_begin(self.json)))
     }
 
     pub(crate) fn live(&self) -> Result<(), String> {
-        self.tell(members::heartbeats(&self.plan(), || begun(self.json)))
+        self.print_results(members::heartbeats(&self.plan(), || signal_begin(self.json)))
     }
 
     fn plan(&self) -> Plan {
@@ -63,7 +63,7 @@ impl Groups {
         }
     }
 
-    fn tell(&self, figures: Result<Figures, MembersError>) -> Result<(), String> {
+    fn print_results(&self, figures: Result<Figures, MembersError>) -> Result<(), String> {
         println!("{}", figures.map_err(|e| e.to_string())?);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The command that runs keyed producers and their consumers.
 
-use super::drive::{Times, begun, tell};
+use super::drive::{Times, print_results, signal_begin};
 use bench::load::Options;
 use bench::load::keyed::{self, Plan, RECORD_BYTES_MIN};
 use clap::{Args, value_parser};
@@ -60,6 +60,6 @@ impl Keyed {
             window: self.times.window(),
         };
         let options = Options { threads: self.threads, ..self.times.options() };
-        tell(keyed::run(&plan, &options, || begun(self.json)), self.json)
+        print_results(keyed::run(&plan, &options, || signal_begin(self.json)), self.json)
     }
 }

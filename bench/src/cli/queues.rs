@@ -3,7 +3,7 @@
 use super::host::Host;
 use super::preflight;
 use bench::machine;
-use bench::peers::process::sweep;
+use bench::peers::process::remove_stale_dirs;
 use bench::queues::{Plan, System};
 use bench::report::manual::{self, queues};
 use bench::scenario::Timing;
@@ -41,7 +41,7 @@ impl Queues {
         self.systems.iter().try_for_each(|system| system.check_installed(&context))?;
 
         let facts = machine::facts(&context.tools.ringlog);
-        sweep(&context.dir);
+        remove_stale_dirs(&context.dir);
         machine::raise_file_limit();
         machine::pin(context.cpus.load.first()).map_err(|error| format!("--load-cpu: {error}"))?;
 

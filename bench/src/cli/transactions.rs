@@ -1,6 +1,6 @@
 //! The command that commits transactions.
 
-use super::drive::begun;
+use super::drive::signal_begin;
 use bench::transactors::{self, Plan};
 use clap::Args;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ impl Transact {
     pub(crate) fn run(self) -> Result<(), String> {
         let (warm_up, duration) = (Duration::from_secs(self.warm_up), Duration::from_secs(self.seconds));
         let plan = Plan { address: self.bootstrap, topic: self.topic, producers: self.producers, warm_up, duration };
-        println!("{}", transactors::run(&plan, || begun(self.json)).map_err(|error| error.to_string())?);
+        println!("{}", transactors::run(&plan, || signal_begin(self.json)).map_err(|error| error.to_string())?);
         Ok(())
     }
 }

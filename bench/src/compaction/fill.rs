@@ -74,17 +74,17 @@ pub(super) fn fill(address: SocketAddr, topic: &str, plan: &Plan) -> Result<(), 
     for sent in 0..count {
         socket.write_all(&frames::produce(topic, 0, 1, &batches.next())?)?;
         if sent >= DEPTH as u64 {
-            answer(&mut socket)?;
+            check_response(&mut socket)?;
         }
     }
     for _ in 0..count.min(DEPTH as u64) {
-        answer(&mut socket)?;
+        check_response(&mut socket)?;
     }
     Ok(())
 }
 
-fn answer(socket: &mut TcpStream) -> Result<(), Error> {
-    frames::produced(&load::answer_on(socket)?)
+fn check_response(socket: &mut TcpStream) -> Result<(), Error> {
+    frames::produced(&load::read_response(socket)?)
         .map(drop)
         .map_err(|error| Error::Refused { what: "filling the topic", error })
 }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn codecs_have_something_to_do() {
+    fn values_are_partly_compressible() {
         let plain = Batches::new(&plan(Codec::None)).next().len();
         assert!((15_000..=16_500).contains(&plain), "{plain}");
         for codec in [Codec::Lz4, Codec::Zstd] {

@@ -13,8 +13,8 @@
 mod fill;
 mod watch;
 
-use crate::frames::{self, AnswerError};
-use crate::load::{self, Goes, LoadError, Pace, Plan as Load, Readers, Window, Writers};
+use crate::frames::{self, ResponseError};
+use crate::load::{self, LoadError, Pace, Plan as Load, ReadMode, Readers, Window, Writers};
 use crate::measure::wait_for_leaders;
 use crate::peers::Contender;
 use crate::peers::process::{Broker, BrokerError, Setup, Tools};
@@ -26,19 +26,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use watch::LogFolder;
+use watch::PartitionDir;
 
 /// The topic that is compacted under client load, and the one that is compacted on an idle broker.
-const DIRTY: [&str; 2] = ["beside", "alone"];
+const DIRTY_TOPICS: [&str; 2] = ["beside", "alone"];
 
 /// The clients' topics: for the warm-up, for the baseline, and during compaction.
-const OTHERS: [&str; 3] = ["warm-up", "before", "meanwhile"];
+const CLIENT_TOPICS: [&str; 3] = ["warm-up", "before", "meanwhile"];
 
 /// How often the cleaner checkpoint is polled.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long one compaction may take.
-const WITHIN: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The parameters of one run.
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ impl Default for Plan {
 
 /// The latencies of the client load, in microseconds.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Noticed {
+pub struct ClientLatency {
     /// The p99 produce latency, from each request's scheduled time.
     pub produced_p99_us: u64,
     /// The p99 end-to-end latency.
@@ -84,9 +84,9 @@ pub struct Noticed {
     pub slowest_us: u64,
 }
 
-impl Noticed {
-    fn of(stats: &Stats) -> Noticed {
-        Noticed {
+impl ClientLatency {
+    fn of(stats: &Stats) -> ClientLatency {
+        ClientLatency {
             produced_p99_us: stats.writes.latency.at(99.0),
             delivered_p99_us: stats.delivered.latency.at(99.0),
             slowest_us: stats.delivered.latency.at(100.0),
@@ -108,9 +108,9 @@ pub struct Figures {
     /// The duration of the compaction under client load, in seconds.
     pub seconds_beside: f64,
     /// The client latencies without compaction.
-    pub idle: Noticed,
+    pub idle: ClientLatency,
     /// The client latencies during compaction.
-    pub busy: Noticed,
+    pub busy: ClientLatency,
 }
 
 impl Figures {
@@ -120,7 +120,7 @@ impl Figures {
     }
 
     /// The factor by which compaction raises the clients' p99 latency: the worse of produce and end-to-end.
-    pub fn slower(&self) -> f64 {
+    pub fn slowdown(&self) -> f64 {
         let ratio = |busy: u64, idle: u64| busy as f64 / idle.max(1) as f64;
         let produced = ratio(self.busy.produced_p99_us, self.idle.produced_p99_us);
         produced.max(ratio(self.busy.delivered_p99_us, self.idle.delivered_p99_us))
@@ -142,7 +142,7 @@ pub enum Error {
         /// The purpose of the request.
         what: &'static str,
         /// The error in the response.
-        error: AnswerError,
+        error: ResponseError,
     },
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
@@ -152,7 +152,7 @@ pub enum Error {
     Load(#[from] LoadError),
     /// The partition's directory was not found.
     #[error("no folder {name} below {root}")]
-    NoFolder {
+    NoDirectory {
         /// The directory's name.
         name: String,
         /// The directory that was searched.
@@ -183,62 +183,62 @@ pub fn run(contender: Contender, tools: &Tools, cpus: &CpuList, parent: &Path, p
         property("segment.bytes", &plan.segment_bytes.to_string()),
         property("min.cleanable.dirty.ratio", "0.01"),
     ];
-    OTHERS.iter().try_for_each(|topic| make(&broker, topic, &[]))?;
-    for topic in DIRTY {
-        make(&broker, topic, &configs)?;
+    CLIENT_TOPICS.iter().try_for_each(|topic| create_topic(&broker, topic, &[]))?;
+    for topic in DIRTY_TOPICS {
+        create_topic(&broker, topic, &configs)?;
         fill::fill(broker.address, topic, plan)?;
     }
-    let [beside, alone] = DIRTY;
-    load::run(&load_of(&broker, OTHERS[0], plan), || ())?;
-    let idle = Noticed::of(&load::run(&load_of(&broker, OTHERS[1], plan), || ())?);
+    let [beside, alone] = DIRTY_TOPICS;
+    load::run(&load_of(&broker, CLIENT_TOPICS[0], plan), || ())?;
+    let idle = ClientLatency::of(&load::run(&load_of(&broker, CLIENT_TOPICS[1], plan), || ())?);
     let (busy, seconds_beside) = compact_beside(&broker, beside, plan)?;
-    let log = LogFolder::find(broker.folder(), alone)?;
+    let log = PartitionDir::find(broker.dir(), alone)?;
     let (before, cpu_s) = (log.sealed_bytes(), broker.usage().cpu_s);
     let seconds = compact(&broker, alone)?;
     let cpu_s = broker.usage().cpu_s - cpu_s;
     Ok(Figures { before, after: log.sealed_bytes(), seconds, cpu_s, seconds_beside, idle, busy })
 }
 
-fn make(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
-    let answer = load::ask(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
-    frames::created(&answer).map_err(|error| Error::Refused { what: "making a topic", error })?;
+fn create_topic(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
+    let response = load::send_request(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
+    frames::created(&response).map_err(|error| Error::Refused { what: "making a topic", error })?;
     Ok(wait_for_leaders(broker, topic, 1).map_err(io::Error::other)?)
 }
 
 /// Enables compaction and waits for it to finish. Returns its duration in seconds.
 fn compact(broker: &Broker, topic: &'static str) -> Result<f64, Error> {
-    let log = LogFolder::find(broker.folder(), topic)?;
+    let log = PartitionDir::find(broker.dir(), topic)?;
     let begin = Instant::now();
     let change = frames::set_topic_config(topic, "cleanup.policy", "compact")?;
-    frames::altered(&load::ask(broker.address, &change)?)
+    frames::altered(&load::send_request(broker.address, &change)?)
         .map_err(|error| Error::Refused { what: "changing the policy", error })?;
     while !log.is_clean() {
-        if begin.elapsed() > WITHIN {
-            return Err(Error::Dirty { topic, seconds: WITHIN.as_secs(), bytes: log.sealed_bytes() });
+        if begin.elapsed() > TIMEOUT {
+            return Err(Error::Dirty { topic, seconds: TIMEOUT.as_secs(), bytes: log.sealed_bytes() });
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(begin.elapsed().as_secs_f64())
 }
 
 /// Runs [`compact`] under client load, and also returns the clients' latencies during it.
-fn compact_beside(broker: &Broker, topic: &'static str, plan: &Plan) -> Result<(Noticed, f64), Error> {
+fn compact_beside(broker: &Broker, topic: &'static str, plan: &Plan) -> Result<(ClientLatency, f64), Error> {
     let (begun, clean) = (AtomicBool::new(false), AtomicBool::new(false));
-    let plan = Plan { idle: WITHIN, ..plan.clone() };
+    let plan = Plan { idle: TIMEOUT, ..plan.clone() };
     std::thread::scope(|scope| {
         let watcher = scope.spawn(|| {
             while !begun.load(Ordering::Acquire) && !clean.load(Ordering::Acquire) {
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
             let seconds = compact(broker, topic);
             clean.store(true, Ordering::Release);
             seconds
         });
-        let load = load_of(broker, OTHERS[2], &plan);
+        let load = load_of(broker, CLIENT_TOPICS[2], &plan);
         let stats = load::run_until(&load, || begun.store(true, Ordering::Release), || clean.load(Ordering::Acquire));
         clean.store(true, Ordering::Release);
         let seconds = watcher.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        Ok((Noticed::of(&stats?), seconds?))
+        Ok((ClientLatency::of(&stats?), seconds?))
     })
 }
 
@@ -246,7 +246,7 @@ fn load_of(broker: &Broker, topic: &str, plan: &Plan) -> Load {
     let pace = Pace::Open { per_s: plan.rate };
     let writers = Writers { pace, batch_bytes: 1_000, record_bytes: 1_000, ..Writers::new(topic, 1, 4) };
     let readers =
-        Readers { topic: topic.to_owned(), partitions: 1, connections: 1, max_bytes: 1 << 20, goes: Goes::Follow };
+        Readers { topic: topic.to_owned(), partitions: 1, connections: 1, max_bytes: 1 << 20, mode: ReadMode::Follow };
     let window = Window { warm_up: Duration::from_millis(500), duration: plan.idle, ..Window::default() };
     Load { address: broker.address, writers: Some(writers), readers: Some(readers), window }
 }

@@ -5,38 +5,38 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Kafka's checkpoint file in the log directory, with the first dirty offset of each partition.
-const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
+const KAFKA_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
 /// Ringlog's checkpoint file, in the partition's directory.
-const OURS: &str = "ringlog.compacted";
+const RINGLOG_CHECKPOINT: &str = "ringlog.compacted";
 
 /// The only partition of a topic.
-pub(super) struct LogFolder {
+pub(super) struct PartitionDir {
     topic: String,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl LogFolder {
+impl PartitionDir {
     /// Searches the tree under `root` for the partition's directory.
-    pub(super) fn find(root: &Path, topic: &str) -> Result<LogFolder, Error> {
+    pub(super) fn find(root: &Path, topic: &str) -> Result<PartitionDir, Error> {
         let name = format!("{topic}-0");
-        let mut folders = vec![root.to_owned()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        let mut dirs = vec![root.to_owned()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
                 if entry.file_name().to_string_lossy() == name {
-                    return Ok(LogFolder { topic: topic.to_owned(), folder: entry.path() });
+                    return Ok(PartitionDir { topic: topic.to_owned(), dir: entry.path() });
                 }
                 if entry.path().is_dir() {
-                    folders.push(entry.path());
+                    dirs.push(entry.path());
                 }
             }
         }
-        Err(Error::NoFolder { name, root: root.to_owned() })
+        Err(Error::NoDirectory { name, root: root.to_owned() })
     }
 
     /// The base offset and size of each live segment, oldest first.
     fn segments(&self) -> Vec<(i64, u64)> {
-        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let segment = |entry: fs::DirEntry| {
             let name = entry.file_name().to_string_lossy().into_owned();
             Some((name.strip_suffix(".log")?.parse().ok()?, entry.metadata().ok()?.len()))
@@ -56,23 +56,23 @@ impl LogFolder {
     /// Whether the cleaner's checkpoint has reached the active segment.
     pub(super) fn is_clean(&self) -> bool {
         let active = self.segments().last().map_or(i64::MAX, |&(base, _)| base);
-        self.clean_upto().is_some_and(|upto| upto >= active)
+        self.first_dirty_offset().is_some_and(|offset| offset >= active)
     }
 
-    fn clean_upto(&self) -> Option<i64> {
-        let mark = self.folder.join(OURS);
+    fn first_dirty_offset(&self) -> Option<i64> {
+        let mark = self.dir.join(RINGLOG_CHECKPOINT);
         if mark.exists() {
             let mut text = Vec::new();
             engine::log::dump(&mark, false, &mut text).ok()?;
-            return our_offset(&String::from_utf8_lossy(&text));
+            return ringlog_offset(&String::from_utf8_lossy(&text));
         }
-        let file = fs::read_to_string(self.folder.parent()?.join(KAFKA_CLEANED)).ok()?;
+        let file = fs::read_to_string(self.dir.parent()?.join(KAFKA_CHECKPOINT)).ok()?;
         kafka_offset(&file, &self.topic)
     }
 }
 
 /// `compacted below offset 5; gaps …`
-fn our_offset(dump: &str) -> Option<i64> {
+fn ringlog_offset(dump: &str) -> Option<i64> {
     dump.strip_prefix("compacted below offset ")?.split(';').next()?.parse().ok()
 }
 
@@ -90,8 +90,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_brokers_say_how_far_a_log_is_clean() {
-        assert_eq!(our_offset("compacted below offset 42; gaps between offsets only below 50\n"), Some(42));
+    fn both_checkpoint_formats_are_parsed() {
+        assert_eq!(ringlog_offset("compacted below offset 42; gaps between offsets only below 50\n"), Some(42));
         assert_eq!(kafka_offset("0\n2\nother 0 7\ndirty 0 42\n", "dirty"), Some(42));
         assert_eq!(kafka_offset("0\n1\ndirty 1 42\n", "dirty"), None);
     }
@@ -99,18 +99,18 @@ mod tests {
     #[test]
     fn the_active_segment_does_not_count() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("data/dirty-0");
-        fs::create_dir_all(&folder).unwrap();
+        let dir = root.path().join("data/dirty-0");
+        fs::create_dir_all(&dir).unwrap();
         for (name, bytes) in [("00.log", 10), ("07.log", 20), ("09.log", 40), ("07.log.deleted", 80), ("09.index", 1)] {
-            fs::write(folder.join(name), vec![0; bytes]).unwrap();
+            fs::write(dir.join(name), vec![0; bytes]).unwrap();
         }
-        let log = LogFolder::find(root.path(), "dirty").unwrap();
+        let log = PartitionDir::find(root.path(), "dirty").unwrap();
         assert_eq!(log.sealed_bytes(), 30);
-        let checkpoint = root.path().join("data").join(KAFKA_CLEANED);
+        let checkpoint = root.path().join("data").join(KAFKA_CHECKPOINT);
         fs::write(&checkpoint, "0\n1\ndirty 0 8\n").unwrap();
         assert!(!log.is_clean());
         fs::write(&checkpoint, "0\n1\ndirty 0 9\n").unwrap();
         assert!(log.is_clean());
-        assert!(LogFolder::find(root.path(), "another").is_err());
+        assert!(PartitionDir::find(root.path(), "another").is_err());
     }
 }

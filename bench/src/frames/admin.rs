@@ -1,6 +1,6 @@
 //! The requests that set up and tear down a run: topic administration, Metadata and ApiVersions.
 
-use super::{AnswerError, body, check_code, frame, i16_at};
+use super::{ResponseError, body, check_code, frame, i16_at};
 use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::delete_topics::DeleteTopicsRequest;
@@ -25,9 +25,9 @@ pub fn create_topic(
 }
 
 /// The error code of a CreateTopics answer (without its length prefix) with one topic.
-pub fn created(answer: &[u8]) -> Result<(), AnswerError> {
-    let name = i16_at(answer, 12)?.max(0) as usize;
-    check_code(i16_at(answer, 14 + name)?)
+pub fn created(response: &[u8]) -> Result<(), ResponseError> {
+    let name = i16_at(response, 12)?.max(0) as usize;
+    check_code(i16_at(response, 14 + name)?)
 }
 
 pub(crate) fn delete_topics(topics: &[String]) -> Result<Vec<u8>, EncodeError> {
@@ -41,9 +41,9 @@ pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, 
 }
 
 /// Checks the first result in a response (without its length prefix) to a change of configs, ACLs or quotas.
-pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
+pub fn altered(response: &[u8]) -> Result<(), ResponseError> {
     // correlation, throttle time, count, code
-    check_code(i16_at(answer, 12)?)
+    check_code(i16_at(response, 12)?)
 }
 
 /// A Metadata request for one topic that must exist.
@@ -53,8 +53,8 @@ pub fn metadata(topic: &str) -> Result<Vec<u8>, EncodeError> {
 }
 
 /// How many partitions of a Metadata answer (without its length prefix) have a leader and no error.
-pub fn leaders(answer: &[u8]) -> Result<usize, AnswerError> {
-    let response = MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?;
+pub fn leaders(response: &[u8]) -> Result<usize, ResponseError> {
+    let response = MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?;
     let partitions = response.topics.iter().filter(|t| t.error_code == 0).flat_map(|t| &t.partitions);
     Ok(partitions.filter(|p| p.error_code == 0 && p.leader_id >= 0).count())
 }
@@ -66,12 +66,12 @@ pub fn versions() -> Result<Vec<u8>, EncodeError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::answer;
+    use super::super::testing::response_frame;
     use super::*;
     use protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 
     #[test]
-    fn only_led_partitions_without_error_count() {
+    fn only_partitions_with_a_leader_and_no_error_count() {
         let partition = |partition_index, error_code, leader_id| MetadataResponsePartition {
             partition_index,
             error_code,
@@ -81,7 +81,7 @@ mod tests {
         let partitions = vec![partition(0, 0, 1), partition(1, 5, -1), partition(2, 0, 1), partition(3, 0, -1)];
         let topic = MetadataResponseTopic { name: Some("t".into()), partitions, ..Default::default() };
         let response = MetadataResponse { topics: vec![topic], ..Default::default() };
-        let bytes = answer(|w| response.encode(w, METADATA_VERSION));
+        let bytes = response_frame(|w| response.encode(w, METADATA_VERSION));
         assert_eq!(leaders(&bytes[4..]).unwrap(), 2);
         assert!(leaders(&bytes[4..30]).is_err());
     }

@@ -2,7 +2,7 @@
 
 use super::admin::METADATA_VERSION;
 use super::produce::PRODUCE_VERSION;
-use super::{AnswerError, body, frame};
+use super::{ResponseError, body, frame};
 use protocol::EncodeError;
 use protocol::messages::elect_leaders::ElectLeadersRequest;
 use protocol::messages::metadata::MetadataResponse;
@@ -10,7 +10,7 @@ use protocol::messages::produce::{ProduceRequest, ProduceResponse};
 
 /// A partition that has a leader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Led {
+pub struct PartitionInfo {
     /// Its topic.
     pub topic: String,
     /// Its index.
@@ -18,17 +18,22 @@ pub struct Led {
     /// The leader's id.
     pub leader: usize,
     /// The size of the ISR.
-    pub in_sync: usize,
+    pub isr_size: usize,
 }
 
 /// The partitions of a Metadata answer (without its length prefix) that have a leader, in order.
-pub fn led(answer: &[u8]) -> Result<Vec<Led>, AnswerError> {
+pub fn partition_infos(response: &[u8]) -> Result<Vec<PartitionInfo>, ResponseError> {
     let mut all = Vec::new();
-    for topic in MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?.topics {
+    for topic in MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         all.extend(topic.partitions.iter().filter_map(|p| {
             let leader = usize::try_from(p.leader_id).ok()?;
-            Some(Led { topic: name.to_owned(), partition: p.partition_index, leader, in_sync: p.isr_nodes.len() })
+            Some(PartitionInfo {
+                topic: name.to_owned(),
+                partition: p.partition_index,
+                leader,
+                isr_size: p.isr_nodes.len(),
+            })
         }));
     }
     all.sort();
@@ -36,8 +41,8 @@ pub fn led(answer: &[u8]) -> Result<Vec<Led>, AnswerError> {
 }
 
 /// The number of live brokers in a Metadata response (without its length prefix).
-pub fn brokers(answer: &[u8]) -> Result<usize, AnswerError> {
-    Ok(MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?.brokers.len())
+pub fn brokers(response: &[u8]) -> Result<usize, ResponseError> {
+    Ok(MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?.brokers.len())
 }
 
 /// An ElectLeaders request for the preferred leaders of all partitions.
@@ -46,16 +51,16 @@ pub fn elect_preferred() -> Result<Vec<u8>, EncodeError> {
 }
 
 /// A Produce request, acks=all, with the same records for each of `partitions`, which are in order.
-pub fn produce_to_each(partitions: &[&Led], records: &[u8]) -> Result<Vec<u8>, EncodeError> {
-    let entries = partitions.iter().map(|led| (led.topic.as_str(), led.partition, records));
+pub fn produce_to_each(partitions: &[&PartitionInfo], records: &[u8]) -> Result<Vec<u8>, EncodeError> {
+    let entries = partitions.iter().map(|info| (info.topic.as_str(), info.partition, records));
     let request = ProduceRequest { timeout_ms: 20_000, ..requests::produce_many(entries) };
     frame(PRODUCE_VERSION, &request)
 }
 
 /// Topic and index of the partitions that a Produce answer (without its length prefix) acknowledges.
-pub fn acknowledged(answer: &[u8]) -> Result<Vec<(String, i32)>, AnswerError> {
+pub fn acknowledged(response: &[u8]) -> Result<Vec<(String, i32)>, ResponseError> {
     let mut all = Vec::new();
-    for topic in ProduceResponse::decode(&mut body(answer)?, PRODUCE_VERSION)?.responses {
+    for topic in ProduceResponse::decode(&mut body(response)?, PRODUCE_VERSION)?.responses {
         let taken = topic.partition_responses.iter().filter(|p| p.error_code == 0);
         all.extend(taken.map(|p| (String::from(&*topic.name), p.index)));
     }

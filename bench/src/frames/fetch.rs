@@ -1,6 +1,6 @@
 //! Fetch: a request whose offset is patched in place, and the fields that precede a response's records.
 
-use super::{AnswerError, check_code, frame, i16_at, i32_at, i64_at};
+use super::{ResponseError, check_code, frame, i16_at, i32_at, i64_at};
 use protocol::EncodeError;
 use protocol::messages::fetch::FetchRequest;
 
@@ -57,61 +57,61 @@ pub struct FirstBatch {
 
 /// Parses the head of a response of `len` bytes (without its length prefix) from the bytes received so far. Returns
 /// `None` if more are needed.
-pub fn fetch_head(front: &[u8], len: usize) -> Result<Option<FetchHead>, AnswerError> {
-    match read_head(front) {
-        Err(AnswerError::Short(_)) if front.len() < len => Ok(None),
+pub fn fetch_head(received: &[u8], len: usize) -> Result<Option<FetchHead>, ResponseError> {
+    match read_head(received) {
+        Err(ResponseError::Short(_)) if received.len() < len => Ok(None),
         other => other.map(Some),
     }
 }
 
-fn read_head(front: &[u8]) -> Result<FetchHead, AnswerError> {
+fn read_head(received: &[u8]) -> Result<FetchHead, ResponseError> {
     // correlation, throttle, error, session, topic count, name, partition count, index, error
-    check_code(i16_at(front, 8)?)?;
-    let name = i16_at(front, 18)?.max(0) as usize;
+    check_code(i16_at(received, 8)?)?;
+    let name = i16_at(received, 18)?.max(0) as usize;
     let at = 20 + name + 4 + 4;
-    check_code(i16_at(front, at)?)?;
-    let high_watermark = i64_at(front, at + 2)?;
+    check_code(i16_at(received, at)?)?;
+    let high_watermark = i64_at(received, at + 2)?;
     // high watermark, last stable offset, log start, aborted transactions (16 bytes each), preferred replica, length
-    let aborted = i32_at(front, at + 26)?.max(0) as usize;
+    let aborted = i32_at(received, at + 26)?.max(0) as usize;
     let len_at = at + 30 + aborted * 16 + 4;
-    let records_len = i32_at(front, len_at)?.max(0) as usize;
-    let first = if records_len < protocol::batch::HEADER_LEN { None } else { Some(first_batch(front, len_at + 4)?) };
+    let records_len = i32_at(received, len_at)?.max(0) as usize;
+    let first = if records_len < protocol::batch::HEADER_LEN { None } else { Some(first_batch(received, len_at + 4)?) };
     Ok(FetchHead { high_watermark, records_len, first })
 }
 
-fn first_batch(front: &[u8], at: usize) -> Result<FirstBatch, AnswerError> {
+fn first_batch(received: &[u8], at: usize) -> Result<FirstBatch, ResponseError> {
     Ok(FirstBatch {
-        base_offset: i64_at(front, at)?,
-        len: 12 + i32_at(front, at + 8)?.max(0) as usize,
-        records: i64::from(i32_at(front, at + 23)?) + 1,
+        base_offset: i64_at(received, at)?,
+        len: 12 + i32_at(received, at + 8)?.max(0) as usize,
+        records: i64::from(i32_at(received, at + 23)?) + 1,
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{batch, testing::fetch_answer};
+    use super::super::{batch, testing::fetch_response};
     use super::*;
 
     #[test]
-    fn the_front_says_what_comes_and_asks_for_more_until_it_is_there() {
+    fn the_head_is_parsed_once_it_is_complete() {
         let (one, count) = batch(1000, 100, 0);
-        let answer = fetch_answer(0, 500, &[&one[..], &one].concat());
+        let response = fetch_response(0, 500, &[&one[..], &one].concat());
         let first = FirstBatch { base_offset: 0, len: one.len(), records: count as i64 };
         let expected = FetchHead { high_watermark: 500, records_len: 2 * one.len(), first: Some(first) };
-        let body = &answer[4..];
+        let body = &response[4..];
         let enough = (0..body.len()).find(|n| fetch_head(&body[..*n], body.len()).unwrap().is_some()).unwrap();
         assert!(enough < 200, "{enough} bytes were needed");
         for n in enough..body.len() {
             assert_eq!(fetch_head(&body[..n], body.len()).unwrap(), Some(expected));
         }
         let short = fetch_head(&body[..30], 30);
-        assert!(matches!(short, Err(AnswerError::Short(30))), "an answer that ends early is one: {short:?}");
+        assert!(matches!(short, Err(ResponseError::Short(30))), "an answer that ends early is one: {short:?}");
     }
 
     #[test]
     fn an_error_is_seen_before_records_are_looked_for() {
-        let answer = fetch_answer(3, 0, &[]);
-        assert!(matches!(fetch_head(&answer[4..], answer.len() - 4), Err(AnswerError::Code(3))));
+        let response = fetch_response(3, 0, &[]);
+        assert!(matches!(fetch_head(&response[4..], response.len() - 4), Err(ResponseError::Code(3))));
     }
 
     #[test]

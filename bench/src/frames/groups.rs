@@ -1,6 +1,6 @@
 //! FindCoordinator and OffsetCommit. Group membership is in [`members`](crate::members).
 
-use super::{AnswerError, check_code, frame, i16_at, i32_at};
+use super::{ResponseError, check_code, frame, i16_at, i32_at};
 use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::find_coordinator::FindCoordinatorRequest;
@@ -10,7 +10,7 @@ pub(super) const COMMIT_VERSION: i16 = 7;
 const FIND_VERSION: i16 = 2;
 
 /// The first ApiVersions version with the client's software name.
-const INTRODUCTION_VERSION: i16 = 3;
+const API_VERSIONS_VERSION: i16 = 3;
 
 /// An OffsetCommit request for one partition, from a consumer with manual assignment. Its group has no members, so no
 /// rebalance affects the measurement.
@@ -19,16 +19,16 @@ pub fn commit(group: &str, topic: &str, partition: i32, offset: i64) -> Result<V
 }
 
 /// The error of an OffsetCommit answer (without its length prefix) for one partition.
-pub fn committed(answer: &[u8]) -> Result<(), AnswerError> {
+pub fn committed(response: &[u8]) -> Result<(), ResponseError> {
     // correlation, throttle, topic count, name, partition count, index, error
-    let name = i16_at(answer, 12)?.max(0) as usize;
-    check_code(i16_at(answer, 14 + name + 4 + 4)?)
+    let name = i16_at(response, 12)?.max(0) as usize;
+    check_code(i16_at(response, 14 + name + 4 + 4)?)
 }
 
 /// An ApiVersions request with the client's software name and version.
-pub fn introduction(software: &str, version: &str) -> Result<Vec<u8>, EncodeError> {
+pub fn versions_with_software(software: &str, version: &str) -> Result<Vec<u8>, EncodeError> {
     let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: version.into() };
-    frame(INTRODUCTION_VERSION, &request)
+    frame(API_VERSIONS_VERSION, &request)
 }
 
 /// A FindCoordinator request for a group; the first one makes a broker create `__consumer_offsets`.
@@ -38,14 +38,14 @@ pub fn find_coordinator(group: &str) -> Result<Vec<u8>, EncodeError> {
 }
 
 /// The error of a FindCoordinator answer (without its length prefix).
-pub fn coordinator_found(answer: &[u8]) -> Result<(), AnswerError> {
-    i32_at(answer, 4)?;
-    check_code(i16_at(answer, 8)?)
+pub fn coordinator_found(response: &[u8]) -> Result<(), ResponseError> {
+    i32_at(response, 4)?;
+    check_code(i16_at(response, 8)?)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::answer;
+    use super::super::testing::response_frame;
     use super::*;
     use protocol::Reader;
     use protocol::messages::find_coordinator::FindCoordinatorResponse;
@@ -55,7 +55,7 @@ mod tests {
     };
 
     #[test]
-    fn a_commit_says_what_it_should_and_its_answer_is_understood() {
+    fn a_commit_is_encoded_and_its_response_parsed() {
         let bytes = commit("group", "topic", 3, 77).unwrap();
         let mut r = Reader::new(&bytes[4..]);
         protocol::RequestHeader::decode(&mut r).unwrap();
@@ -68,20 +68,20 @@ mod tests {
             let topic =
                 OffsetCommitResponseTopic { name: "topic".into(), partitions: vec![partition], ..Default::default() };
             let response = OffsetCommitResponse { topics: vec![topic], ..Default::default() };
-            let bytes = answer(|w| response.encode(w, COMMIT_VERSION));
+            let bytes = response_frame(|w| response.encode(w, COMMIT_VERSION));
             match committed(&bytes[4..]) {
                 Ok(()) => assert_eq!(error_code, 0),
-                Err(error) => assert!(matches!(error, AnswerError::Code(25)), "{error}"),
+                Err(error) => assert!(matches!(error, ResponseError::Code(25)), "{error}"),
             }
             assert!((4..bytes.len()).all(|cut| committed(&bytes[4..cut]).is_err()), "half an answer is none");
         }
     }
 
     #[test]
-    fn a_coordinator_that_is_not_there_yet_is_an_error() {
+    fn an_unavailable_coordinator_is_an_error() {
         for error_code in [0, 15] {
             let response = FindCoordinatorResponse { error_code, ..Default::default() };
-            let bytes = answer(|w| response.encode(w, FIND_VERSION));
+            let bytes = response_frame(|w| response.encode(w, FIND_VERSION));
             assert_eq!(coordinator_found(&bytes[4..]).is_ok(), error_code == 0);
         }
     }

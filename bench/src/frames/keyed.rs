@@ -1,7 +1,7 @@
 //! The requests of [keyed producers and consumers](crate::load::keyed), other than Fetch. Responses come without their length prefix.
 
 use super::produce::PRODUCE_VERSION;
-use super::{AnswerError, body, check_code, frame};
+use super::{ResponseError, body, check_code, frame};
 use protocol::EncodeError;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ListOffsetsResponse, ProduceResponse};
 
@@ -14,7 +14,7 @@ pub(crate) fn init_producer_id() -> Result<Vec<u8>, EncodeError> {
 }
 
 /// The producer id and epoch in the response to [`init_producer_id`].
-pub(crate) fn producer_id(response: &[u8]) -> Result<(i64, i16), AnswerError> {
+pub(crate) fn producer_id(response: &[u8]) -> Result<(i64, i16), ResponseError> {
     let response = InitProducerIdResponse::decode(&mut body(response)?, INIT_VERSION)?;
     check_code(response.error_code).map(|()| (response.producer_id, response.producer_epoch))
 }
@@ -25,10 +25,10 @@ pub(crate) fn list_end_offset(topic: &str, partition: i32) -> Result<Vec<u8>, En
 }
 
 /// The offset in the response to [`list_end_offset`].
-pub(crate) fn listed_offset(response: &[u8]) -> Result<i64, AnswerError> {
+pub(crate) fn listed_offset(response: &[u8]) -> Result<i64, ResponseError> {
     let response = ListOffsetsResponse::decode(&mut body(response)?, LIST_VERSION)?;
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-    let partition = partition.ok_or(AnswerError::Unexpected("no offset"))?;
+    let partition = partition.ok_or(ResponseError::Unexpected("no offset"))?;
     check_code(partition.error_code).map(|()| partition.offset)
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn produce_batches(topic: &str, batches: &[(i32, Vec<u8>)]) -> Result
 }
 
 /// Fails with the first error in the response to [`produce_batches`].
-pub(crate) fn all_produced(response: &[u8]) -> Result<(), AnswerError> {
+pub(crate) fn all_produced(response: &[u8]) -> Result<(), ResponseError> {
     let response = ProduceResponse::decode(&mut body(response)?, PRODUCE_VERSION)?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     partitions.try_for_each(|partition| check_code(partition.error_code))

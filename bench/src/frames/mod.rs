@@ -17,19 +17,19 @@ pub(crate) use fetch::FETCH_VERSION;
 pub(crate) use keyed::{all_produced, init_producer_id, list_end_offset, listed_offset, produce_batches, producer_id};
 
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};
-pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
+pub use cluster::{PartitionInfo, acknowledged, brokers, elect_preferred, partition_infos, produce_to_each};
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};
-pub use groups::{commit, committed, coordinator_found, find_coordinator, introduction};
+pub use groups::{commit, committed, coordinator_found, find_coordinator, versions_with_software};
 pub use json::json_batch;
 pub use produce::{batch, produce, produce_head, produced};
-pub use secured::{ample_quotas, rules};
+pub use secured::{create_acls, unreachable_quotas};
 
 use protocol::client::{Api, InFlight};
 use protocol::{EncodeError, Reader};
 
 /// Why a response is not a success.
 #[derive(Debug, thiserror::Error)]
-pub enum AnswerError {
+pub enum ResponseError {
     /// The broker returned an error code.
     #[error("the broker answered error {0} ({name})", name = protocol::ErrorCode::try_from(*.0).map_or("unknown", |c| c.name()))]
     Code(i16),
@@ -55,7 +55,7 @@ pub enum AnswerError {
     },
     /// The response has no complete batch.
     #[error("{got} bytes of records came of a batch of {batch}: ask for more at once")]
-    Cut {
+    Truncated {
         /// The bytes received.
         got: usize,
         /// The size of the batch in bytes.
@@ -69,27 +69,27 @@ pub(crate) fn frame<Q: Api>(version: i16, request: &Q) -> Result<Vec<u8>, Encode
 }
 
 /// What follows the correlation id of a response without its length prefix.
-pub(crate) fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
-    answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
+pub(crate) fn body(response: &[u8]) -> Result<Reader<'_>, ResponseError> {
+    response.get(4..).map(Reader::new).ok_or(ResponseError::Short(response.len()))
 }
 
-pub(crate) fn check_code(code: i16) -> Result<(), AnswerError> {
-    if code == 0 { Ok(()) } else { Err(AnswerError::Code(code)) }
+pub(crate) fn check_code(code: i16) -> Result<(), ResponseError> {
+    if code == 0 { Ok(()) } else { Err(ResponseError::Code(code)) }
 }
 
-fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N], AnswerError> {
-    bytes.get(at..).and_then(|b| b.first_chunk::<N>()).copied().ok_or(AnswerError::Short(bytes.len()))
+fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N], ResponseError> {
+    bytes.get(at..).and_then(|b| b.first_chunk::<N>()).copied().ok_or(ResponseError::Short(bytes.len()))
 }
 
-fn i16_at(bytes: &[u8], at: usize) -> Result<i16, AnswerError> {
+fn i16_at(bytes: &[u8], at: usize) -> Result<i16, ResponseError> {
     array(bytes, at).map(i16::from_be_bytes)
 }
 
-fn i32_at(bytes: &[u8], at: usize) -> Result<i32, AnswerError> {
+fn i32_at(bytes: &[u8], at: usize) -> Result<i32, ResponseError> {
     array(bytes, at).map(i32::from_be_bytes)
 }
 
-fn i64_at(bytes: &[u8], at: usize) -> Result<i64, AnswerError> {
+fn i64_at(bytes: &[u8], at: usize) -> Result<i64, ResponseError> {
     array(bytes, at).map(i64::from_be_bytes)
 }
 
@@ -105,7 +105,7 @@ pub(crate) mod testing {
     use protocol::{EncodeError, Records, Writer};
 
     /// A frame, length prefix included.
-    pub(crate) fn answer(encode: impl Fn(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
+    pub(crate) fn response_frame(encode: impl Fn(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
         let mut w = Writer::new();
         encode(&mut w).unwrap();
         let body = [&1_i32.to_be_bytes()[..], &w.into_bytes().unwrap()].concat();
@@ -113,28 +113,28 @@ pub(crate) mod testing {
     }
 
     /// A Produce response for one partition.
-    pub(crate) fn produce_answer(error_code: i16, base_offset: i64) -> Vec<u8> {
+    pub(crate) fn produce_response(error_code: i16, base_offset: i64) -> Vec<u8> {
         let partition = PartitionProduceResponse { index: 3, error_code, base_offset, ..Default::default() };
         let topic =
             TopicProduceResponse { name: "topic".into(), partition_responses: vec![partition], ..Default::default() };
         let response = ProduceResponse { responses: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, PRODUCE_VERSION))
+        response_frame(|w| response.encode(w, PRODUCE_VERSION))
     }
 
     /// A successful OffsetCommit response for one partition.
-    pub(crate) fn commit_answer(topic: &str) -> Vec<u8> {
+    pub(crate) fn commit_response(topic: &str) -> Vec<u8> {
         let partition = OffsetCommitResponsePartition { partition_index: 0, error_code: 0 };
         let topic = OffsetCommitResponseTopic { name: topic.into(), partitions: vec![partition], ..Default::default() };
         let response = OffsetCommitResponse { topics: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, COMMIT_VERSION))
+        response_frame(|w| response.encode(w, COMMIT_VERSION))
     }
 
     /// A Fetch response for one partition of topic `t`.
-    pub(crate) fn fetch_answer(error_code: i16, high_watermark: i64, records: &[u8]) -> Vec<u8> {
+    pub(crate) fn fetch_response(error_code: i16, high_watermark: i64, records: &[u8]) -> Vec<u8> {
         let records = Records::Bytes(records);
         let partition = PartitionData { error_code, high_watermark, records, ..Default::default() };
         let topic = FetchableTopicResponse { topic: "t".into(), partitions: vec![partition], ..Default::default() };
         let response = FetchResponse { responses: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, FETCH_VERSION))
+        response_frame(|w| response.encode(w, FETCH_VERSION))
     }
 }

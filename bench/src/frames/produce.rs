@@ -1,6 +1,6 @@
 //! Produce: record batches, requests and responses.
 
-use super::{AnswerError, check_code, frame, i16_at, i64_at};
+use super::{ResponseError, check_code, frame, i16_at, i64_at};
 use protocol::EncodeError;
 use protocol::batch::BatchBuilder;
 use protocol::messages::produce::ProduceRequest;
@@ -40,24 +40,24 @@ pub fn produce_head(topic: &str, partition: i32, acks: i16, records: &[u8]) -> R
 }
 
 /// Checks a Produce answer (without its length prefix) and returns the base offset.
-pub fn produced(answer: &[u8]) -> Result<i64, AnswerError> {
+pub fn produced(response: &[u8]) -> Result<i64, ResponseError> {
     // correlation, topic count, name, partition count, index, error, base offset
-    let name = i16_at(answer, 8)?.max(0) as usize;
+    let name = i16_at(response, 8)?.max(0) as usize;
     let at = 10 + name + 4 + 4;
-    check_code(i16_at(answer, at)?)?;
-    i64_at(answer, at + 2)
+    check_code(i16_at(response, at)?)?;
+    i64_at(response, at + 2)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::produce_answer;
+    use super::super::testing::produce_response;
     use super::*;
 
     #[test]
-    fn a_produce_answer_gives_its_offset_or_its_error() {
-        assert_eq!(produced(&produce_answer(0, 77)[4..]).unwrap(), 77);
-        assert!(matches!(produced(&produce_answer(10, 77)[4..]), Err(AnswerError::Code(10))));
-        let whole = produce_answer(0, 77);
+    fn a_produce_response_yields_its_offset_or_its_error() {
+        assert_eq!(produced(&produce_response(0, 77)[4..]).unwrap(), 77);
+        assert!(matches!(produced(&produce_response(10, 77)[4..]), Err(ResponseError::Code(10))));
+        let whole = produce_response(0, 77);
         assert!((4..24).all(|cut| produced(&whole[4..cut]).is_err()));
     }
 

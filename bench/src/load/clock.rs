@@ -74,18 +74,18 @@ impl WindowClock {
     }
 
     /// Returns true exactly once: when the warm-up has met its minimums, or reached one of its limits.
-    pub(super) fn begins(&mut self, now: Instant, answered: u64, bytes: u64) -> bool {
+    pub(super) fn begins(&mut self, now: Instant, responses: u64, bytes: u64) -> bool {
         if self.counting_since.is_some() {
             return false;
         }
         let (w, lasted) = (&self.window, now - self.begin);
         if let Some(warm_up) = self.warm_up.as_mut().filter(|it| (it.rates.len() as u64) < lasted.as_secs()) {
             let earlier: f64 = warm_up.rates.iter().sum();
-            warm_up.sample(now, answered as f64 - earlier);
+            warm_up.sample(now, responses as f64 - earlier);
         }
 
         let is_flat = self.warm_up.as_ref().is_none_or(WarmUp::is_done);
-        let warm = lasted >= w.warm_up && answered >= w.warm_up_requests && is_flat;
+        let warm = lasted >= w.warm_up && responses >= w.warm_up_requests && is_flat;
         let begins = warm || lasted >= w.warm_up_max || bytes >= w.warm_up_bytes_max;
         if begins {
             self.counting_since = Some(now);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_warm_up_takes_its_time_and_its_work_but_not_for_ever() {
+    fn a_warm_up_respects_its_minimums_and_limits() {
         let begin = Instant::now();
         let window = Window {
             warm_up: Duration::from_secs(2),
@@ -162,8 +162,8 @@ mod tests {
             duration: Duration::from_secs(3),
             bytes_max: 50,
         };
-        let begins = |s: u64, answered, bytes| {
-            WindowClock::new(window, begin).begins(begin + Duration::from_secs(s), answered, bytes)
+        let begins = |s: u64, responses, bytes| {
+            WindowClock::new(window, begin).begins(begin + Duration::from_secs(s), responses, bytes)
         };
         assert!(!begins(1, 100, 0), "too early");
         assert!(!begins(2, 99, 0), "too little work");

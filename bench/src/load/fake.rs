@@ -86,15 +86,15 @@ impl Logs {
         assert_eq!(protocol::crc::crc32c(&batch[21..]), crc, "the batch came whole");
         self.produced += 1;
         if self.refuse_after.is_some_and(|n| self.produced > n) {
-            return testing::produce_answer(2, -1);
+            return testing::produce_response(2, -1);
         }
-        testing::produce_answer(0, self.append(&topic.name, partition.index, batch))
+        testing::produce_response(0, self.append(&topic.name, partition.index, batch))
     }
 
     fn commit(&mut self, body: &mut Reader<'_>) -> Vec<u8> {
         let request = OffsetCommitRequest::decode(body, 7).unwrap();
         *self.commits.entry(request.group_id.to_string()).or_default() += 1;
-        testing::commit_answer(&request.topics[0].name)
+        testing::commit_response(&request.topics[0].name)
     }
 
     fn fetch(&mut self, body: &mut Reader<'_>) -> Vec<u8> {
@@ -115,7 +115,7 @@ impl Logs {
             }
             records.extend_from_slice(batch);
         }
-        testing::fetch_answer(0, end, &records)
+        testing::fetch_response(0, end, &records)
     }
 }
 
@@ -123,19 +123,19 @@ fn serve(mut socket: TcpStream, logs: &Mutex<Logs>) {
     while let Ok(frame) = Incoming::default().read(&mut socket) {
         let mut body = Reader::new(&frame);
         let header = RequestHeader::decode(&mut body).unwrap();
-        let (answer, delay) = {
+        let (response, delay) = {
             let mut logs = logs.lock().unwrap();
-            let answer = match header.api_key {
+            let response = match header.api_key {
                 0 => logs.produce(&mut body),
                 8 => logs.commit(&mut body),
                 _ => logs.fetch(&mut body),
             };
-            (answer, logs.delay)
+            (response, logs.delay)
         };
         // A long poll that finds nothing would wait, too.
-        let empty = header.api_key == 1 && answer.len() < 100;
+        let empty = header.api_key == 1 && response.len() < 100;
         std::thread::sleep(if empty { Duration::from_millis(2) } else { delay });
-        if socket.write_all(&answer).is_err() {
+        if socket.write_all(&response).is_err() {
             return;
         }
     }

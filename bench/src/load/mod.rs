@@ -26,7 +26,7 @@ mod tests;
 
 pub(crate) use clock::cpu_time;
 pub(crate) use outbox::Outbox;
-pub use plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers};
+pub use plan::{LoadError, Options, Pace, Plan, ReadMode, Readers, RequestKind, Window, Writers};
 pub use run::{run, run_until, run_with};
 pub(crate) use socket::connect;
 
@@ -39,19 +39,19 @@ use std::time::Duration;
 pub const STALL_S: u64 = 30;
 
 /// Sends one request over a blocking socket and returns the answer without its length prefix.
-pub fn ask(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
+pub fn send_request(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(Duration::from_secs(STALL_S)))?;
-    ask_on(&mut socket, request)
+    send_request_on(&mut socket, request)
 }
 
 /// Like [`send_request`], on an existing connection.
-pub fn ask_on(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
+pub fn send_request_on(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
     socket.write_all(request)?;
-    answer_on(socket)
+    read_response(socket)
 }
 
 /// The next answer on a connection, without its length prefix.
-pub fn answer_on(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+pub fn read_response(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     Incoming::default().read(socket)
 }

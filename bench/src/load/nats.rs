@@ -19,7 +19,7 @@ const SLOT_DIGITS: usize = 4;
 
 /// The server's protocol operations, as far as a publisher needs them.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Said<'a> {
+pub enum ServerOp<'a> {
     /// `INFO`, `+OK`, `PONG`: nothing to do.
     Nothing,
     /// The client must reply with `PONG`.
@@ -32,7 +32,7 @@ pub enum Said<'a> {
 
 /// Parses the first operation, and returns it with its length, or `None` if it is incomplete. The client does not
 /// enable headers, so `HMSG` never occurs.
-pub fn next_said(bytes: &[u8]) -> Option<(Said<'_>, usize)> {
+pub fn parse_op(bytes: &[u8]) -> Option<(ServerOp<'_>, usize)> {
     let line_len = bytes.windows(2).position(|w| w == b"\r\n")?;
     let line = &bytes[..line_len];
     let after = line_len + 2;
@@ -42,22 +42,22 @@ pub fn next_said(bytes: &[u8]) -> Option<(Said<'_>, usize)> {
         let subject = words.next().unwrap_or_default();
         let len: usize = words.next_back().and_then(|w| std::str::from_utf8(w).ok()?.parse().ok()).unwrap_or(0);
         let payload = bytes.get(after..after + len)?;
-        let said = match bytes.get(after + len..after + len + 2)? {
-            b"\r\n" => Said::Message(subject, payload),
-            _ => Said::Error(line),
+        let op = match bytes.get(after + len..after + len + 2)? {
+            b"\r\n" => ServerOp::Message(subject, payload),
+            _ => ServerOp::Error(line),
         };
-        return Some((said, after + len + 2));
+        return Some((op, after + len + 2));
     }
-    let said = match line {
-        b"PING" => Said::Ping,
-        _ if line.starts_with(b"-ERR") => Said::Error(line),
-        _ => Said::Nothing,
+    let op = match line {
+        b"PING" => ServerOp::Ping,
+        _ if line.starts_with(b"-ERR") => ServerOp::Error(line),
+        _ => ServerOp::Nothing,
     };
-    Some((said, after))
+    Some((op, after))
 }
 
 /// Opens a connection, sends `CONNECT`, and subscribes to `inbox`.
-fn greet(address: SocketAddr, inbox: &str) -> io::Result<std::net::TcpStream> {
+fn connect_and_subscribe(address: SocketAddr, inbox: &str) -> io::Result<std::net::TcpStream> {
     let mut socket = std::net::TcpStream::connect(address)?;
     socket.set_nodelay(true)?;
     let hello =
@@ -67,25 +67,25 @@ fn greet(address: SocketAddr, inbox: &str) -> io::Result<std::net::TcpStream> {
 }
 
 /// Sends one request and waits for its answer.
-pub fn ask(address: SocketAddr, subject: &str, payload: &str) -> io::Result<Vec<u8>> {
-    let mut socket = greet(address, "_INBOX.ask")?;
+pub fn send_request(address: SocketAddr, subject: &str, payload: &str) -> io::Result<Vec<u8>> {
+    let mut socket = connect_and_subscribe(address, "_INBOX.ask")?;
     socket.set_read_timeout(Some(Duration::from_secs(STALL_S)))?;
     socket.write_all(format!("PUB {subject} _INBOX.ask.1 {}\r\n{payload}\r\n", payload.len()).as_bytes())?;
     let mut got = Vec::new();
-    let mut room = [0; 4096];
+    let mut buffer = [0; 4096];
     loop {
-        while let Some((said, len)) = next_said(&got) {
-            match said {
-                Said::Message(_, payload) => return Ok(payload.to_vec()),
-                Said::Error(text) => return Err(io::Error::other(String::from_utf8_lossy(text).into_owned())),
-                Said::Ping => socket.write_all(b"PONG\r\n")?,
-                Said::Nothing => {}
+        while let Some((op, len)) = parse_op(&got) {
+            match op {
+                ServerOp::Message(_, payload) => return Ok(payload.to_vec()),
+                ServerOp::Error(text) => return Err(io::Error::other(String::from_utf8_lossy(text).into_owned())),
+                ServerOp::Ping => socket.write_all(b"PONG\r\n")?,
+                ServerOp::Nothing => {}
             }
             got.drain(..len);
         }
-        match socket.read(&mut room)? {
+        match socket.read(&mut buffer)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            n => got.extend_from_slice(&room[..n]),
+            n => got.extend_from_slice(&buffer[..n]),
         }
     }
 }
@@ -95,8 +95,8 @@ pub fn create_streams(address: SocketAddr, streams: i32, bytes_max: i64) -> io::
     for n in 0..streams {
         let config = serde_json::json!({"name": format!("bench{n}"), "subjects": [format!("bench.{n}")],
             "storage": "file", "retention": "limits", "discard": "old", "num_replicas": 1, "max_bytes": bytes_max});
-        let answer = ask(address, &format!("$JS.API.STREAM.CREATE.bench{n}"), &config.to_string())?;
-        let json: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+        let response = send_request(address, &format!("$JS.API.STREAM.CREATE.bench{n}"), &config.to_string())?;
+        let json: serde_json::Value = serde_json::from_slice(&response).unwrap_or_default();
         if json.get("error").is_some() {
             return Err(io::Error::other(format!("stream bench{n}: {}", json["error"])));
         }
@@ -149,14 +149,14 @@ pub fn run(
     let mut conns = Vec::new();
     let begin = Instant::now();
     for conn in 0..writers.connections {
-        let made = connect(address, writers, conn, depth, batch_len, &poll);
-        let mut made = made.map_err(|error| LoadError::Socket { conn, error })?;
-        (0..depth).for_each(|slot| made.publish(slot, &payload, begin));
-        conns.push(made);
+        let connection = connect(address, writers, conn, depth, batch_len, &poll);
+        let mut connection = connection.map_err(|error| LoadError::Socket { conn, error })?;
+        (0..depth).for_each(|slot| connection.publish(slot, &payload, begin));
+        conns.push(connection);
     }
     let mut clock = WindowClock::new(window, begin);
     let (mut busy, mut stats, mut from) = (Busy::new(), Stats::default(), begin);
-    let (mut answered, mut bytes, mut last_answer) = (0, 0, begin);
+    let (mut responses, mut bytes, mut last_response) = (0, 0, begin);
     let mut events = Events::with_capacity(1024);
     loop {
         match poll.poll(&mut events, Some(Duration::from_millis(20))) {
@@ -164,7 +164,7 @@ pub fn run(
             other => other?,
         }
         let now = Instant::now();
-        if clock.begins(now, answered, bytes) {
+        if clock.begins(now, responses, bytes) {
             (busy, stats, from, bytes) = (Busy::new(), Stats::default(), now, 0);
             on_begin();
         }
@@ -172,16 +172,21 @@ pub fn run(
             let conn = event.token().0;
             let c = &mut conns[conn];
             c.writable |= event.is_writable();
-            let wrong = |error| LoadError::Socket { conn, error };
-            c.receive().map_err(wrong)?;
+            let failed = |error| LoadError::Socket { conn, error };
+            c.receive().map_err(failed)?;
             let now = Instant::now();
             while let Some(slot) = c.next_ack(conn)? {
-                stats.writes.answered(now - c.due[slot], batch_len, records, now.saturating_duration_since(from));
-                (answered, bytes, last_answer) = (answered + 1, bytes + batch_len as u64, now);
+                stats.writes.record_response(
+                    now - c.due[slot],
+                    batch_len,
+                    records,
+                    now.saturating_duration_since(from),
+                );
+                (responses, bytes, last_response) = (responses + 1, bytes + batch_len as u64, now);
                 c.publish(slot, &payload, now);
             }
             if c.writable {
-                c.writable = c.outbox.flush(&mut c.socket).map_err(wrong)?;
+                c.writable = c.outbox.flush(&mut c.socket).map_err(failed)?;
             }
         }
         let after = Instant::now();
@@ -190,7 +195,7 @@ pub fn run(
             stats.generator_busy = busy.share(stats.elapsed);
             return Ok(stats);
         }
-        if after - last_answer > Duration::from_secs(STALL_S) {
+        if after - last_response > Duration::from_secs(STALL_S) {
             return Err(LoadError::Stalled(STALL_S));
         }
     }
@@ -198,11 +203,11 @@ pub fn run(
 
 impl Conn {
     fn receive(&mut self) -> io::Result<()> {
-        let mut room = [0; 16 * 1024];
+        let mut buffer = [0; 16 * 1024];
         loop {
-            match self.socket.read(&mut room) {
+            match self.socket.read(&mut buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(n) => self.inbox.extend_from_slice(&room[..n]),
+                Ok(n) => self.inbox.extend_from_slice(&buffer[..n]),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -211,15 +216,15 @@ impl Conn {
 
     /// The slot of the next acknowledged message.
     fn next_ack(&mut self, conn: usize) -> Result<Option<usize>, LoadError> {
-        while let Some((said, len)) = next_said(&self.inbox) {
-            let slot = match said {
-                Said::Message(subject, payload) => Some(acknowledged(subject, payload, conn)?),
-                Said::Error(text) => return Err(refused(conn, text)),
-                Said::Ping => {
+        while let Some((op, len)) = parse_op(&self.inbox) {
+            let slot = match op {
+                ServerOp::Message(subject, payload) => Some(acknowledged(subject, payload, conn)?),
+                ServerOp::Error(text) => return Err(refused(conn, text)),
+                ServerOp::Ping => {
                     self.outbox.push_bytes(b"PONG\r\n");
                     None
                 }
-                Said::Nothing => None,
+                ServerOp::Nothing => None,
             };
             self.inbox.drain(..len);
             if let Some(slot) = slot.filter(|slot| *slot < self.due.len()) {
@@ -230,8 +235,8 @@ impl Conn {
     }
 }
 
-fn refused(conn: usize, words: &[u8]) -> LoadError {
-    LoadError::Refused { conn, answer: String::from_utf8_lossy(words).into_owned() }
+fn refused(conn: usize, text: &[u8]) -> LoadError {
+    LoadError::Refused { conn, response: String::from_utf8_lossy(text).into_owned() }
 }
 
 /// The slot in a reply subject, if the payload is an acknowledgement: `{"stream":"bench0","seq":17}`.
@@ -253,7 +258,7 @@ fn connect(
     poll: &Poll,
 ) -> io::Result<Conn> {
     let inbox = format!("_INBOX.c{conn}");
-    let socket = greet(address, &inbox)?;
+    let socket = connect_and_subscribe(address, &inbox)?;
     socket.set_nonblocking(true)?;
     let mut socket = TcpStream::from_std(socket);
     poll.registry().register(&mut socket, Token(conn), Interest::READABLE | Interest::WRITABLE)?;
@@ -280,27 +285,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_server_says_is_split_wherever_it_is_cut() {
-        let said = b"INFO {\"max_payload\":1048576}\r\nPING\r\nMSG _INBOX.c1.0007 1 27\r\n{\"stream\":\"b0\",\"seq\":12345}\r\n-ERR 'x'\r\n";
+    fn only_complete_operations_are_parsed() {
+        let input = b"INFO {\"max_payload\":1048576}\r\nPING\r\nMSG _INBOX.c1.0007 1 27\r\n{\"stream\":\"b0\",\"seq\":12345}\r\n-ERR 'x'\r\n";
         let mut at = 0;
         let mut kinds = Vec::new();
-        while let Some((one, len)) = next_said(&said[at..]) {
+        while let Some((one, len)) = parse_op(&input[at..]) {
             for cut in 0..len {
-                assert_eq!(next_said(&said[at..at + cut]), None, "{cut} of {len} bytes are not whole");
+                assert_eq!(parse_op(&input[at..at + cut]), None, "{cut} of {len} bytes are not whole");
             }
             kinds.push(format!("{one:?}").split('(').next().unwrap_or_default().to_owned());
             at += len;
         }
-        assert_eq!(at, said.len());
+        assert_eq!(at, input.len());
         assert_eq!(kinds, ["Nothing", "Ping", "Message", "Error"]);
     }
 
     #[test]
     fn a_message_may_name_where_to_reply() {
-        let (said, len) = next_said(b"MSG a.b 9 to.me 3\r\nxyz\r\nPING\r\n").unwrap();
-        assert_eq!((said, len), (Said::Message(b"a.b", b"xyz"), 24));
-        let (said, _) = next_said(b"MSG a.b 9 2\r\nxyz\r\n").unwrap();
-        assert_eq!(said, Said::Error(b"MSG a.b 9 2"), "a length that is wrong is not believed");
+        let (op, len) = parse_op(b"MSG a.b 9 to.me 3\r\nxyz\r\nPING\r\n").unwrap();
+        assert_eq!((op, len), (ServerOp::Message(b"a.b", b"xyz"), 24));
+        let (op, _) = parse_op(b"MSG a.b 9 2\r\nxyz\r\n").unwrap();
+        assert_eq!(op, ServerOp::Error(b"MSG a.b 9 2"), "a length that is wrong is not believed");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
 /// Requests of at least this many bytes are not copied.
-const LARGE: usize = 8 * 1024;
+const LARGE_REQUEST_BYTES: usize = 8 * 1024;
 
 /// The most slices in one vectored write.
 const PIECES_MAX: usize = 16;
@@ -47,7 +47,7 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// Queues a request.
     pub(super) fn push(&mut self, frame: &Frame) {
-        if frame.len() >= LARGE {
+        if frame.len() >= LARGE_REQUEST_BYTES {
             self.large.push_back(frame.clone());
         } else {
             self.small.extend_from_slice(&frame.head);
@@ -121,13 +121,13 @@ mod tests {
     use super::*;
 
     /// Accepts few bytes at a time, and would block on every third call.
-    struct Reluctant {
+    struct ShortWriter {
         taken: Vec<u8>,
         calls: usize,
-        room: usize,
+        write_bytes_max: usize,
     }
 
-    impl Write for Reluctant {
+    impl Write for ShortWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.write_vectored(&[IoSlice::new(bytes)])
         }
@@ -137,7 +137,7 @@ mod tests {
             if self.calls.is_multiple_of(3) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let all: Vec<u8> = pieces.iter().flat_map(|p| p.iter().copied()).take(self.room).collect();
+            let all: Vec<u8> = pieces.iter().flat_map(|p| p.iter().copied()).take(self.write_bytes_max).collect();
             self.taken.extend_from_slice(&all);
             Ok(all.len())
         }
@@ -156,15 +156,15 @@ mod tests {
             expected.extend_from_slice(&batch);
             outbox.push(&Frame { head, batch: batch.clone() });
         }
-        let mut socket = Reluctant { taken: Vec::new(), calls: 0, room: 7_001 };
+        let mut socket = ShortWriter { taken: Vec::new(), calls: 0, write_bytes_max: 7_001 };
         while !outbox.flush(&mut socket).unwrap() {}
         assert!(socket.taken == expected, "{batch_bytes} bytes, {count} requests");
         assert_eq!(outbox.at, 0);
     }
 
     #[test]
-    fn what_a_reluctant_socket_gets_is_what_was_pushed() {
-        for (batch_bytes, count) in [(100, 20), (LARGE, 1), (20_000, 5), (16_000, 40)] {
+    fn short_writes_preserve_the_byte_stream() {
+        for (batch_bytes, count) in [(100, 20), (LARGE_REQUEST_BYTES, 1), (20_000, 5), (16_000, 40)] {
             check(batch_bytes, count);
         }
     }

@@ -1,6 +1,6 @@
 //! The parameters and errors of a load generator run.
 
-use crate::frames::AnswerError;
+use crate::frames::ResponseError;
 use protocol::compress::Codec;
 use security::client::Protection;
 use std::io;
@@ -29,7 +29,7 @@ pub struct Options {
     pub warm_until_flat: bool,
     /// Local JVMs whose JIT compilers such a warm-up also waits for.
     pub jvm_pids: Vec<u32>,
-    /// Where readers start, by partition; 0 for the rest. With its end offsets, [`Goes::Follow`] needs no empty topic.
+    /// Where readers start, by partition; 0 for the rest. With its end offsets, [`ReadMode::Follow`] needs no empty topic.
     pub start_offsets: Vec<i64>,
     /// The most threads to divide the connections among; 0 means one.
     pub threads: usize,
@@ -62,7 +62,7 @@ pub struct Writers {
     /// The acks field.
     pub acks: i16,
     /// The kind of request.
-    pub sends: Sends,
+    pub kind: RequestKind,
 }
 
 impl Writers {
@@ -77,14 +77,14 @@ impl Writers {
             batch_bytes: 16_000,
             record_bytes: 100,
             acks: -1,
-            sends: Sends::Batches,
+            kind: RequestKind::Batches,
         }
     }
 }
 
 /// What a writer sends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sends {
+pub enum RequestKind {
     /// Produce, with one batch for one partition.
     #[default]
     Batches,
@@ -95,7 +95,7 @@ pub enum Sends {
     Commits,
 }
 
-impl Sends {
+impl RequestKind {
     /// The group that a connection commits for.
     pub fn group(conn: usize) -> String {
         format!("bench-{conn}")
@@ -129,14 +129,14 @@ pub struct Readers {
     /// The maximum response size in bytes.
     pub max_bytes: i32,
     /// What they do at the end of the log.
-    pub goes: Goes,
+    pub mode: ReadMode,
 }
 
 /// What a reader does when it reaches the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goes {
+pub enum ReadMode {
     /// It starts again at offset 0.
-    Round,
+    Repeat,
     /// It stops. The run ends when all readers have stopped.
     Once,
     /// It waits for new records. Latency counts from a batch's scheduled time until its delivery. The readers must use
@@ -187,11 +187,11 @@ pub enum LoadError {
     },
     /// The broker rejected a request, or sent an invalid response.
     #[error("connection {conn}: {error}")]
-    Answer {
+    Response {
         /// Which connection.
         conn: usize,
         /// The cause.
-        error: AnswerError,
+        error: ResponseError,
     },
     /// A request that precedes the load failed.
     #[error("getting producer ids and end offsets from {broker}: {reason}")]
@@ -202,12 +202,12 @@ pub enum LoadError {
         reason: String,
     },
     /// JetStream refused a message.
-    #[error("connection {conn}: JetStream answered {answer}")]
+    #[error("connection {conn}: JetStream answered {response}")]
     Refused {
         /// Which connection.
         conn: usize,
         /// The server's error text.
-        answer: String,
+        response: String,
     },
     /// No response arrived for this many seconds.
     #[error("no answer for {0} s")]

@@ -5,11 +5,11 @@
 //! not verify the records.
 
 use super::socket::Socket;
-use crate::frames::{AnswerError, FetchHead, FetchTemplate, fetch_head};
+use crate::frames::{FetchHead, FetchTemplate, ResponseError, fetch_head};
 use std::io::{self, Read};
 
 /// The buffer size for the fields that precede a response's records, and one batch header.
-const HEAD_ROOM: usize = 512;
+const HEAD_BUFFER_BYTES: usize = 512;
 
 /// The most bytes that one call discards.
 const DISCARD_MAX: usize = 8 << 20;
@@ -48,7 +48,7 @@ pub(super) struct Reader {
     template: FetchTemplate,
     /// The next fetch offset.
     pub offset: i64,
-    head: [u8; HEAD_ROOM],
+    head: [u8; HEAD_BUFFER_BYTES],
     filled: usize,
     state: State,
 }
@@ -59,13 +59,13 @@ pub(super) enum ReadError {
     #[error(transparent)]
     Socket(#[from] io::Error),
     #[error(transparent)]
-    Answer(#[from] AnswerError),
+    Response(#[from] ResponseError),
 }
 
 impl Reader {
     /// A reader from offset 0.
     pub(super) fn new(template: FetchTemplate) -> Reader {
-        Reader { template, offset: 0, head: [0; HEAD_ROOM], filled: 0, state: State::Head }
+        Reader { template, offset: 0, head: [0; HEAD_BUFFER_BYTES], filled: 0, state: State::Head }
     }
 
     /// The request for [`Reader::offset`].
@@ -80,10 +80,10 @@ impl Reader {
                 return Ok(Some(whole));
             }
             let received = match &mut self.state {
-                State::Head => take(|| socket.read(&mut self.head[self.filled..]))?,
+                State::Head => try_read(|| socket.read(&mut self.head[self.filled..]))?,
                 State::Body { left, .. } => {
                     let len = (*left).min(DISCARD_MAX);
-                    take(|| socket.discard(&mut scratch.0[..len]))?
+                    try_read(|| socket.discard(&mut scratch.0[..len]))?
                 }
             };
             let Some(received) = received else { return Ok(None) };
@@ -109,7 +109,7 @@ impl Reader {
         let Some(prefix) = bytes.first_chunk::<4>() else { return Ok(()) };
         let len = 4 + u32::from_be_bytes(*prefix) as usize;
         let Some(head) = fetch_head(&bytes[4..bytes.len().min(len)], len - 4)? else { return Ok(()) };
-        let fetched = self.judge(&head)?;
+        let fetched = self.summarize(&head)?;
         let here = bytes.len().min(len);
         // One request is outstanding, so nothing follows an answer.
         self.filled = 0;
@@ -118,15 +118,15 @@ impl Reader {
     }
 
     /// All batches of the topic have the same size, so the first determines where the last complete one ends.
-    fn judge(&self, head: &FetchHead) -> Result<Fetched, AnswerError> {
+    fn summarize(&self, head: &FetchHead) -> Result<Fetched, ResponseError> {
         let high_watermark = head.high_watermark;
         let Some(first) = head.first else { return Ok(Fetched { bytes: 0, next: None, high_watermark }) };
         if first.base_offset != self.offset {
-            return Err(AnswerError::Offset { got: first.base_offset, wanted: self.offset });
+            return Err(ResponseError::Offset { got: first.base_offset, wanted: self.offset });
         }
         let whole = head.records_len / first.len;
         if whole == 0 {
-            return Err(AnswerError::Cut { got: head.records_len, batch: first.len });
+            return Err(ResponseError::Truncated { got: head.records_len, batch: first.len });
         }
         let next = first.base_offset + first.records * whole as i64;
         Ok(Fetched { bytes: whole * first.len, next: Some(next), high_watermark })
@@ -134,7 +134,7 @@ impl Reader {
 }
 
 /// Returns `None` if the read would block.
-fn take(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
+fn try_read(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
     loop {
         match read() {
             Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the broker closed the connection")),
@@ -149,21 +149,21 @@ fn take(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frames::{self, testing::fetch_answer};
+    use crate::frames::{self, testing::fetch_response};
     use nix::sys::socket::MsgFlags;
     use std::io::Write;
     use std::net::TcpListener;
     use std::os::fd::AsRawFd;
 
     /// Feeds a response to a reader in pieces of `step` bytes.
-    fn received(answer: &[u8], offset: i64, step: usize) -> Result<Fetched, ReadError> {
+    fn received(response: &[u8], offset: i64, step: usize) -> Result<Fetched, ReadError> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let mut near = Socket::connect(listener.local_addr().unwrap(), &Default::default()).unwrap();
         let (mut far, _) = listener.accept().unwrap();
         let mut reader = Reader::new(frames::FetchTemplate::new("t", 0, 1 << 20, 100).unwrap());
         reader.offset = offset;
         let mut scratch = Scratch::new();
-        for piece in answer.chunks(step) {
+        for piece in response.chunks(step) {
             far.write_all(piece).unwrap();
             loop {
                 match reader.receive(&mut near, &mut scratch)? {
@@ -182,15 +182,15 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_judged_by_its_head_and_discarded_whole() {
+    fn a_response_is_summarized_from_its_head_and_then_discarded() {
         let (one, count) = frames::batch(3_000, 100, 0);
         let mut second = one.clone();
         second[..8].copy_from_slice(&(count as i64).to_be_bytes());
         let cut = &second[..second.len() - 1];
         for (tail, batches) in [(&second[..], 2), (cut, 1)] {
-            let answer = fetch_answer(0, 500, &[&one[..], tail].concat());
-            for step in [7, 333, answer.len()] {
-                let got = received(&answer, 0, step).unwrap();
+            let response = fetch_response(0, 500, &[&one[..], tail].concat());
+            for step in [7, 333, response.len()] {
+                let got = received(&response, 0, step).unwrap();
                 let expected =
                     Fetched { bytes: one.len() * batches, next: Some((count * batches) as i64), high_watermark: 500 };
                 assert_eq!(got, expected, "{step} bytes at a time");
@@ -199,15 +199,15 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_answer_an_error_and_a_wrong_offset_are_told_apart() {
-        let nothing = received(&fetch_answer(0, 3, &[]), 3, 10).unwrap();
+    fn empty_failed_misplaced_and_truncated_responses_are_distinguished() {
+        let nothing = received(&fetch_response(0, 3, &[]), 3, 10).unwrap();
         assert_eq!(nothing, Fetched { bytes: 0, next: None, high_watermark: 3 });
-        let refused = received(&fetch_answer(1, 0, &[]), 0, 10);
-        assert!(matches!(refused, Err(ReadError::Answer(AnswerError::Code(1)))));
+        let refused = received(&fetch_response(1, 0, &[]), 0, 10);
+        assert!(matches!(refused, Err(ReadError::Response(ResponseError::Code(1)))));
         let (one, _) = frames::batch(3_000, 100, 0);
-        let elsewhere = received(&fetch_answer(0, 9, &one), 5, 100);
-        assert!(matches!(elsewhere, Err(ReadError::Answer(AnswerError::Offset { got: 0, wanted: 5 }))));
-        let cut = received(&fetch_answer(0, 9, &one[..one.len() / 2]), 0, 100);
-        assert!(matches!(cut, Err(ReadError::Answer(AnswerError::Cut { .. }))));
+        let elsewhere = received(&fetch_response(0, 9, &one), 5, 100);
+        assert!(matches!(elsewhere, Err(ReadError::Response(ResponseError::Offset { got: 0, wanted: 5 }))));
+        let cut = received(&fetch_response(0, 9, &one[..one.len() / 2]), 0, 100);
+        assert!(matches!(cut, Err(ReadError::Response(ResponseError::Truncated { .. }))));
     }
 }

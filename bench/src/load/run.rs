@@ -2,7 +2,7 @@
 
 use super::clock::Schedule;
 use super::outbox::{Frame, Outbox};
-use super::plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Writers};
+use super::plan::{LoadError, Options, Pace, Plan, ReadMode, Readers, RequestKind, Writers};
 use super::reader::{ReadError, Reader, Scratch};
 use super::socket::Socket;
 use super::threads::{self, Tally, Worker};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The read buffer size for the writers' responses.
-const ANSWERS_ROOM: usize = 64 * 1024;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 /// What one connection does.
 enum Role {
@@ -27,7 +27,7 @@ enum Role {
         /// When each outstanding request was due.
         due: VecDeque<Instant>,
         /// The start of an incomplete response.
-        rest: Vec<u8>,
+        partial: Vec<u8>,
     },
     Reader {
         reader: Box<Reader>,
@@ -58,14 +58,14 @@ struct Run<'a> {
     writers: Option<&'a Writers>,
     readers: Option<&'a Readers>,
     conns: Vec<Conn>,
-    writing: usize,
+    writer_count: usize,
     readers_left: usize,
     schedule: Option<Schedule>,
     tally: Tally,
     /// Records and bytes of the first writer's batch. Only compressed batches differ, and only in bytes.
     batch: (usize, usize),
     undelivered: Vec<Undelivered>,
-    answers: Box<[u8]>,
+    read_buffer: Box<[u8]>,
     scratch: Scratch,
 }
 
@@ -87,7 +87,7 @@ pub fn run_with(
     enough: impl Fn() -> bool,
 ) -> Result<Stats, LoadError> {
     let (writers, batch) = match &plan.writers {
-        Some(writers) if writers.sends == Sends::Commits => committer_roles(writers)?,
+        Some(writers) if writers.kind == RequestKind::Commits => committer_roles(writers)?,
         Some(writers) => writer_roles(writers)?,
         None => (Vec::new(), (0, 0)),
     };
@@ -109,7 +109,7 @@ pub fn run_with(
 fn lanes(plan: &Plan) -> usize {
     let writers = plan.writers.as_ref().map_or(0, |writers| writers.connections);
     let lanes = match &plan.readers {
-        Some(readers) if readers.goes == Goes::Follow => writers.min(readers.partitions as usize),
+        Some(readers) if readers.mode == ReadMode::Follow => writers.min(readers.partitions as usize),
         Some(readers) => writers.max(readers.connections),
         None => writers,
     };
@@ -123,7 +123,7 @@ impl Worker for Run<'_> {
             Some(Pace::Open { .. }) | None => 0,
         };
         for conn in 0..self.conns.len() {
-            let count = if conn < self.writing { depth } else { 1 };
+            let count = if conn < self.writer_count { depth } else { 1 };
             for _ in 0..count {
                 self.conns[conn].request(now);
             }
@@ -147,7 +147,7 @@ impl Worker for Run<'_> {
     }
 
     fn is_finished(&self) -> bool {
-        self.readers.is_some_and(|r| r.goes == Goes::Once) && self.readers_left == 0
+        self.readers.is_some_and(|r| r.mode == ReadMode::Once) && self.readers_left == 0
     }
 
     fn tally(&mut self) -> &mut Tally {
@@ -172,33 +172,33 @@ impl<'a> Run<'a> {
             conns.push(Conn { number, socket, writable: true, outbox: Outbox::default(), role });
         }
 
-        let writing = conns.iter().filter(|conn| matches!(conn.role, Role::Writer { .. })).count();
+        let writer_count = conns.iter().filter(|conn| matches!(conn.role, Role::Writer { .. })).count();
         let schedule = plan.writers.as_ref().and_then(|writers| {
             let Pace::Open { per_s } = writers.pace else { return None };
-            Some(Schedule::new(per_s, writers.connections, conns[..writing].iter().map(|it| it.number).collect()))
+            Some(Schedule::new(per_s, writers.connections, conns[..writer_count].iter().map(|it| it.number).collect()))
         });
 
         let partitions = plan.writers.as_ref().map_or(0, |w| usize::try_from(w.partitions).unwrap_or(0));
         let run = Run {
             writers: plan.writers.as_ref(),
             readers: plan.readers.as_ref(),
-            readers_left: conns.len() - writing,
+            readers_left: conns.len() - writer_count,
             conns,
-            writing,
+            writer_count,
             schedule,
             tally: Tally::new(),
             batch,
             undelivered: (0..partitions)
                 .map(|p| Undelivered { below: options.start_offset(p), ..Undelivered::default() })
                 .collect(),
-            answers: vec![0; ANSWERS_ROOM].into(),
+            read_buffer: vec![0; READ_BUFFER_BYTES].into(),
             scratch: Scratch::new(),
         };
         Ok((poll, run))
     }
 
     fn follows(&self) -> bool {
-        self.readers.is_some_and(|r| r.goes == Goes::Follow)
+        self.readers.is_some_and(|r| r.mode == ReadMode::Follow)
     }
 
     fn flush(&mut self, conn: usize) -> Result<(), LoadError> {
@@ -230,21 +230,21 @@ impl<'a> Run<'a> {
     fn ready(&mut self, conn: usize, writable: bool) -> Result<(), LoadError> {
         self.conns[conn].writable |= writable;
         match self.conns[conn].role {
-            Role::Writer { .. } => self.take_answers(conn)?,
-            Role::Reader { .. } => self.take_fetched(conn)?,
+            Role::Writer { .. } => self.read_responses(conn)?,
+            Role::Reader { .. } => self.read_fetches(conn)?,
         }
         self.flush(conn)
     }
 
-    fn take_answers(&mut self, conn: usize) -> Result<(), LoadError> {
-        let mut room = std::mem::take(&mut self.answers);
+    fn read_responses(&mut self, conn: usize) -> Result<(), LoadError> {
+        let mut buffer = std::mem::take(&mut self.read_buffer);
         loop {
-            match self.conns[conn].socket.read(&mut room) {
+            match self.conns[conn].socket.read(&mut buffer) {
                 Ok(0) => return Err(LoadError::Socket { conn, error: io::ErrorKind::UnexpectedEof.into() }),
                 Ok(n) => {
-                    self.answers_in(conn, &room[..n])?;
+                    self.handle_responses(conn, &buffer[..n])?;
                     // A short plaintext read has drained the socket, and epoll reports when more arrives.
-                    if n < room.len() && !self.conns[conn].socket.is_tls() {
+                    if n < buffer.len() && !self.conns[conn].socket.is_tls() {
                         break;
                     }
                 }
@@ -252,16 +252,16 @@ impl<'a> Run<'a> {
                 Err(error) => return Err(LoadError::Socket { conn, error }),
             }
         }
-        self.answers = room;
+        self.read_buffer = buffer;
         Ok(())
     }
 
     /// Handles every complete response in `received`, and buffers the rest.
-    fn answers_in(&mut self, conn: usize, received: &[u8]) -> Result<(), LoadError> {
+    fn handle_responses(&mut self, conn: usize, received: &[u8]) -> Result<(), LoadError> {
         let now = Instant::now();
-        let sends = self.writers.map_or(Sends::Batches, |w| w.sends);
-        let Role::Writer { rest, .. } = &mut self.conns[conn].role else { return Ok(()) };
-        let mut joined = std::mem::take(rest);
+        let kind = self.writers.map_or(RequestKind::Batches, |w| w.kind);
+        let Role::Writer { partial, .. } = &mut self.conns[conn].role else { return Ok(()) };
+        let mut joined = std::mem::take(partial);
         let bytes: &[u8] = if joined.is_empty() {
             received
         } else {
@@ -271,19 +271,19 @@ impl<'a> Run<'a> {
         let mut at = 0;
         while let Some(prefix) = bytes[at..].first_chunk::<4>() {
             let len = u32::from_be_bytes(*prefix) as usize;
-            let Some(answer) = bytes.get(at + 4..at + 4 + len) else { break };
-            let checked = match sends {
-                Sends::Batches | Sends::Json(_) => frames::produced(answer).map(|_| ()),
-                Sends::Commits => frames::committed(answer),
+            let Some(response) = bytes.get(at + 4..at + 4 + len) else { break };
+            let checked = match kind {
+                RequestKind::Batches | RequestKind::Json(_) => frames::produced(response).map(|_| ()),
+                RequestKind::Commits => frames::committed(response),
             };
-            checked.map_err(|error| LoadError::Answer { conn, error })?;
+            checked.map_err(|error| LoadError::Response { conn, error })?;
             self.produced(conn, now);
             at += 4 + len;
         }
         if at < bytes.len() {
-            let begun = bytes[at..].to_vec();
-            if let Role::Writer { rest, .. } = &mut self.conns[conn].role {
-                *rest = begun;
+            let incomplete = bytes[at..].to_vec();
+            if let Role::Writer { partial, .. } = &mut self.conns[conn].role {
+                *partial = incomplete;
             }
         }
         Ok(())
@@ -293,36 +293,36 @@ impl<'a> Run<'a> {
         let Role::Writer { due, frames, .. } = &mut self.conns[conn].role else { return };
         let latency = now.saturating_duration_since(due.pop_front().unwrap_or(now));
         let (records, bytes) = (self.batch.0, frames[0].batch.len());
-        self.tally.stats.writes.answered(latency, bytes, records, self.tally.in_window(now));
+        self.tally.stats.writes.record_response(latency, bytes, records, self.tally.in_window(now));
         self.tally.progress(bytes);
         if matches!(self.writers.map(|w| w.pace), Some(Pace::Closed { .. })) {
             self.conns[conn].request(now);
         }
     }
 
-    fn take_fetched(&mut self, conn: usize) -> Result<(), LoadError> {
+    fn read_fetches(&mut self, conn: usize) -> Result<(), LoadError> {
         loop {
             let c = &mut self.conns[conn];
             let Role::Reader { reader, partition, since } = &mut c.role else { return Ok(()) };
             let got = reader.receive(&mut c.socket, &mut self.scratch).map_err(|error| match error {
                 ReadError::Socket(error) => LoadError::Socket { conn, error },
-                ReadError::Answer(error) => LoadError::Answer { conn, error },
+                ReadError::Response(error) => LoadError::Response { conn, error },
             })?;
             let Some(got) = got else { return Ok(()) };
             let now = Instant::now();
             let (since, partition) = (std::mem::replace(since, now), *partition);
-            let goes = self.readers.map_or(Goes::Round, |r| r.goes);
+            let mode = self.readers.map_or(ReadMode::Repeat, |r| r.mode);
             let at_end = got.next.is_none_or(|next| next >= got.high_watermark);
             let next = got.next.unwrap_or(reader.offset);
-            reader.offset = if at_end && goes == Goes::Round { 0 } else { next };
+            reader.offset = if at_end && mode == ReadMode::Repeat { 0 } else { next };
             self.tally.progress(got.bytes);
-            if goes == Goes::Follow {
+            if mode == ReadMode::Follow {
                 self.deliver(partition, next, now);
             } else {
                 let at = self.tally.in_window(now);
-                self.tally.stats.reads.answered(now.saturating_duration_since(since), got.bytes, 0, at);
+                self.tally.stats.reads.record_response(now.saturating_duration_since(since), got.bytes, 0, at);
             }
-            if at_end && goes == Goes::Once {
+            if at_end && mode == ReadMode::Once {
                 self.readers_left -= 1;
                 return Ok(());
             }
@@ -339,7 +339,7 @@ impl<'a> Run<'a> {
         while log.below < next {
             log.below += records as i64;
             if let Some(due) = log.due.pop_front() {
-                self.tally.stats.delivered.answered(now.saturating_duration_since(due), bytes, records, at);
+                self.tally.stats.delivered.record_response(now.saturating_duration_since(due), bytes, records, at);
             }
         }
     }
@@ -365,8 +365,8 @@ impl Conn {
 /// The writing connections, and the record count and size of a batch.
 fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
     let now_ms = client::time::now_ms();
-    let batches = match writers.sends {
-        Sends::Json(codec) => {
+    let batches = match writers.kind {
+        RequestKind::Json(codec) => {
             let seeds = 0..writers.connections.max(1) as u64;
             seeds.map(|seed| frames::json_batch(writers.batch_bytes, codec, seed, now_ms)).collect()
         }
@@ -382,7 +382,7 @@ fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadEr
             let head = frames::produce_head(&writers.topic, partition, writers.acks, batch)?;
             frames.push(Frame { head: head.into(), batch: Arc::clone(batch) });
         }
-        Ok(Role::Writer { frames, next: 0, due: VecDeque::new(), rest: Vec::new() })
+        Ok(Role::Writer { frames, next: 0, due: VecDeque::new(), partial: Vec::new() })
     };
     Ok(((0..writers.connections).map(role).collect::<Result<_, _>>()?, sizes))
 }
@@ -391,9 +391,9 @@ fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadEr
 fn committer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
     let role = |conn: usize| -> Result<Role, LoadError> {
         let partition = i32::try_from(conn).unwrap_or(0) % writers.partitions.max(1);
-        let head = frames::commit(&Sends::group(conn), &writers.topic, partition, 1_000_000)?;
+        let head = frames::commit(&RequestKind::group(conn), &writers.topic, partition, 1_000_000)?;
         let frame = Frame { head: head.into(), batch: [].into() };
-        Ok(Role::Writer { frames: vec![frame], next: 0, due: VecDeque::new(), rest: Vec::new() })
+        Ok(Role::Writer { frames: vec![frame], next: 0, due: VecDeque::new(), partial: Vec::new() })
     };
     let roles = (0..writers.connections).map(role).collect::<Result<_, _>>()?;
     Ok((roles, (1, 0)))
@@ -414,7 +414,7 @@ fn reader_roles(readers: &Readers, options: &Options) -> Result<Vec<Role>, LoadE
 
 fn address(plan: &Plan, number: usize, role: &Role) -> SocketAddr {
     let leaders = plan.writers.as_ref().map_or(&[][..], |w| &w.leaders);
-    let follows = plan.readers.as_ref().is_some_and(|r| r.goes == Goes::Follow);
+    let follows = plan.readers.as_ref().is_some_and(|r| r.mode == ReadMode::Follow);
     let leader = match role {
         Role::Writer { .. } => leaders.get(number % leaders.len().max(1)),
         Role::Reader { partition, .. } => leaders.get(*partition).filter(|_| follows),

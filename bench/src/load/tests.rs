@@ -1,7 +1,9 @@
 //! Tests the load generator against a fake broker that validates its requests.
 
 use super::fake::Fake;
-use super::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, run, run_until, run_with};
+use super::{
+    LoadError, Options, Pace, Plan, ReadMode, Readers, RequestKind, Window, Writers, run, run_until, run_with,
+};
 use crate::frames;
 use crate::stats::Stats;
 use protocol::batch::BatchView;
@@ -14,8 +16,8 @@ fn writers(partitions: i32, connections: usize, pace: Pace, batch_bytes: usize) 
     Writers { pace, batch_bytes, ..Writers::new("t", partitions, connections) }
 }
 
-fn readers(topic: &str, partitions: i32, connections: usize, goes: Goes) -> Readers {
-    Readers { topic: topic.into(), partitions, connections, max_bytes: 10_000, goes }
+fn readers(topic: &str, partitions: i32, connections: usize, mode: ReadMode) -> Readers {
+    Readers { topic: topic.into(), partitions, connections, max_bytes: 10_000, mode }
 }
 
 /// Ends after so many bytes. Its duration is only a hang timeout.
@@ -43,8 +45,8 @@ fn a_closed_loop_reaches_every_partition_with_whole_batches() {
         assert!((0..partitions).all(|p| fake.count("t", p) > 0), "a partition got nothing");
         let stored: usize = (0..partitions).map(|p| fake.count("t", p)).sum();
         // Requests that are in flight at the end are stored but not counted.
-        let under_way = connections * depth;
-        assert!((stats.writes.requests as usize..=stats.writes.requests as usize + under_way).contains(&stored));
+        let in_flight = connections * depth;
+        assert!((stats.writes.requests as usize..=stats.writes.requests as usize + in_flight).contains(&stored));
     }
 }
 
@@ -62,7 +64,7 @@ fn an_open_loop_keeps_its_rate_and_counts_from_when_a_request_was_due() {
 }
 
 #[test]
-fn the_window_begins_after_the_work_that_was_asked_for_and_ends_at_its_bytes() {
+fn the_window_begins_after_the_warm_up_requests_and_ends_at_its_byte_limit() {
     let fake = Fake::start();
     let mut began = None;
     let plan = Plan {
@@ -77,11 +79,11 @@ fn the_window_begins_after_the_work_that_was_asked_for_and_ends_at_its_bytes() {
 }
 
 #[test]
-fn fetching_goes_round_and_counts_whole_batches_only() {
+fn fetching_repeats_and_counts_only_complete_batches() {
     let fake = Fake::start();
     let (batch, _) = frames::batch(3_000, 100, 0);
     fake.fill("cold", 0, &batch, 10);
-    let stats = drive(&fake, None, Some(readers("cold", 1, 3, Goes::Round)), window(300_000)).unwrap();
+    let stats = drive(&fake, None, Some(readers("cold", 1, 3, ReadMode::Repeat)), window(300_000)).unwrap();
     assert!(stats.reads.requests > 12, "{} answers", stats.reads.requests);
     assert_eq!(stats.reads.bytes % batch.len() as u64, 0, "the cut batch behind the last does not count");
     // Answers hold three batches and a half; the tenth comes alone.
@@ -95,7 +97,7 @@ fn catching_up_reads_everything_once_and_ends() {
     (0..2).for_each(|p| fake.fill("cold", p, &batch, 40));
     let pace = Pace::Open { per_s: 500.0 };
     let stats =
-        drive(&fake, Some(writers(2, 2, pace, 1_000)), Some(readers("cold", 2, 2, Goes::Once)), window(u64::MAX))
+        drive(&fake, Some(writers(2, 2, pace, 1_000)), Some(readers("cold", 2, 2, ReadMode::Once)), window(u64::MAX))
             .unwrap();
     assert_eq!(stats.reads.bytes, 80 * batch.len() as u64);
     assert!(stats.elapsed < HANG, "it ends when all is read");
@@ -109,7 +111,7 @@ fn readers_begin_at_their_start_offsets() {
     let plan = Plan {
         address: fake.address,
         writers: None,
-        readers: Some(readers("t", 2, 2, Goes::Once)),
+        readers: Some(readers("t", 2, 2, ReadMode::Once)),
         window: window(u64::MAX),
     };
     let options = Options { start_offsets: vec![7 * records as i64], ..Options::default() };
@@ -123,7 +125,7 @@ fn end_to_end_every_batch_is_delivered_once() {
     let plan = Plan {
         address: fake.address,
         writers: Some(writers(4, 2, pace, 1_000)),
-        readers: Some(readers("t", 4, 4, Goes::Follow)),
+        readers: Some(readers("t", 4, 4, ReadMode::Follow)),
         window: window(u64::MAX),
     };
     let stats = run_until(&plan, || (), || fake.logs.lock().unwrap().consumed.values().sum::<usize>() > 50).unwrap();
@@ -136,7 +138,7 @@ fn end_to_end_every_batch_is_delivered_once() {
 #[test]
 fn commits_keep_every_group_busy_and_count_as_requests() {
     let fake = Fake::start();
-    let writers = Writers { sends: Sends::Commits, ..writers(1, 5, Pace::Closed { depth: 3 }, 0) };
+    let writers = Writers { kind: RequestKind::Commits, ..writers(1, 5, Pace::Closed { depth: 3 }, 0) };
     let stats =
         write_until(&fake, writers, || fake.logs.lock().unwrap().commits.values().filter(|n| **n > 10).count() == 5);
     let logs = fake.logs.lock().unwrap();
@@ -159,7 +161,7 @@ fn threads_read_everything_once_and_end_with_the_last_reader() {
     let fake = Fake::start();
     let (batch, _) = frames::batch(3_000, 100, 0);
     (0..5).for_each(|p| fake.fill("t", p, &batch, 10 + 30 * p as usize));
-    let readers = Some(readers("t", 5, 5, Goes::Once));
+    let readers = Some(readers("t", 5, 5, ReadMode::Once));
     let plan = Plan { address: fake.address, writers: None, readers, window: window(u64::MAX) };
 
     let stats = run_with(&plan, &Options { threads: 3, ..Options::default() }, || (), || false).unwrap();
@@ -174,7 +176,7 @@ fn on_several_threads_each_reader_knows_when_its_batches_were_due() {
         let plan = Plan {
             address: fake.address,
             writers: Some(writers(partitions, connections, Pace::Open { per_s: 1_000.0 }, 1_000)),
-            readers: Some(readers("t", partitions, partitions as usize, Goes::Follow)),
+            readers: Some(readers("t", partitions, partitions as usize, ReadMode::Follow)),
             window: window(u64::MAX),
         };
         let consumed = || Vec::from_iter(fake.logs.lock().unwrap().consumed.values().copied());
@@ -205,7 +207,7 @@ fn an_error_on_another_thread_ends_the_run() {
 #[test]
 fn each_connection_sends_its_own_compressed_batch_and_counts_its_size() {
     let fake = Fake::start();
-    let writers = Writers { sends: Sends::Json(Codec::Lz4), ..writers(2, 2, Pace::Closed { depth: 1 }, 4_000) };
+    let writers = Writers { kind: RequestKind::Json(Codec::Lz4), ..writers(2, 2, Pace::Closed { depth: 1 }, 4_000) };
     let stats = write_until(&fake, writers, || (0..2).all(|p| fake.count("t", p) > 2));
 
     let logs = fake.logs.lock().unwrap();

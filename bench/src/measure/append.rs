@@ -16,7 +16,7 @@ pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, Me
             let missing = || MeasureError::Load { program: "fio".into(), reason: "not installed, or it failed".into() };
             Ok(json!({"mb_per_s": mb_per_s.ok_or_else(missing)?, "seconds": seconds}))
         }
-        _ => Err(MeasureError::Cannot(job.contender.name())),
+        _ => Err(MeasureError::Unsupported(job.contender.name())),
     }
 }
 

@@ -44,7 +44,7 @@ impl Baseline {
     }
 
     /// Roughly how many seconds [`Baseline::measure`] takes.
-    pub(crate) fn expect_s(scenario: &Scenario, fio_s: u64) -> u64 {
+    pub(crate) fn estimate_s(scenario: &Scenario, fio_s: u64) -> u64 {
         let paced_s = if matches!(scenario.work, Work::Steady(_)) { PACED_RUNS + 2 } else { 0 };
         fio_job(scenario, fio_s).map_or(0, |fio| fio.seconds + 2 + paced_s)
     }

@@ -45,7 +45,7 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
 }
 
 pub(super) fn catch_up(job: &Job<'_>, broker: &crate::peers::Broker, partitions: i32) -> Result<Value, MeasureError> {
-    disk::evict(broker.folder());
+    disk::evict(broker.dir());
     let cold = format!("--cold-topic {COLD} --cold-partitions {partitions} --max-bytes 1000000");
     job.drive(broker, &format!("catch-up {} {cold} --warm-up 0 --seconds 300", producers()))
 }

@@ -109,13 +109,13 @@ impl Job<'_> {
             }
         }
         let after = Sample::now(brokers, &self.context.dir);
-        let mut complaint = String::new();
+        let mut stderr_text = String::new();
         if let Some(mut stderr) = child.stderr.take() {
-            let _ = stderr.read_to_string(&mut complaint);
+            let _ = stderr.read_to_string(&mut stderr_text);
         }
         let status = child.wait().map_err(|e| failed(e.to_string()))?;
         if !status.success() {
-            return Err(failed(complaint.trim().to_owned()));
+            return Err(failed(stderr_text.trim().to_owned()));
         }
         let mut figures: Value = serde_json::from_str(&last).map_err(|e| failed(format!("{e} in '{last}'")))?;
         figures["warm_up_s"] = json!(warm_up.as_secs_f64());

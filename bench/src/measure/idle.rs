@@ -29,7 +29,7 @@ pub(super) fn partitions(job: &Job<'_>, partitions: i32) -> Result<Value, Measur
     for (topic, partitions) in &topics {
         job.topic(&broker, topic, *partitions, None)?;
     }
-    topics.iter().try_for_each(|topic| restart::until_led(&broker, topic))?;
+    topics.iter().try_for_each(|topic| restart::await_leaders(&broker, topic))?;
     let created = begin.elapsed().as_secs_f64();
     std::thread::sleep(SETTLE + WATCHED);
     let after = broker.usage().resident;
@@ -46,7 +46,7 @@ pub(super) fn connections(job: &Job<'_>, count: usize) -> Result<Value, MeasureE
     let mut open = Vec::with_capacity(count);
     for n in 0..count {
         let mut socket = TcpStream::connect(broker.address).map_err(|error| refused(n, error))?;
-        load::ask_on(&mut socket, &greeting).map_err(|error| refused(n, error))?;
+        load::send_request_on(&mut socket, &greeting).map_err(|error| refused(n, error))?;
         open.push(socket);
     }
     std::thread::sleep(WATCHED);
@@ -56,5 +56,5 @@ pub(super) fn connections(job: &Job<'_>, count: usize) -> Result<Value, MeasureE
 }
 
 fn refused(n: usize, error: std::io::Error) -> MeasureError {
-    MeasureError::Ask { what: format!("connection {n}"), error }
+    MeasureError::Io { what: format!("connection {n}"), error }
 }

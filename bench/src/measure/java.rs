@@ -45,7 +45,7 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
 /// The broker's CPU time while the Java producer sends.
 fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>, MeasureError> {
     let failed = |reason: String| MeasureError::Load { program: "Kafka's ProducerPerformance".into(), reason };
-    let payload = broker.folder().join("payload.txt");
+    let payload = broker.dir().join("payload.txt");
     // Use a fixed payload, because randomizing each record would cost the producer more than sending it.
     std::fs::write(&payload, "x".repeat(RECORD_BYTES) + "\n").map_err(|e| failed(e.to_string()))?;
     let mut producer = Process(start(job, broker, &payload).map_err(|e| failed(e.to_string()))?);

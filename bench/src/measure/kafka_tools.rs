@@ -98,7 +98,7 @@ struct Tool {
 impl Tool {
     fn start(job: &Job<'_>, broker: &Broker, class: &'static str, options: &[&str]) -> Result<Tool, MeasureError> {
         let failed = |error: io::Error| MeasureError::Load { program: class.into(), reason: error.to_string() };
-        let errors = broker.folder().join("tool.log");
+        let errors = broker.dir().join("tool.log");
         let mut child = job
             .kafka_tool(class, broker)
             .args(["--topic", TOPIC, "--record-size", &RECORD_BYTES.to_string()])

@@ -25,7 +25,7 @@ pub use drive::BEGIN;
 pub(crate) use warm_jvm::WarmJvm;
 
 use crate::disk;
-use crate::frames::{self, AnswerError};
+use crate::frames::{self, ResponseError};
 use crate::load::{self, nats};
 use crate::peers::tls::Certificates;
 use crate::peers::{Broker, BrokerError, Contender, ControlGroup, Peer, Setup, Tools};
@@ -83,7 +83,7 @@ pub enum MeasureError {
     Disk(#[from] rigs::disk::DiskError),
     /// A setup step failed with an I/O error.
     #[error("{what}: {error}")]
-    Ask {
+    Io {
         /// The step.
         what: String,
         /// The cause.
@@ -95,7 +95,7 @@ pub enum MeasureError {
         /// The purpose of the request.
         what: String,
         /// The cause.
-        error: AnswerError,
+        error: ResponseError,
     },
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
@@ -110,7 +110,7 @@ pub enum MeasureError {
     },
     /// A wait timed out, such as for leaders or for a restart.
     #[error("{what} did not happen within {seconds} s")]
-    Late {
+    Timeout {
         /// What was waited for.
         what: String,
         /// The timeout.
@@ -118,10 +118,10 @@ pub enum MeasureError {
     },
     /// A node of a cluster exited unexpectedly.
     #[error("node {0} has ended by itself")]
-    Ended(usize),
+    NodeExited(usize),
     /// This contender does not support the workload.
     #[error("{0} cannot do this")]
-    Cannot(&'static str),
+    Unsupported(&'static str),
 }
 
 /// The figures of one run.
@@ -141,7 +141,7 @@ pub(crate) fn run_against(
     warm_jvm: Option<&WarmJvm>,
 ) -> Result<Value, MeasureError> {
     if scenario.needs_java_clients() {
-        present(&context.tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")
+        check_exists(&context.tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")
             .map_err(|reason| MeasureError::Load { program: "Kafka's Java clients".into(), reason })?;
     }
 
@@ -260,7 +260,7 @@ impl Job<'_> {
         if self.contender.peer == Peer::Nats {
             let bytes_max = retain.and_then(|b| i64::try_from(b).ok()).unwrap_or(-1);
             let made = nats::create_streams(broker.address, partitions, bytes_max);
-            return made.map_err(|error| MeasureError::Ask { what: "making streams".into(), error });
+            return made.map_err(|error| MeasureError::Io { what: "making streams".into(), error });
         }
         let retention = retain.map(|bytes| {
             vec![("segment.bytes", bytes / 4), ("retention.bytes", bytes), ("file.delete.delay.ms", 1_000)]
@@ -280,12 +280,12 @@ impl Job<'_> {
             self.contender.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();
         configs.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())));
         let what = || format!("making topic '{name}' with {partitions} partitions");
-        let answer = broker
+        let response = broker
             .request(&frames::create_topic(name, partitions, 1, &configs)?)
-            .map_err(|error| MeasureError::Ask { what: what(), error })?;
-        match frames::created(&answer) {
+            .map_err(|error| MeasureError::Io { what: what(), error })?;
+        match frames::created(&response) {
             // With many partitions Kafka returns REQUEST_TIMED_OUT, but still creates the topic.
-            Ok(()) | Err(AnswerError::Code(7)) => wait_for_leaders(broker, name, partitions),
+            Ok(()) | Err(ResponseError::Code(7)) => wait_for_leaders(broker, name, partitions),
             Err(error) => Err(MeasureError::Refused { what: what(), error }),
         }
     }
@@ -296,8 +296,8 @@ pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) ->
     let request = frames::metadata(topic)?;
     let mut served = 0;
     wait_until(&format!("a leader for each of {partitions} partitions"), 300, Duration::from_millis(20), || {
-        let led = broker.request(&request).ok().and_then(|answer| frames::leaders(&answer).ok());
-        if led != usize::try_from(partitions).ok() {
+        let leaders = broker.request(&request).ok().and_then(|response| frames::leaders(&response).ok());
+        if leaders != usize::try_from(partitions).ok() {
             return Ok(None);
         }
         served = serving(broker, topic, served, partitions)?;
@@ -310,16 +310,16 @@ fn wait_until<T>(
     what: &str,
     seconds: u64,
     interval: Duration,
-    mut look: impl FnMut() -> Result<Option<T>, MeasureError>,
+    mut probe: impl FnMut() -> Result<Option<T>, MeasureError>,
 ) -> Result<T, MeasureError> {
     let begin = Instant::now();
     while begin.elapsed().as_secs() < seconds {
-        if let Some(found) = look()? {
+        if let Some(found) = probe()? {
             return Ok(found);
         }
         std::thread::sleep(interval);
     }
-    Err(MeasureError::Late { what: what.into(), seconds })
+    Err(MeasureError::Timeout { what: what.into(), seconds })
 }
 
 /// The first partition, starting at `from`, for which a fetch of offset 0 fails.
@@ -327,7 +327,7 @@ fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i
     let Ok(mut socket) = load::connect(broker.address, &broker.protection) else { return Ok(from) };
     for partition in from..partitions {
         let mut fetch = frames::FetchTemplate::new(topic, partition, 1, 0)?;
-        let serves = |answer: Vec<u8>| matches!(frames::fetch_head(&answer, answer.len()), Ok(Some(_)));
+        let serves = |response: Vec<u8>| matches!(frames::fetch_head(&response, response.len()), Ok(Some(_)));
         if !socket.send(fetch.at(0).to_vec()).and_then(|()| Incoming::default().read(&mut socket)).is_ok_and(serves) {
             return Ok(partition);
         }
@@ -336,6 +336,6 @@ fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i
 }
 
 /// Checks that `path` exists. The error includes `remedy`.
-pub fn present(path: &Path, cure: &str) -> Result<(), String> {
-    if path.exists() { Ok(()) } else { Err(format!("{} is not there: {cure}", path.display())) }
+pub fn check_exists(path: &Path, remedy: &str) -> Result<(), String> {
+    if path.exists() { Ok(()) } else { Err(format!("{} is not there: {remedy}", path.display())) }
 }

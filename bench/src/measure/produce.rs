@@ -1,7 +1,7 @@
 //! The produce and fetch scenarios on a single broker.
 
 use super::drive::of_side;
-use super::restart::a_record_each;
+use super::restart::seed_partitions_line;
 use super::{Job, MeasureError};
 use crate::disk;
 use crate::load::Pace;
@@ -48,10 +48,10 @@ pub(super) fn json(job: &Job<'_>, work: Json) -> Result<Value, MeasureError> {
 pub(super) fn slow_disk(job: &Job<'_>, work: &Produce, writes_per_s: u64) -> Result<Value, MeasureError> {
     let what = "slowing the disk, which takes root and the blkio controller of cgroup v1".to_owned();
     let group =
-        ControlGroup::writes(&job.context.dir, writes_per_s).map_err(|error| MeasureError::Ask { what, error })?;
+        ControlGroup::writes(&job.context.dir, writes_per_s).map_err(|error| MeasureError::Io { what, error })?;
     let broker = job.start_with(Some(&group), job.context.tools.kafka.heap_mib, &[])?;
     job.topic(&broker, TOPIC, work.partitions, None)?;
-    job.drive(&broker, &a_record_each(TOPIC, work.partitions))?;
+    job.drive(&broker, &seed_partitions_line(TOPIC, work.partitions))?;
     job.measure(&broker, &load_line(work), "writes")
 }
 

@@ -31,7 +31,7 @@ pub(super) fn from_disk(job: &Job<'_>) -> Result<Value, MeasureError> {
     let broker = start_filled(job)?;
     job.topic(&broker, cold::HOT, cold::PARTITIONS, None)?;
     job.fill(&broker, cold::HOT, cold::PARTITIONS, 256_000, DISPLACING_BYTES)?;
-    disk::evict(broker.folder());
+    disk::evict(broker.dir());
     let mut figures = read_once(job, &broker, 1)?;
 
     let quiet = job.drive(&broker, &format!("produce {} --warm-up 1 --seconds 2", cold::producers()))?;

@@ -5,7 +5,7 @@
 
 use super::{Job, MeasureError, SETTLE, wait_until};
 use crate::frames;
-use crate::load::ask;
+use crate::load::send_request;
 use crate::peers::Broker;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ const PARTITIONS: i32 = 20;
 const TOPIC_PARTITIONS: i32 = 1_000;
 
 /// How many partitions of a topic must accept a record before it counts as ready.
-const TRIED: i32 = 16;
+const PROBED_PARTITIONS: i32 = 16;
 
 /// How long a start may take, in seconds.
-const READY_WITHIN_S: u64 = 900;
+const READY_TIMEOUT_S: u64 = 900;
 
 /// The wait for an idle broker to release memory. Ringlog checks for idle resources every ten seconds.
 const IDLE: Duration = Duration::from_secs(30);
@@ -52,7 +52,7 @@ pub(super) fn partitions(job: &Job<'_>, partitions: i32) -> Result<Value, Measur
     let created = begin.elapsed().as_secs_f64();
     let begin = Instant::now();
     for (topic, partitions) in &topics {
-        job.drive(&broker, &a_record_each(topic, *partitions))?;
+        job.drive(&broker, &seed_partitions_line(topic, *partitions))?;
     }
     let written = begin.elapsed().as_secs_f64();
     std::thread::sleep(IDLE);
@@ -73,16 +73,16 @@ pub(super) fn topics_of(partitions: i32) -> Vec<Topic> {
 }
 
 /// Waits until all partitions of a topic have a leader.
-pub(super) fn until_led(broker: &Broker, topic: &Topic) -> Result<(), MeasureError> {
-    let (metadata, wanted) = (frames::metadata(&topic.0)?, usize::try_from(topic.1).unwrap_or(0));
-    wait_until("a new topic's leaders", READY_WITHIN_S, Duration::from_millis(2), || {
-        let led = ask(broker.address, &metadata).ok().and_then(|answer| frames::leaders(&answer).ok());
-        Ok((led == Some(wanted)).then_some(()))
+pub(super) fn await_leaders(broker: &Broker, topic: &Topic) -> Result<(), MeasureError> {
+    let (metadata, expected) = (frames::metadata(&topic.0)?, usize::try_from(topic.1).unwrap_or(0));
+    wait_until("a new topic's leaders", READY_TIMEOUT_S, Duration::from_millis(2), || {
+        let leaders = send_request(broker.address, &metadata).ok().and_then(|response| frames::leaders(&response).ok());
+        Ok((leaders == Some(expected)).then_some(()))
     })
 }
 
 /// The load generator's command line that writes a record or two to each partition, so that none is empty.
-pub(super) fn a_record_each(topic: &str, partitions: i32) -> String {
+pub(super) fn seed_partitions_line(topic: &str, partitions: i32) -> String {
     let bytes = u64::try_from(partitions).unwrap_or(0) * 2 * 170;
     let load = format!("produce --topic {topic} --partitions {partitions} --connections 50 --batch 1 --record 100");
     format!("{load} --warm-up 0 --seconds 300 --bytes-max {bytes}")
@@ -91,7 +91,7 @@ pub(super) fn a_record_each(topic: &str, partitions: i32) -> String {
 fn killed_under_load(job: &Job<'_>, broker: &mut Broker, topics: &[Topic]) -> Result<Value, MeasureError> {
     std::thread::scope(|scope| {
         let address = broker.address;
-        let load = scope.spawn(move || some_load(address, &topics[0]));
+        let load = scope.spawn(move || produce_until_disconnected(address, &topics[0]));
         std::thread::sleep(Duration::from_millis(1_500));
         let begin = broker.kill_and_restart();
         // The load ends when its connection breaks.
@@ -104,13 +104,13 @@ fn killed_under_load(job: &Job<'_>, broker: &mut Broker, topics: &[Topic]) -> Re
 }
 
 /// Produces to partitions in turn until the connection breaks; returns how many batches were acknowledged.
-fn some_load(address: std::net::SocketAddr, (topic, partitions): &Topic) -> u64 {
+fn produce_until_disconnected(address: std::net::SocketAddr, (topic, partitions): &Topic) -> u64 {
     let (batch, _) = frames::batch(16_000, 1_000, 0);
     let Ok(mut socket) = std::net::TcpStream::connect(address) else { return 0 };
     let mut count = 0;
     for partition in (0..*partitions).cycle() {
         let Ok(request) = frames::produce(topic, partition, -1, &batch) else { return count };
-        match crate::load::ask_on(&mut socket, &request).map(|answer| frames::produced(&answer)) {
+        match crate::load::send_request_on(&mut socket, &request).map(|response| frames::produced(&response)) {
             Ok(Ok(_)) => count += 1,
             Ok(Err(_)) | Err(_) => return count,
         }
@@ -120,10 +120,10 @@ fn some_load(address: std::net::SocketAddr, (topic, partitions): &Topic) -> u64 
 
 fn ready_after(broker: &Broker, topics: &[Topic], begin: Instant) -> Result<Duration, MeasureError> {
     for topic in topics {
-        let wanted = ReadinessProbe::of(topic)?;
-        while !wanted.is_there(broker) {
-            if begin.elapsed() > Duration::from_secs(READY_WITHIN_S) {
-                return Err(MeasureError::Late { what: "a start after SIGKILL".into(), seconds: READY_WITHIN_S });
+        let probe = ReadinessProbe::of(topic)?;
+        while !probe.is_ready(broker) {
+            if begin.elapsed() > Duration::from_secs(READY_TIMEOUT_S) {
+                return Err(MeasureError::Timeout { what: "a start after SIGKILL".into(), seconds: READY_TIMEOUT_S });
             }
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -141,7 +141,7 @@ struct ReadinessProbe {
 impl ReadinessProbe {
     fn of((topic, partitions): &Topic) -> Result<ReadinessProbe, MeasureError> {
         let (batch, _) = frames::batch(1, 100, 0);
-        let step = usize::try_from(partitions / TRIED).unwrap_or(1).max(1);
+        let step = usize::try_from(partitions / PROBED_PARTITIONS).unwrap_or(1).max(1);
         let produce = (0..*partitions).step_by(step).map(|p| frames::produce(topic, p, -1, &batch));
         Ok(ReadinessProbe {
             metadata: frames::metadata(topic)?,
@@ -150,10 +150,10 @@ impl ReadinessProbe {
         })
     }
 
-    fn is_there(&self, broker: &Broker) -> bool {
-        let led = |answer: Vec<u8>| frames::leaders(&answer).is_ok_and(|n| n == self.leaders);
-        let taken = |answer: Vec<u8>| frames::produced(&answer).is_ok();
-        ask(broker.address, &self.metadata).is_ok_and(led)
-            && self.produce.iter().all(|request| ask(broker.address, request).is_ok_and(taken))
+    fn is_ready(&self, broker: &Broker) -> bool {
+        let has_leaders = |response: Vec<u8>| frames::leaders(&response).is_ok_and(|n| n == self.leaders);
+        let is_acknowledged = |response: Vec<u8>| frames::produced(&response).is_ok();
+        send_request(broker.address, &self.metadata).is_ok_and(has_leaders)
+            && self.produce.iter().all(|request| send_request(broker.address, request).is_ok_and(is_acknowledged))
     }
 }

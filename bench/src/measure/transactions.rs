@@ -18,7 +18,7 @@ pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, Measure
         TransactionWork::Producers(count) => by_java(job, &broker, &["producers", &count.to_string()]),
         TransactionWork::Seen => by_java(job, &broker, &["seen"]),
         TransactionWork::Streams => {
-            by_java(job, &broker, &["streams", &broker.folder().join("streams").display().to_string()])
+            by_java(job, &broker, &["streams", &broker.dir().join("streams").display().to_string()])
         }
         TransactionWork::LightProducers(count) => {
             let timing = job.timing();
@@ -30,7 +30,7 @@ pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, Measure
 }
 
 fn by_java(job: &Job<'_>, broker: &Broker, work: &[&str]) -> Result<Value, MeasureError> {
-    let source = broker.folder().join("Transacting.java");
+    let source = broker.dir().join("Transacting.java");
     std::fs::write(&source, include_str!("Transacting.java"))
         .map_err(|error| MeasureError::Load { program: source.display().to_string(), reason: error.to_string() })?;
     let libs = &job.context.tools.kafka_libs;

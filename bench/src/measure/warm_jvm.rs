@@ -41,7 +41,7 @@ impl Job<'_> {
             return Ok(Lease { broker: Some(self.start()?), returns_to: None });
         };
         // The watchdog or the OOM killer may have ended it since the last run.
-        let kept = jvm.slot().take().and_then(|mut broker| broker.runs().then_some(broker));
+        let kept = jvm.slot().take().and_then(|mut broker| broker.is_running().then_some(broker));
         let mut broker = match kept {
             Some(broker) => broker,
             None => self.start_with(None, self.context.tools.kafka.heap_mib, &PROPERTIES)?,
@@ -85,7 +85,7 @@ fn delete_topics(broker: &Broker) -> Option<()> {
 }
 
 fn topics_on_disk(broker: &Broker) -> Option<Vec<String>> {
-    let entries = fs::read_dir(broker.folder().join("data")).ok()?.flatten();
+    let entries = fs::read_dir(broker.dir().join("data")).ok()?.flatten();
     let directories = entries.filter(|entry| entry.path().is_dir());
     let mut topics: Vec<String> = directories.filter_map(|entry| topic_of(entry.file_name().to_str()?)).collect();
     topics.sort();

@@ -3,8 +3,8 @@
 //! It joins, rejoins with its assigned member id, and syncs. It then sends heartbeats at a fixed interval, without
 //! waiting for responses. The group leader assigns all partitions in ranges.
 
-use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
-use crate::frames::{self, AnswerError};
+use super::{Member, MemberState, MembersError, Next, REBALANCE_TIMEOUT_MS, RETRY_BACKOFF, SESSION_TIMEOUT_MS};
+use crate::frames::{self, ResponseError};
 use protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
 use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
@@ -52,34 +52,34 @@ impl Member for Classic {
         self.heartbeat
     }
 
-    fn overlaps(&self) -> Option<Duration> {
+    fn pipelined_interval(&self) -> Option<Duration> {
         (self.state == State::Stable).then_some(self.heartbeat)
     }
 
-    fn place(&self) -> Option<MemberState> {
+    fn stable_state(&self) -> Option<MemberState> {
         (self.state == State::Stable).then_some(MemberState { generation: self.generation, partitions: self.owned })
     }
 
-    fn due(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn next_request(&mut self) -> Result<Vec<u8>, MembersError> {
         match self.state {
             State::Joining => self.join(),
             State::Syncing => self.sync(&[]),
-            State::Stable | State::Leaving => self.sign_of_life(),
+            State::Stable | State::Leaving => self.heartbeat_request(),
         }
     }
 
-    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
+    fn handle_response(&mut self, response: &[u8]) -> Result<Next, MembersError> {
         match self.sent.pop_front().unwrap_or(self.state) {
             // This heartbeat was already in flight when an earlier one reported the rebalance.
             State::Stable if self.state != State::Stable => Ok(Next::Wait),
-            State::Joining => self.joined(answer),
-            State::Syncing => self.synced(answer),
-            State::Stable => self.heard(answer),
+            State::Joining => self.handle_join(response),
+            State::Syncing => self.handle_sync(response),
+            State::Stable => self.handle_heartbeat(response),
             State::Leaving => {
-                let left = decode("LeaveGroup", answer, |r| LeaveGroupResponse::decode(r, LEAVE))?;
+                let left = decode("LeaveGroup", response, |r| LeaveGroupResponse::decode(r, LEAVE))?;
                 let of_member = left.members.first().map_or(0, |m| m.error_code);
                 let code = left.error_code.max(of_member);
-                if code == 0 { Ok(Next::Nothing) } else { Err(refused("LeaveGroup", code)) }
+                if code == 0 { Ok(Next::Left) } else { Err(refused("LeaveGroup", code)) }
             }
         }
     }
@@ -148,8 +148,8 @@ impl Classic {
         out
     }
 
-    fn joined(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
-        let joined = decode("JoinGroup", answer, |r| JoinGroupResponse::decode(r, JOIN))?;
+    fn handle_join(&mut self, response: &[u8]) -> Result<Next, MembersError> {
+        let joined = decode("JoinGroup", response, |r| JoinGroupResponse::decode(r, JOIN))?;
         // MEMBER_ID_REQUIRED
         if joined.error_code == 79 {
             self.id = joined.member_id.into_owned();
@@ -182,8 +182,8 @@ impl Classic {
         Ok(frames::frame(SYNC, &request)?)
     }
 
-    fn synced(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
-        let synced = decode("SyncGroup", answer, |r| SyncGroupResponse::decode(r, SYNC))?;
+    fn handle_sync(&mut self, response: &[u8]) -> Result<Next, MembersError> {
+        let synced = decode("SyncGroup", response, |r| SyncGroupResponse::decode(r, SYNC))?;
         if synced.error_code != 0 {
             return self.recover("SyncGroup", synced.error_code);
         }
@@ -195,7 +195,7 @@ impl Classic {
         Ok(Next::After(self.heartbeat))
     }
 
-    fn sign_of_life(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn heartbeat_request(&mut self) -> Result<Vec<u8>, MembersError> {
         self.sent.push_back(State::Stable);
         let request = HeartbeatRequest {
             group_id: self.group.as_str().into(),
@@ -206,9 +206,9 @@ impl Classic {
         Ok(frames::frame(HEARTBEAT, &request)?)
     }
 
-    fn heard(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
-        let heard = decode("Heartbeat", answer, |r| HeartbeatResponse::decode(r, HEARTBEAT))?;
-        if heard.error_code == 0 { Ok(Next::Wait) } else { self.recover("Heartbeat", heard.error_code) }
+    fn handle_heartbeat(&mut self, response: &[u8]) -> Result<Next, MembersError> {
+        let heartbeat = decode("Heartbeat", response, |r| HeartbeatResponse::decode(r, HEARTBEAT))?;
+        if heartbeat.error_code == 0 { Ok(Next::Wait) } else { self.recover("Heartbeat", heartbeat.error_code) }
     }
 
     /// Handles an error code of the coordinator.
@@ -217,7 +217,7 @@ impl Classic {
             // The next heartbeat is already scheduled.
             14..=16 if self.state == State::Stable => return Ok(Next::Wait),
             // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
-            14..=16 => return Ok(Next::After(RETRY)),
+            14..=16 => return Ok(Next::After(RETRY_BACKOFF)),
             // ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS
             22 | 27 => {}
             // UNKNOWN_MEMBER_ID
@@ -230,22 +230,22 @@ impl Classic {
 }
 
 fn refused(what: &'static str, code: i16) -> MembersError {
-    MembersError::Answer { what, error: AnswerError::Code(code) }
+    MembersError::Response { what, error: ResponseError::Code(code) }
 }
 
 /// Decodes the response body that follows the correlation id.
 fn decode<'a, T>(
     what: &'static str,
-    answer: &'a [u8],
+    response: &'a [u8],
     body: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<T, MembersError> {
-    frames::body(answer).and_then(|mut r| Ok(body(&mut r)?)).map_err(|error| MembersError::Answer { what, error })
+    frames::body(response).and_then(|mut r| Ok(body(&mut r)?)).map_err(|error| MembersError::Response { what, error })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frames::testing::answer;
+    use crate::frames::testing::response_frame;
     use protocol::RequestHeader;
     use protocol::messages::join_group::JoinGroupResponseMember;
 
@@ -258,11 +258,11 @@ mod tests {
         frame
     }
 
-    fn told(member: &mut Classic, bytes: Vec<u8>) -> Next {
-        member.answered(&bytes[4..]).unwrap()
+    fn respond(member: &mut Classic, bytes: Vec<u8>) -> Next {
+        member.handle_response(&bytes[4..]).unwrap()
     }
 
-    fn join_answer(code: i16, id: &str, members: &[&str]) -> Vec<u8> {
+    fn join_response(code: i16, id: &str, members: &[&str]) -> Vec<u8> {
         let members = members.iter().map(|m| JoinGroupResponseMember { member_id: (*m).into(), ..Default::default() });
         let response = JoinGroupResponse {
             error_code: code,
@@ -272,15 +272,15 @@ mod tests {
             members: members.collect(),
             ..Default::default()
         };
-        answer(|w| response.encode(w, JOIN))
+        response_frame(|w| response.encode(w, JOIN))
     }
 
     #[test]
-    fn it_joins_with_the_id_that_it_was_told_and_deals_out_every_partition() {
+    fn the_leader_joins_with_its_assigned_id_and_assigns_every_partition() {
         let mut member = member();
-        assert!(member.place().is_none());
-        told(&mut member, join_answer(79, "me", &[]));
-        let sync = sent(told(&mut member, join_answer(0, "me", &["me", "you", "they"])));
+        assert!(member.stable_state().is_none());
+        respond(&mut member, join_response(79, "me", &[]));
+        let sync = sent(respond(&mut member, join_response(0, "me", &["me", "you", "they"])));
         let mut r = Reader::new(&sync[4..]);
         RequestHeader::decode(&mut r).unwrap();
         let request = SyncGroupRequest::decode(&mut r, SYNC).unwrap();
@@ -288,24 +288,25 @@ mod tests {
         let counts: Vec<usize> = request.assignments.iter().map(|a| (a.assignment.len() - 12 - 5 - 4) / 4).collect();
         assert_eq!(counts, [3, 3, 4]);
         let mine = SyncGroupResponse { assignment: request.assignments[2].assignment.clone(), ..Default::default() };
-        let bytes = answer(|w| mine.encode(w, SYNC));
-        assert_eq!(told(&mut member, bytes), Next::After(Duration::from_secs(3)));
-        assert_eq!(member.place(), Some(MemberState { generation: 7, partitions: 4 }));
+        let bytes = response_frame(|w| mine.encode(w, SYNC));
+        assert_eq!(respond(&mut member, bytes), Next::After(Duration::from_secs(3)));
+        assert_eq!(member.stable_state(), Some(MemberState { generation: 7, partitions: 4 }));
     }
 
     #[test]
-    fn heartbeats_overlap_and_what_is_behind_a_rebalance_is_ignored() {
+    fn heartbeats_are_pipelined_and_stale_responses_are_ignored() {
         let mut member = member();
         (member.state, member.id) = (State::Stable, "me".to_owned());
-        member.due().unwrap();
-        member.due().unwrap();
-        assert_eq!(member.overlaps(), Some(Duration::from_secs(3)));
-        let beaten =
-            |code| answer(|w| HeartbeatResponse { error_code: code, ..Default::default() }.encode(w, HEARTBEAT));
-        sent(told(&mut member, beaten(27)));
-        assert_eq!(member.overlaps(), None);
-        assert_eq!(told(&mut member, beaten(27)), Next::Wait);
-        told(&mut member, join_answer(0, "me", &["me"]));
+        member.next_request().unwrap();
+        member.next_request().unwrap();
+        assert_eq!(member.pipelined_interval(), Some(Duration::from_secs(3)));
+        let heartbeat_response = |code| {
+            response_frame(|w| HeartbeatResponse { error_code: code, ..Default::default() }.encode(w, HEARTBEAT))
+        };
+        sent(respond(&mut member, heartbeat_response(27)));
+        assert_eq!(member.pipelined_interval(), None);
+        assert_eq!(respond(&mut member, heartbeat_response(27)), Next::Wait);
+        respond(&mut member, join_response(0, "me", &["me"]));
         assert_eq!(member.state, State::Syncing);
         member.leave().unwrap();
     }
@@ -315,9 +316,9 @@ mod tests {
         let mut member = member();
         (member.state, member.id) = (State::Stable, "me".to_owned());
         let rebalance = HeartbeatResponse { error_code: 27, ..Default::default() };
-        let join = sent(told(&mut member, answer(|w| rebalance.encode(w, HEARTBEAT))));
-        assert!(member.place().is_none() && join.windows(2).any(|w| w == b"me"));
-        let error = member.answered(&join_answer(30, "", &[])[4..]).unwrap_err();
+        let join = sent(respond(&mut member, response_frame(|w| rebalance.encode(w, HEARTBEAT))));
+        assert!(member.stable_state().is_none() && join.windows(2).any(|w| w == b"me"));
+        let error = member.handle_response(&join_response(30, "", &[])[4..]).unwrap_err();
         assert_eq!(error.to_string(), "JoinGroup: the broker answered error 30 (GROUP_AUTHORIZATION_FAILED)");
     }
 }

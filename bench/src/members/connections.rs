@@ -20,10 +20,10 @@ const SOFTWARE: &str = "apache-kafka-java";
 const SOFTWARE_VERSION: &str = "4.3.1";
 
 /// The read buffer size.
-const ROOM: usize = 64 * 1024;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 /// One member and its connection.
-struct Hand {
+struct Connection {
     member: Box<dyn Member>,
     socket: TcpStream,
     /// The bytes that the socket has not accepted yet.
@@ -35,16 +35,16 @@ struct Hand {
     /// When it last sent something.
     sent: Instant,
     /// Whether the ApiVersions response has arrived.
-    is_known: bool,
+    has_api_versions: bool,
 }
 
 /// All members.
 pub(super) struct Connections {
     poll: Poll,
-    hands: Vec<Option<Hand>>,
+    slots: Vec<Option<Connection>>,
     timers: BinaryHeap<Reverse<(Instant, usize)>>,
     /// The number of responses so far.
-    pub(super) answered: u64,
+    pub(super) responses: u64,
     /// When a stable member last had to rejoin, or a new one was added.
     pub(super) last_joined: Instant,
 }
@@ -52,7 +52,7 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn new() -> Result<Connections, MembersError> {
         let (poll, last_joined) = (Poll::new()?, Instant::now());
-        Ok(Connections { poll, hands: Vec::new(), timers: BinaryHeap::new(), answered: 0, last_joined })
+        Ok(Connections { poll, slots: Vec::new(), timers: BinaryHeap::new(), responses: 0, last_joined })
     }
 
     /// Adds a member that joins after `delay`, and returns its number.
@@ -62,7 +62,7 @@ impl Connections {
         member: Box<dyn Member>,
         delay: Duration,
     ) -> Result<usize, MembersError> {
-        let number = self.hands.iter().position(Option::is_none).unwrap_or(self.hands.len());
+        let number = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
         let failed = |error| MembersError::Socket { member: number, error };
         let socket = std::net::TcpStream::connect(address).map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
@@ -70,45 +70,46 @@ impl Connections {
         let mut socket = TcpStream::from_std(socket);
         self.poll.registry().register(&mut socket, Token(number), Interest::READABLE | Interest::WRITABLE)?;
         let (mut out, sent) = (Outbox::default(), Instant::now());
-        out.push_bytes(&frames::introduction(SOFTWARE, SOFTWARE_VERSION)?);
-        let mut hand = Hand { member, socket, out, incoming: Incoming::default(), due: None, sent, is_known: false };
+        out.push_bytes(&frames::versions_with_software(SOFTWARE, SOFTWARE_VERSION)?);
+        let mut connection =
+            Connection { member, socket, out, incoming: Incoming::default(), due: None, sent, has_api_versions: false };
         self.last_joined = Instant::now();
-        self.plan(number, &mut hand, Instant::now() + delay);
-        if number == self.hands.len() {
-            self.hands.push(Some(hand));
+        self.schedule(number, &mut connection, Instant::now() + delay);
+        if number == self.slots.len() {
+            self.slots.push(Some(connection));
         } else {
-            self.hands[number] = Some(hand);
+            self.slots[number] = Some(connection);
         }
         Ok(number)
     }
 
     /// Makes a member leave, even with requests in flight. It is removed when the response arrives.
-    pub(super) fn dismiss(&mut self, number: usize) -> Result<(), MembersError> {
-        let Some(hand) = self.hands[number].as_mut() else { return Ok(()) };
-        hand.due = None;
-        let words = hand.member.leave()?;
-        hand.out.push_bytes(&words);
-        hand.flush().map_err(|error| MembersError::Socket { member: number, error })
+    pub(super) fn remove_member(&mut self, number: usize) -> Result<(), MembersError> {
+        let Some(connection) = self.slots[number].as_mut() else { return Ok(()) };
+        connection.due = None;
+        let request = connection.member.leave()?;
+        connection.out.push_bytes(&request);
+        connection.flush().map_err(|error| MembersError::Socket { member: number, error })
     }
 
     /// The generation and total partition count, if all members are stable in the same generation.
     pub(super) fn agreed(&self) -> Option<MemberState> {
-        let mut places = self.hands.iter().flatten().map(|h| h.member.place());
-        let first = places.next()??;
-        places.try_fold(first, |sum, place| {
-            let place = place.filter(|p| p.generation == sum.generation)?;
-            Some(MemberState { partitions: sum.partitions + place.partitions, ..sum })
+        let mut states = self.slots.iter().flatten().map(|it| it.member.stable_state());
+        let first = states.next()??;
+        states.try_fold(first, |sum, state| {
+            let state = state.filter(|p| p.generation == sum.generation)?;
+            Some(MemberState { partitions: sum.partitions + state.partitions, ..sum })
         })
     }
 
     /// The longest time between two heartbeats of a member.
     pub(super) fn interval(&self) -> Duration {
-        self.hands.iter().flatten().map(|h| h.member.interval()).max().unwrap_or_default()
+        self.slots.iter().flatten().map(|it| it.member.interval()).max().unwrap_or_default()
     }
 
     /// The number of stable members across all groups.
     pub(super) fn settled(&self) -> usize {
-        self.hands.iter().flatten().filter(|h| h.member.place().is_some()).count()
+        self.slots.iter().flatten().filter(|it| it.member.stable_state().is_some()).count()
     }
 
     /// Runs one iteration of the event loop: handles responses, then sends the requests that are due.
@@ -123,9 +124,9 @@ impl Connections {
         }
         for event in &events {
             let number = event.token().0;
-            if let Some(mut hand) = self.hands[number].take() {
-                let stays = self.ready(number, &mut hand)?;
-                self.hands[number] = stays.then_some(hand);
+            if let Some(mut connection) = self.slots[number].take() {
+                let stays = self.ready(number, &mut connection)?;
+                self.slots[number] = stays.then_some(connection);
             }
         }
         self.send_due()
@@ -135,11 +136,11 @@ impl Connections {
         let now = Instant::now();
         while self.timers.peek().is_some_and(|Reverse((at, _))| *at <= now) {
             let Some(Reverse((at, number))) = self.timers.pop() else { break };
-            let Some(hand) = self.hands[number].as_mut().filter(|h| h.due == Some(at)) else { continue };
-            hand.due = hand.member.overlaps().map(|interval| now + interval);
-            let frame = hand.member.due()?;
-            hand.send(&frame).map_err(|error| MembersError::Socket { member: number, error })?;
-            if let Some(at) = hand.due {
+            let Some(connection) = self.slots[number].as_mut().filter(|it| it.due == Some(at)) else { continue };
+            connection.due = connection.member.pipelined_interval().map(|interval| now + interval);
+            let frame = connection.member.next_request()?;
+            connection.send(&frame).map_err(|error| MembersError::Socket { member: number, error })?;
+            if let Some(at) = connection.due {
                 self.timers.push(Reverse((at, number)));
             }
         }
@@ -147,39 +148,39 @@ impl Connections {
     }
 
     /// Handles a member's responses. Returns false once it has left.
-    fn ready(&mut self, number: usize, hand: &mut Hand) -> Result<bool, MembersError> {
+    fn ready(&mut self, number: usize, connection: &mut Connection) -> Result<bool, MembersError> {
         let failed = |error| MembersError::Socket { member: number, error };
-        hand.flush().map_err(failed)?;
-        for answer in hand.receive().map_err(failed)? {
-            if !std::mem::replace(&mut hand.is_known, true) {
+        connection.flush().map_err(failed)?;
+        for response in connection.receive().map_err(failed)? {
+            if !std::mem::replace(&mut connection.has_api_versions, true) {
                 continue;
             }
-            self.answered += 1;
-            let was_in = hand.member.place().is_some();
-            match hand.member.answered(&answer)? {
+            self.responses += 1;
+            let was_stable = connection.member.stable_state().is_some();
+            match connection.member.handle_response(&response)? {
                 Next::Send(frame) => {
-                    if was_in {
+                    if was_stable {
                         self.last_joined = Instant::now();
                     }
-                    hand.due = None;
-                    hand.send(&frame).map_err(failed)?;
+                    connection.due = None;
+                    connection.send(&frame).map_err(failed)?;
                 }
-                Next::After(delay) => self.plan(number, hand, Instant::now() + delay),
-                Next::Since(delay) => self.plan(number, hand, hand.sent + delay),
+                Next::After(delay) => self.schedule(number, connection, Instant::now() + delay),
+                Next::Since(delay) => self.schedule(number, connection, connection.sent + delay),
                 Next::Wait => {}
-                Next::Nothing => return Ok(false),
+                Next::Left => return Ok(false),
             }
         }
         Ok(true)
     }
 
-    fn plan(&mut self, number: usize, hand: &mut Hand, at: Instant) {
-        hand.due = Some(at);
+    fn schedule(&mut self, number: usize, connection: &mut Connection, at: Instant) {
+        connection.due = Some(at);
         self.timers.push(Reverse((at, number)));
     }
 }
 
-impl Hand {
+impl Connection {
     fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         self.sent = Instant::now();
         self.out.push_bytes(frame);
@@ -192,17 +193,17 @@ impl Hand {
 
     /// Returns the complete responses, without their length prefixes.
     fn receive(&mut self) -> io::Result<Vec<Vec<u8>>> {
-        let (mut answers, mut room) = (Vec::new(), [0; ROOM]);
+        let (mut responses, mut buffer) = (Vec::new(), [0; READ_BUFFER_BYTES]);
         loop {
-            let mut came = match self.socket.read(&mut room) {
+            let mut bytes = match self.socket.read(&mut buffer) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(n) => &room[..n],
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(answers),
+                Ok(n) => &buffer[..n],
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(responses),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
-            while let Some(answer) = self.incoming.take(&mut came).map_err(io::Error::other)? {
-                answers.push(answer);
+            while let Some(response) = self.incoming.take(&mut bytes).map_err(io::Error::other)? {
+                responses.push(response);
             }
         }
     }

@@ -11,7 +11,7 @@ mod run;
 
 pub use run::{Figures, Plan, heartbeats, settle};
 
-use crate::frames::AnswerError;
+use crate::frames::ResponseError;
 use std::io;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 
 /// The backoff while the coordinator is not ready.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Which protocol members speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -55,7 +55,7 @@ enum Next {
     /// Keeps its current schedule.
     Wait,
     /// Nothing: it has left.
-    Nothing,
+    Left,
 }
 
 /// A stable member's generation or epoch, and its partition count.
@@ -68,13 +68,13 @@ struct MemberState {
 /// A member of either protocol.
 trait Member {
     /// Encodes the request that is due: a join or a heartbeat.
-    fn due(&mut self) -> Result<Vec<u8>, MembersError>;
+    fn next_request(&mut self) -> Result<Vec<u8>, MembersError>;
 
     /// Handles the response, without its length prefix, to the oldest request in flight.
-    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError>;
+    fn handle_response(&mut self, response: &[u8]) -> Result<Next, MembersError>;
 
     /// The delay until the next heartbeat, if that does not wait for a response.
-    fn overlaps(&self) -> Option<Duration> {
+    fn pipelined_interval(&self) -> Option<Duration> {
         None
     }
 
@@ -85,7 +85,7 @@ trait Member {
     fn leave(&mut self) -> Result<Vec<u8>, MembersError>;
 
     /// Its generation and assignment. `None` during a rebalance.
-    fn place(&self) -> Option<MemberState>;
+    fn stable_state(&self) -> Option<MemberState>;
 }
 
 /// Why a run failed.
@@ -101,11 +101,11 @@ pub enum MembersError {
     },
     /// The broker rejected a request, or sent an invalid response.
     #[error("{what}: {error}")]
-    Answer {
+    Response {
         /// The request's API.
         what: &'static str,
         /// The cause.
-        error: AnswerError,
+        error: ResponseError,
     },
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
@@ -115,5 +115,5 @@ pub enum MembersError {
     Poll(#[from] io::Error),
     /// The group did not become stable in time.
     #[error("{0} after {1} s")]
-    Late(String, u64),
+    Timeout(String, u64),
 }

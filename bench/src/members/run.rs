@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// How long a group may take to become stable, in seconds.
-const SETTLES_WITHIN_S: u64 = 120;
+const STABLE_TIMEOUT_S: u64 = 120;
 
 /// The parameters of one run.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl Plan {
     }
 
     /// Joins all members. Their joins are spread over one heartbeat interval, which spreads their heartbeats too.
-    fn gather(&self) -> Result<Connections, MembersError> {
+    fn join_all(&self) -> Result<Connections, MembersError> {
         let (mut connections, count) = (Connections::new()?, self.groups * self.members);
         for number in 0..count {
             let delay = self.heartbeat.mul_f64(number as f64 / count as f64);
@@ -68,7 +68,7 @@ pub struct Figures {
     /// The part of each rebalance after the last member learned of it: the broker's share, without heartbeat delays.
     pub tails: Vec<Duration>,
     /// The number of responses.
-    pub answered: u64,
+    pub responses: u64,
     /// The measured time.
     pub elapsed: Duration,
     /// The fraction of it in which this thread was busy.
@@ -81,7 +81,7 @@ impl Figures {
         let ms = |times: &[Duration]| median(times).map(|d| d.as_secs_f64() * 1e3);
         let both: Vec<Duration> = self.joins.iter().chain(&self.leaves).copied().collect();
         let seconds = self.elapsed.as_secs_f64();
-        json!({"seconds": seconds, "generator_busy": self.generator_busy, "requests_per_s": self.answered as f64 / seconds,
+        json!({"seconds": seconds, "generator_busy": self.generator_busy, "requests_per_s": self.responses as f64 / seconds,
             "rounds": self.joins.len(), "join_ms": ms(&self.joins), "leave_ms": ms(&self.leaves), "settle_ms": ms(&both),
             "again_ms": ms(&self.again), "broker_ms": ms(&self.tails)})
     }
@@ -101,22 +101,22 @@ fn median(times: &[Duration]) -> Option<Duration> {
 
 /// Repeatedly adds a member to one group and removes it. `on_begin` is called when the warm-up is over.
 pub fn settle(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, MembersError> {
-    let mut connections = plan.gather()?;
-    rest(&mut connections, plan)?;
+    let mut connections = plan.join_all()?;
+    await_stable(&mut connections, plan)?;
     let (begin, mut counted) = (Instant::now(), None::<(Instant, Duration, u64)>);
     let mut figures = Figures::default();
     loop {
         if counted.is_none() && begin.elapsed() >= plan.warm_up {
             on_begin();
             figures = Figures::default();
-            counted = Some((Instant::now(), cpu_time(), connections.answered));
+            counted = Some((Instant::now(), cpu_time(), connections.responses));
         }
-        if let Some((since, cpu, answered)) = counted
+        if let Some((since, cpu, responses)) = counted
             && since.elapsed() >= plan.duration
             && !figures.joins.is_empty()
         {
             figures.elapsed = since.elapsed();
-            figures.answered = connections.answered - answered;
+            figures.responses = connections.responses - responses;
             figures.generator_busy = (cpu_time() - cpu).as_secs_f64() / figures.elapsed.as_secs_f64();
             return Ok(figures);
         }
@@ -126,10 +126,10 @@ pub fn settle(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, Member
 
 /// Measures a join and a leave in a group that has been stable for a while, and then both in quick succession.
 fn round(connections: &mut Connections, plan: &Plan, figures: &mut Figures) -> Result<(), MembersError> {
-    pause(connections, rest_for(connections, 2 * figures.joins.len()))?;
+    pause(connections, pause_before_change(connections, 2 * figures.joins.len()))?;
     let (number, took) = join(connections, plan, figures)?;
     figures.joins.push(took);
-    pause(connections, rest_for(connections, 2 * figures.leaves.len() + 1))?;
+    pause(connections, pause_before_change(connections, 2 * figures.leaves.len() + 1))?;
     let took = leave(connections, plan, figures, number)?;
     figures.leaves.push(took);
     let (number, took) = join(connections, plan, figures)?;
@@ -142,7 +142,7 @@ fn round(connections: &mut Connections, plan: &Plan, figures: &mut Figures) -> R
 
 /// A pause of one to two heartbeat intervals, so that each member has sent a heartbeat since the last change. The
 /// golden ratio spreads the changes evenly across the interval.
-fn rest_for(connections: &Connections, number: usize) -> Duration {
+fn pause_before_change(connections: &Connections, number: usize) -> Duration {
     connections.interval().mul_f64(1.0 + (number as f64 * 0.618_034).fract())
 }
 
@@ -157,7 +157,7 @@ fn pause(connections: &mut Connections, length: Duration) -> Result<(), MembersE
 fn join(connections: &mut Connections, plan: &Plan, figures: &mut Figures) -> Result<(usize, Duration), MembersError> {
     let begin = Instant::now();
     let number = connections.add(plan.address, plan.member(0, plan.members), Duration::ZERO)?;
-    let settled = rest(connections, plan)?;
+    let settled = await_stable(connections, plan)?;
     figures.tails.extend(tail(connections, plan, settled));
     Ok((number, settled - begin))
 }
@@ -169,9 +169,9 @@ fn leave(
     number: usize,
 ) -> Result<Duration, MembersError> {
     let begin = Instant::now();
-    connections.dismiss(number)?;
+    connections.remove_member(number)?;
     // The group is not stable until the others own the departed member's partitions.
-    let settled = rest(connections, plan)?;
+    let settled = await_stable(connections, plan)?;
     figures.tails.extend(tail(connections, plan, settled));
     Ok(settled - begin)
 }
@@ -182,20 +182,24 @@ fn tail(connections: &Connections, plan: &Plan, settled: Instant) -> Option<Dura
 }
 
 /// Whether all members are in the same generation, and together own every partition.
-fn is_at_rest(connections: &Connections, plan: &Plan) -> bool {
-    connections.agreed().is_some_and(|place| Ok(place.partitions) == usize::try_from(plan.partitions))
+fn is_stable(connections: &Connections, plan: &Plan) -> bool {
+    connections.agreed().is_some_and(|state| Ok(state.partitions) == usize::try_from(plan.partitions))
 }
 
-fn rest(connections: &mut Connections, plan: &Plan) -> Result<Instant, MembersError> {
-    until(connections, "the group is not at rest", |connections| is_at_rest(connections, plan))?;
+fn await_stable(connections: &mut Connections, plan: &Plan) -> Result<Instant, MembersError> {
+    until(connections, "the group is not at rest", |connections| is_stable(connections, plan))?;
     Ok(Instant::now())
 }
 
-fn until(connections: &mut Connections, what: &str, is_so: impl Fn(&Connections) -> bool) -> Result<(), MembersError> {
+fn until(
+    connections: &mut Connections,
+    what: &str,
+    condition: impl Fn(&Connections) -> bool,
+) -> Result<(), MembersError> {
     let begin = Instant::now();
-    while !is_so(connections) {
-        if begin.elapsed() > Duration::from_secs(SETTLES_WITHIN_S) {
-            return Err(MembersError::Late(what.to_owned(), SETTLES_WITHIN_S));
+    while !condition(connections) {
+        if begin.elapsed() > Duration::from_secs(STABLE_TIMEOUT_S) {
+            return Err(MembersError::Timeout(what.to_owned(), STABLE_TIMEOUT_S));
         }
         connections.turn()?;
     }
@@ -204,12 +208,12 @@ fn until(connections: &mut Connections, what: &str, is_so: impl Fn(&Connections)
 
 /// Runs idle groups that only send heartbeats. `on_begin` is called when all have joined and the warm-up is over.
 pub fn heartbeats(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, MembersError> {
-    let mut connections = plan.gather()?;
+    let mut connections = plan.join_all()?;
     pause(&mut connections, plan.warm_up)?;
     on_begin();
-    let (begin, cpu, answered) = (Instant::now(), cpu_time(), connections.answered);
+    let (begin, cpu, responses) = (Instant::now(), cpu_time(), connections.responses);
     pause(&mut connections, plan.duration)?;
     let elapsed = begin.elapsed();
     let generator_busy = (cpu_time() - cpu).as_secs_f64() / elapsed.as_secs_f64();
-    Ok(Figures { answered: connections.answered - answered, elapsed, generator_busy, ..Figures::default() })
+    Ok(Figures { responses: connections.responses - responses, elapsed, generator_busy, ..Figures::default() })
 }

@@ -1,7 +1,7 @@
 //! Starts three combined broker and controller nodes on loopback, with the same properties for Ringlog and Kafka. Each
 //! system keeps its default timeouts. Faults are injected by [`measure`](crate::measure).
 
-use super::process::{Broker, BrokerError, Tools, confined, fresh_folder, run_tool};
+use super::process::{Broker, BrokerError, Tools, confined, create_broker_dir, run_tool};
 use super::{Contender, Peer, kafka};
 use crate::placement::Placement;
 use rigs::disk::Disk;
@@ -28,35 +28,35 @@ pub(crate) fn start(
     let voters: Vec<String> = controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")).collect();
     let mut nodes = Vec::new();
     for (id, (address, controller)) in brokers.iter().zip(controllers).enumerate() {
-        let folder = fresh_folder(parent)?;
-        let file = folder.path().join("server.properties");
+        let dir = create_broker_dir(parent)?;
+        let file = dir.path().join("server.properties");
         let text = format!(
             "node.id={id}\nprocess.roles=broker,controller\ncontroller.quorum.voters={}\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
              log.dirs={}\nmin.insync.replicas=2\n{properties}",
             voters.join(","),
-            disks.get(id).map_or(folder.path(), Disk::path).join("data").display(),
+            disks.get(id).map_or(dir.path(), Disk::path).join("data").display(),
         );
         let (cpus, shards) = placement.node(id);
         let program = match contender.peer {
             Peer::Kafka => kafka_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
-            _ => our_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
+            _ => ringlog_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
         };
-        nodes.push(Broker::launch(confined(program, cpus, None), contender.name(), *address, folder)?);
+        nodes.push(Broker::launch(confined(program, cpus, None), contender.name(), *address, dir)?);
     }
     nodes.iter_mut().try_for_each(Broker::wait_for_port)?;
     Ok(nodes)
 }
 
 /// What the active controller logs when it fences a silent broker; `None` for a Kafka without a logger.
-pub fn fencing_words(contender: Contender, tools: &Tools) -> Option<&'static str> {
+pub fn fencing_message(contender: Contender, tools: &Tools) -> Option<&'static str> {
     match contender.peer {
         Peer::Kafka => kafka_logger(tools).map(|_| "because its session has timed out"),
         _ => Some("its heartbeats have stopped"),
     }
 }
 
-pub(super) fn our_node(
+pub(super) fn ringlog_node(
     tools: &Tools,
     file: &Path,
     text: &str,

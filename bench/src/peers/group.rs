@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_binds_and_is_gone_afterwards() {
+    fn a_cgroup_has_its_limit_and_is_removed_on_drop() {
         if !skips::require(skips::Need::MemoryCgroup) {
             return;
         }

@@ -21,20 +21,20 @@ const JVM: &[&str] = &[
 ];
 
 /// Returns the command line. Also writes the configuration and formats the log directory.
-pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<Vec<String>, BrokerError> {
-    let config = folder.join("server.properties");
+pub(super) fn command(setup: &Setup<'_>, dir: &Path, address: SocketAddr) -> Result<Vec<String>, BrokerError> {
+    let config = dir.join("server.properties");
     let classpath = format!("{}/*", setup.tools.kafka_libs.display());
-    fs::write(&config, properties(setup, folder, address)?).map_err(|e| BrokerError::file(&config, e))?;
+    fs::write(&config, properties(setup, dir, address)?).map_err(|e| BrokerError::file(&config, e))?;
     format(&classpath, &config, CLUSTER_ID)?;
     Ok(java(setup.kafka_heap_mib, &[], classpath, &config))
 }
 
 /// The JVM's command line, with a heap of `heap` MiB.
 pub(super) fn java(heap: u64, options: &[&str], classpath: String, config: &Path) -> Vec<String> {
-    let mut words = vec!["java".to_owned(), format!("-Xms{heap}m"), format!("-Xmx{heap}m")];
-    words.extend(JVM.iter().chain(options).map(|w| (*w).to_owned()));
-    words.extend(["-cp".to_owned(), classpath, "kafka.Kafka".to_owned(), config.display().to_string()]);
-    words
+    let mut args = vec!["java".to_owned(), format!("-Xms{heap}m"), format!("-Xmx{heap}m")];
+    args.extend(JVM.iter().chain(options).map(|w| (*w).to_owned()));
+    args.extend(["-cp".to_owned(), classpath, "kafka.Kafka".to_owned(), config.display().to_string()]);
+    args
 }
 
 /// The properties that set the thread counts for `cpus` CPUs, and the socket buffers.
@@ -47,7 +47,7 @@ pub(super) fn tuning(tuning: &KafkaTuning, cpus: usize) -> String {
     )
 }
 
-fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<String, BrokerError> {
+fn properties(setup: &Setup<'_>, dir: &Path, address: SocketAddr) -> Result<String, BrokerError> {
     let controller = free_address()?;
     let mut text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
@@ -56,7 +56,7 @@ fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<S
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\n{}",
-        folder.join("data").display(),
+        dir.join("data").display(),
         tuning(&setup.tools.kafka, setup.cpus.count()),
     );
     for (key, value) in setup.properties {

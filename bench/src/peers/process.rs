@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 const TICKS_PER_S: f64 = 100.0;
 
 /// The prefix of a broker's temporary directory. The id of the benchmark process follows.
-const FOLDER_PREFIX: &str = "ringlog-bench-";
+const DIR_PREFIX: &str = "ringlog-bench-";
 
 /// How long a broker may take to listen, in seconds. After a kill, Kafka scans every active segment.
-const LISTENS_WITHIN_S: u64 = 600;
+const LISTEN_TIMEOUT_S: u64 = 600;
 
 /// The programs.
 #[derive(Clone, Debug)]
@@ -119,14 +119,14 @@ pub struct Broker {
     // Its directory is deleted too, so a graceful shutdown would gain nothing.
     gateway: Option<Process>,
     child: Process,
-    words: Vec<String>,
+    args: Vec<String>,
     what: &'static str,
     /// Where it listens.
     pub address: SocketAddr,
     /// What its listener requires of a client.
     pub(crate) protection: Protection,
     /// Its data; removed on drop.
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 /// What a broker process has used so far.
@@ -143,28 +143,28 @@ pub struct Usage {
 impl Broker {
     /// Starts a broker with a folder of its own and waits until it listens.
     pub fn start(setup: &Setup<'_>) -> Result<Broker, BrokerError> {
-        let folder = fresh_folder(setup.parent)?;
+        let dir = create_broker_dir(setup.parent)?;
         let address = free_address()?;
         let program = match setup.contender.peer {
-            Peer::Kafka => kafka::command(setup, folder.path(), address)?,
-            Peer::Nats => nats::command(setup, folder.path(), address)?,
-            _ => ringlog::command(setup, folder.path(), address),
+            Peer::Kafka => kafka::command(setup, dir.path(), address)?,
+            Peer::Nats => nats::command(setup, dir.path(), address)?,
+            _ => ringlog::command(setup, dir.path(), address),
         };
-        let words = confined(program, setup.cpus, setup.group);
-        let mut broker = Broker::launch(words, setup.contender.name(), address, folder)?;
+        let args = confined(program, setup.cpus, setup.group);
+        let mut broker = Broker::launch(args, setup.contender.name(), address, dir)?;
         broker.wait_for_port()?;
         Ok(broker)
     }
 
     /// Starts the process; it does not listen yet.
     pub(super) fn launch(
-        words: Vec<String>,
+        args: Vec<String>,
         what: &'static str,
         address: SocketAddr,
-        folder: tempfile::TempDir,
+        dir: tempfile::TempDir,
     ) -> Result<Broker, BrokerError> {
-        let child = spawn(&words, &folder.path().join("output.log"), what)?;
-        Ok(Broker { child, gateway: None, words, what, address, protection: Protection::default(), folder })
+        let child = spawn(&args, &dir.path().join("output.log"), what)?;
+        Ok(Broker { child, gateway: None, args, what, address, protection: Protection::default(), dir })
     }
 
     /// Starts a gateway on `cpus` in front of the broker. `address` is the gateway's from then on.
@@ -172,11 +172,11 @@ impl Broker {
         let upstream = format!("quic://{}", self.address);
         self.address = free_address()?;
         let (program, listen) = (tools.ringlog.display().to_string(), self.address.to_string());
-        let state = self.folder().join("gateway").display().to_string();
-        let words = [&program, "gateway", "--state-dir", &state, "--listen", &listen, "--upstream", &upstream]
+        let state = self.dir().join("gateway").display().to_string();
+        let args = [&program, "gateway", "--state-dir", &state, "--listen", &listen, "--upstream", &upstream]
             .map(str::to_owned);
         self.gateway =
-            Some(spawn(&confined(words.into(), cpus, None), &self.folder.path().join("gateway.log"), "the gateway")?);
+            Some(spawn(&confined(args.into(), cpus, None), &self.dir.path().join("gateway.log"), "the gateway")?);
         self.wait_for_port()
     }
 
@@ -184,14 +184,14 @@ impl Broker {
     pub fn kill_and_restart(&mut self) -> Result<Instant, BrokerError> {
         self.child.kill();
         let begin = Instant::now();
-        self.child = spawn(&self.words, &self.log(), self.what)?;
+        self.child = spawn(&self.args, &self.log(), self.what)?;
         Ok(begin)
     }
 
     /// Waits until the broker listens. Fails if it exits or times out.
     pub fn wait_for_port(&mut self) -> Result<(), BrokerError> {
         let begin = Instant::now();
-        while begin.elapsed() < Duration::from_secs(LISTENS_WITHIN_S) && self.runs() {
+        while begin.elapsed() < Duration::from_secs(LISTEN_TIMEOUT_S) && self.is_running() {
             if TcpStream::connect_timeout(&self.address, Duration::from_millis(200)).is_ok() {
                 return Ok(());
             }
@@ -208,25 +208,25 @@ impl Broker {
     }
 
     /// Whether the process has not ended.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.child.0.try_wait(), Ok(None))
     }
 
     /// Sends a signal, unless the process has exited and its pid may have been reused.
     pub fn signal(&mut self, signal: Signal) {
-        if self.runs() {
+        if self.is_running() {
             let _ = kill(Pid::from_raw(self.pid() as i32), signal);
         }
     }
 
     /// The file with its output, across restarts.
     pub fn log(&self) -> PathBuf {
-        self.folder.path().join("output.log")
+        self.dir.path().join("output.log")
     }
 
     /// The temporary directory with its configuration and data.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// As [`Usage::cpu_s`], to the nanosecond.
@@ -278,35 +278,35 @@ pub(crate) fn stat_cpu_s(stat: &str) -> f64 {
 
 /// Wraps a command to run on `cpus` and in `group`. Each wrapper execs the next, so the pid stays the same.
 pub(super) fn confined(program: Vec<String>, cpus: impl ToString, group: Option<&ControlGroup>) -> Vec<String> {
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     if let Some(group) = group {
         let enter = format!("echo $$ > '{}' && exec \"$@\"", group.procs().display());
-        words.extend(["sh".to_owned(), "-c".to_owned(), enter, "sh".to_owned()]);
+        args.extend(["sh".to_owned(), "-c".to_owned(), enter, "sh".to_owned()]);
     }
     // The child is killed when its parent dies, for whatever reason.
-    words.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpus.to_string()].map(str::to_owned));
-    words.extend(program);
-    words
+    args.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpus.to_string()].map(str::to_owned));
+    args.extend(program);
+    args
 }
 
 /// A command for `program`, confined to `cpus`.
 pub(crate) fn pinned(cpus: impl ToString, program: impl AsRef<OsStr>) -> Command {
-    let words = confined(Vec::new(), cpus, None);
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).arg(program);
+    let args = confined(Vec::new(), cpus, None);
+    let mut command = Command::new(&args[0]);
+    command.args(&args[1..]).arg(program);
     command
 }
 
 /// Creates a broker's directory, with a name that [`remove_stale_dirs`] recognizes.
-pub(super) fn fresh_folder(parent: &Path) -> Result<tempfile::TempDir, BrokerError> {
-    let prefix = format!("{FOLDER_PREFIX}{}-", std::process::id());
+pub(super) fn create_broker_dir(parent: &Path) -> Result<tempfile::TempDir, BrokerError> {
+    let prefix = format!("{DIR_PREFIX}{}-", std::process::id());
     tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(|e| BrokerError::file(parent, e))
 }
 
 /// Runs a program to completion. The error has its stderr.
-pub(super) fn run_tool(what: &str, program: &str, words: &[&str]) -> Result<(), BrokerError> {
+pub(super) fn run_tool(what: &str, program: &str, args: &[&str]) -> Result<(), BrokerError> {
     let failed = |error| BrokerError::Start { what: what.into(), error };
-    let output = Command::new(program).args(words).stdin(Stdio::null()).output().map_err(failed)?;
+    let output = Command::new(program).args(args).stdin(Stdio::null()).output().map_err(failed)?;
     if output.status.success() {
         return Ok(());
     }
@@ -314,22 +314,22 @@ pub(super) fn run_tool(what: &str, program: &str, words: &[&str]) -> Result<(), 
 }
 
 /// Removes the broker directories that killed benchmark processes left behind.
-pub fn sweep(parent: &Path) {
+pub fn remove_stale_dirs(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        let pid = name.strip_prefix(FOLDER_PREFIX).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
+        let pid = name.strip_prefix(DIR_PREFIX).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
         if pid.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists()) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
 }
 
-fn spawn(words: &[String], log: &Path, what: &str) -> Result<Process, BrokerError> {
+fn spawn(args: &[String], log: &Path, what: &str) -> Result<Process, BrokerError> {
     let output = fs::File::options().create(true).append(true).open(log).map_err(|e| BrokerError::file(log, e))?;
     let errors = output.try_clone().map_err(|e| BrokerError::file(log, e))?;
-    Command::new(&words[0])
-        .args(&words[1..])
+    Command::new(&args[0])
+        .args(&args[1..])
         .stdin(Stdio::null())
         .stdout(output)
         .stderr(errors)
@@ -350,23 +350,23 @@ mod tests {
 
     #[test]
     fn a_confined_command_runs_as_the_process_that_was_started() {
-        let words = confined(vec!["sh".into(), "-c".into(), "echo $$".into()], 0, None);
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("out");
-        let mut child = spawn(&words, &log, "echo").unwrap();
+        let args = confined(vec!["sh".into(), "-c".into(), "echo $$".into()], 0, None);
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("out");
+        let mut child = spawn(&args, &log, "echo").unwrap();
         assert!(child.0.wait().unwrap().success());
         assert_eq!(fs::read_to_string(log).unwrap().trim(), child.0.id().to_string());
     }
 
     #[test]
-    fn only_the_folders_of_the_dead_are_swept() {
+    fn only_directories_of_exited_processes_are_removed() {
         let parent = tempfile::tempdir().unwrap();
-        let mine = format!("{FOLDER_PREFIX}{}-abc", std::process::id());
+        let mine = format!("{DIR_PREFIX}{}-abc", std::process::id());
         // Linux's process ids are all below 4194999.
         for name in [&mine, "ringlog-bench-4194999-abc", "ringlog-bench-notes", "data"] {
             fs::create_dir(parent.path().join(name)).unwrap();
         }
-        sweep(parent.path());
+        remove_stale_dirs(parent.path());
         let mut left: Vec<String> =
             fs::read_dir(parent.path()).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
         left.sort();

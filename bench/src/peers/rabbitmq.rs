@@ -1,7 +1,7 @@
 //! How RabbitMQ is started: without plugins, with a private epmd, and with every listener on loopback. It uses none of the system's
 //! configuration or data.
 
-use super::process::{Broker, BrokerError, confined, free_address, fresh_folder};
+use super::process::{Broker, BrokerError, confined, create_broker_dir, free_address};
 use std::fs;
 use std::path::Path;
 
@@ -17,14 +17,14 @@ pub(crate) fn version() -> Option<String> {
 /// Returns the broker and its epmd.
 pub(crate) fn start(parent: &Path, cpu: usize) -> Result<(Broker, Broker), BrokerError> {
     let address = free_address()?;
-    let words = ["epmd", "-address", "127.0.0.1", "-port", &address.port().to_string()].map(str::to_owned);
-    let mut epmd = Broker::launch(confined(words.into(), cpu, None), "epmd", address, fresh_folder(parent)?)?;
+    let args = ["epmd", "-address", "127.0.0.1", "-port", &address.port().to_string()].map(str::to_owned);
+    let mut epmd = Broker::launch(confined(args.into(), cpu, None), "epmd", address, create_broker_dir(parent)?)?;
     epmd.wait_for_port()?;
 
-    let (folder, address) = (fresh_folder(parent)?, free_address()?);
-    let (home, config) = (folder.path().display(), folder.path().join("rabbitmq.conf"));
+    let (dir, address) = (create_broker_dir(parent)?, free_address()?);
+    let (home, config) = (dir.path().display(), dir.path().join("rabbitmq.conf"));
     fs::write(&config, format!("listeners.tcp.1 = {address}\n")).map_err(|error| BrokerError::file(&config, error))?;
-    let words = vec![
+    let args = vec![
         "env".to_owned(),
         "--ignore-environment".to_owned(),
         format!("--chdir={home}"),
@@ -50,6 +50,6 @@ pub(crate) fn start(parent: &Path, cpu: usize) -> Result<(Broker, Broker), Broke
         SERVER.to_owned(),
     ];
 
-    let mut broker = Broker::launch(confined(words, cpu, None), "RabbitMQ", address, folder)?;
+    let mut broker = Broker::launch(confined(args, cpu, None), "RabbitMQ", address, dir)?;
     broker.wait_for_port().map(|()| (broker, epmd))
 }

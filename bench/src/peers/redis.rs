@@ -1,6 +1,6 @@
 //! How Redis is started: on loopback, with an fsync of its append-only file before each reply.
 
-use super::process::{Broker, BrokerError, confined, free_address, fresh_folder};
+use super::process::{Broker, BrokerError, confined, create_broker_dir, free_address};
 use std::path::Path;
 use std::process::Command;
 
@@ -11,19 +11,19 @@ pub(crate) fn version() -> Option<String> {
 }
 
 pub(crate) fn start(parent: &Path, cpu: usize) -> Result<Broker, BrokerError> {
-    let (folder, address) = (fresh_folder(parent)?, free_address()?);
+    let (dir, address) = (create_broker_dir(parent)?, free_address()?);
     let options = [
         ["--bind", "127.0.0.1"],
         ["--port", &address.port().to_string()],
-        ["--dir", &folder.path().display().to_string()],
+        ["--dir", &dir.path().display().to_string()],
         ["--appendonly", "yes"],
         ["--appendfsync", "always"],
         // Snapshots and rewrites run in a child process, whose CPU time would not be counted.
         ["--save", ""],
         ["--auto-aof-rewrite-percentage", "0"],
     ];
-    let words = ["redis-server"].into_iter().chain(options.into_iter().flatten()).map(str::to_owned).collect();
+    let args = ["redis-server"].into_iter().chain(options.into_iter().flatten()).map(str::to_owned).collect();
 
-    let mut broker = Broker::launch(confined(words, cpu, None), "Redis", address, folder)?;
+    let mut broker = Broker::launch(confined(args, cpu, None), "Redis", address, dir)?;
     broker.wait_for_port().map(|()| broker)
 }

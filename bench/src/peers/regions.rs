@@ -4,12 +4,12 @@
 //! Each site has its own network namespace, so both use the standard ports. All traffic across the link is encrypted
 //! with the same cipher.
 
-use super::cluster::{kafka_node, our_node};
-use super::process::{Broker, Tools, confined, fresh_folder, run_tool};
+use super::cluster::{kafka_node, ringlog_node};
+use super::process::{Broker, Tools, confined, create_broker_dir, run_tool};
 use crate::frames;
-use crate::load::ask;
+use crate::load::send_request;
 use crate::measure::{Context, wait_for_leaders};
-use crate::wan::{Failure, Line, PARTITIONS, Site, TOPIC};
+use crate::wan::{Failure, Link, PARTITIONS, Site, TOPIC};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -37,7 +37,7 @@ const MIRROR_TUNED: &str = "tasks.max=9\nA.consumer.receive.buffer.bytes=-1\nA.c
 
 /// The mechanism that replicates the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Copier {
+pub enum Replicator {
     /// A follower region, with `inter.broker.transport` and `num.replica.fetchers`, or 0 for its default.
     Region(&'static str, u8),
     /// MirrorMaker 2, tuned (true) or with its defaults.
@@ -58,55 +58,56 @@ pub struct Regions {
 
 impl Regions {
     /// Starts all processes, creates the topic, and sets up its replication.
-    pub fn start(copier: Copier, line: &Line, context: &Context) -> Result<Regions, Failure> {
-        Regions::start_with(copier, PARTITIONS, line, context)
+    pub fn start(replicator: Replicator, link: &Link, context: &Context) -> Result<Regions, Failure> {
+        Regions::start_with(replicator, PARTITIONS, link, context)
     }
 
     pub(crate) fn start_with(
-        copier: Copier,
+        replicator: Replicator,
         partitions: usize,
-        line: &Line,
+        link: &Link,
         context: &Context,
     ) -> Result<Regions, Failure> {
-        let tls = Tls::issue(&[&line.near, &line.far])?;
-        let [near, far] = [&line.near, &line.far].map(|site| SocketAddr::new(site.ip, PORT));
-        let settings = match copier {
-            Copier::Region(transport, 0) => format!("inter.broker.transport={transport}\n{SMALL_SEGMENTS}"),
-            Copier::Region(transport, fetchers) => {
+        let tls = Tls::issue(&[&link.near, &link.far])?;
+        let [near, far] = [&link.near, &link.far].map(|site| SocketAddr::new(site.ip, PORT));
+        let settings = match replicator {
+            Replicator::Region(transport, 0) => format!("inter.broker.transport={transport}\n{SMALL_SEGMENTS}"),
+            Replicator::Region(transport, fetchers) => {
                 format!("num.replica.fetchers={fetchers}\ninter.broker.transport={transport}\n{SMALL_SEGMENTS}")
             }
             // Kafka's own default, in place of the comparison's.
-            Copier::Mirror(false) => "socket.send.buffer.bytes=102400\n".to_owned(),
-            Copier::Mirror(true) => "socket.send.buffer.bytes=-1\nmessage.max.bytes=8388608\n".to_owned(),
+            Replicator::Mirror(false) => "socket.send.buffer.bytes=102400\n".to_owned(),
+            Replicator::Mirror(true) => "socket.send.buffer.bytes=-1\nmessage.max.bytes=8388608\n".to_owned(),
         };
         let mut processes = Vec::new();
         for (site, address, cluster_id) in
-            [(&line.near, near, "Ringlog_bench_near_00A"), (&line.far, far, "Ringlog_bench_far_000A")]
+            [(&link.near, near, "Ringlog_bench_near_00A"), (&link.far, far, "Ringlog_bench_far_000A")]
         {
             let text = format!("{ONE_BROKER}{settings}{}", tls.node);
-            let program = if matches!(copier, Copier::Mirror(_)) { Program::Kafka } else { Program::Ringlog(&[]) };
+            let program =
+                if matches!(replicator, Replicator::Mirror(_)) { Program::Kafka } else { Program::Ringlog(&[]) };
             processes.push(node(context, site, (0, address, 9093), cluster_id, &text, program)?);
         }
-        line.near.within(|| make_topic(&mut processes[0], partitions))?;
-        line.far.within(|| Ok(processes[1].wait_for_port()?))?;
-        let copy = match copier {
-            Copier::Region(..) => {
-                let file = processes[1].folder().join("source.properties");
+        link.near.within(|| create_topic(&mut processes[0], partitions))?;
+        link.far.within(|| Ok(processes[1].wait_for_port()?))?;
+        let copy = match replicator {
+            Replicator::Region(..) => {
+                let file = processes[1].dir().join("source.properties");
                 fs::write(&file, &tls.client)?;
                 let [program, file] = [&context.tools.ringlog, &file].map(|path| path.display().to_string());
                 let [near, far] = [tls_address(near), far].map(|at| at.to_string());
-                let words = ["region", "add", "--from", &near, "--from-config", &file, "-b", &far];
-                line.far.within(|| Ok(run_tool("ringlog region", &program, &words)?))?;
+                let args = ["region", "add", "--from", &near, "--from-config", &file, "-b", &far];
+                link.far.within(|| Ok(run_tool("ringlog region", &program, &args)?))?;
                 TOPIC.to_owned()
             }
-            Copier::Mirror(is_tuned) => {
+            Replicator::Mirror(is_tuned) => {
                 let text = format!(
                     "{MIRROR}A.bootstrap.servers={}\nB.bootstrap.servers={far}\n{}{}",
                     tls_address(near),
                     tls.client.lines().map(|line| format!("A.{line}\n")).collect::<String>(),
                     if is_tuned { MIRROR_TUNED } else { "" }
                 );
-                processes.push(line.far.within(|| mirror_maker(context, &text, far))?);
+                processes.push(link.far.within(|| mirror_maker(context, &text, far))?);
                 format!("A.{TOPIC}")
             }
         };
@@ -129,20 +130,20 @@ pub(crate) struct RemoteBroker {
 }
 
 impl RemoteBroker {
-    pub(crate) fn start(partitions: usize, line: &Line, context: &Context) -> Result<RemoteBroker, Failure> {
-        let (tls, address) = (Tls::issue(&[&line.near])?, SocketAddr::new(line.near.ip, PORT));
+    pub(crate) fn start(partitions: usize, link: &Link, context: &Context) -> Result<RemoteBroker, Failure> {
+        let (tls, address) = (Tls::issue(&[&link.near])?, SocketAddr::new(link.near.ip, PORT));
         let (text, program) =
             (format!("{ONE_BROKER}{SMALL_SEGMENTS}{}", tls.node), Program::Ringlog(&["--transport", "tcp,quic"]));
-        let mut broker = node(context, &line.near, (0, address, 9093), super::kafka::CLUSTER_ID, &text, program)?;
-        line.near.within(|| make_topic(&mut broker, partitions))?;
+        let mut broker = node(context, &link.near, (0, address, 9093), super::kafka::CLUSTER_ID, &text, program)?;
+        link.near.within(|| create_topic(&mut broker, partitions))?;
         let client_properties = format!("bootstrap.servers={}\n{}", tls_address(address), tls.client);
         Ok(RemoteBroker { broker, client_properties, tls, gateway: None })
     }
 
     /// Starts a gateway beside the client, and points the client's properties to it.
-    pub(crate) fn add_gateway(&mut self, line: &Line, context: &Context) -> Result<(), Failure> {
-        let (folder, address) = (fresh_folder(&context.dir)?, SocketAddr::from(([127, 0, 0, 1], PORT)));
-        let file = folder.path().join("gateway.properties");
+    pub(crate) fn add_gateway(&mut self, link: &Link, context: &Context) -> Result<(), Failure> {
+        let (dir, address) = (create_broker_dir(&context.dir)?, SocketAddr::from(([127, 0, 0, 1], PORT)));
+        let file = dir.path().join("gateway.properties");
         fs::write(&file, &self.tls.client)?;
         let program = vec![
             context.tools.ringlog.display().to_string(),
@@ -150,11 +151,11 @@ impl RemoteBroker {
             format!("--listen={address}"),
             format!("--upstream=quic://{}", tls_address(self.broker.address)),
             format!("--command-config={}", file.display()),
-            format!("--state-dir={}", folder.path().display()),
+            format!("--state-dir={}", dir.path().display()),
         ];
         self.client_properties = format!("bootstrap.servers={address}\n");
-        line.far.within(|| {
-            let gateway = Broker::launch(confined(program, context.cpus.all(), None), "the gateway", address, folder)?;
+        link.far.within(|| {
+            let gateway = Broker::launch(confined(program, context.cpus.all(), None), "the gateway", address, dir)?;
             Ok(self.gateway.insert(gateway).wait_for_port()?)
         })
     }
@@ -211,45 +212,45 @@ fn node(
     more: &str,
     program: Program,
 ) -> Result<Broker, Failure> {
-    let ((id, address, controller), folder) = (place, fresh_folder(&context.dir)?);
-    let file = folder.path().join("server.properties");
+    let ((id, address, controller), dir) = (place, create_broker_dir(&context.dir)?);
+    let file = dir.path().join("server.properties");
     let text = format!(
         "node.id={id}\nprocess.roles=broker,controller\nlisteners=PLAINTEXT://{address},SSL://{},CONTROLLER://127.0.0.1:{controller}\n\
          controller.listener.names=CONTROLLER\ninter.broker.listener.name=SSL\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT\nlog.dirs={}\n{more}",
         tls_address(address),
-        folder.path().join("data").display()
+        dir.path().join("data").display()
     );
     let program = match program {
         Program::Kafka => kafka_node(&context.tools, &file, &text, cluster_id, 1)?,
         Program::Ringlog(options) => {
-            let words = our_node(&context.tools, &file, &text, cluster_id, 1)?;
-            words.into_iter().chain(options.iter().map(ToString::to_string)).collect()
+            let args = ringlog_node(&context.tools, &file, &text, cluster_id, 1)?;
+            args.into_iter().chain(options.iter().map(ToString::to_string)).collect()
         }
     };
-    site.within(|| Ok(Broker::launch(confined(program, context.cpus.all(), None), "a broker", address, folder)?))
+    site.within(|| Ok(Broker::launch(confined(program, context.cpus.all(), None), "a broker", address, dir)?))
 }
 
-fn make_topic(broker: &mut Broker, partitions: usize) -> Result<(), Failure> {
+fn create_topic(broker: &mut Broker, partitions: usize) -> Result<(), Failure> {
     broker.wait_for_port()?;
-    frames::created(&ask(broker.address, &frames::create_topic(TOPIC, partitions as i32, 1, &[])?)?)?;
+    frames::created(&send_request(broker.address, &frames::create_topic(TOPIC, partitions as i32, 1, &[])?)?)?;
     Ok(wait_for_leaders(broker, TOPIC, partitions as i32)?)
 }
 
 fn mirror_maker(context: &Context, text: &str, beside: SocketAddr) -> Result<Broker, Failure> {
-    let (folder, Tools { kafka_libs, .. }) = (fresh_folder(&context.dir)?, &context.tools);
-    let (file, more) = (folder.path().join("mm2.properties"), kafka_libs.join("../../ecosystem/libs"));
+    let (dir, Tools { kafka_libs, .. }) = (create_broker_dir(&context.dir)?, &context.tools);
+    let (file, more) = (dir.path().join("mm2.properties"), kafka_libs.join("../../ecosystem/libs"));
     if !has_jar(&more, "connect-mirror") {
         return Err(format!("MirrorMaker is not in {}: run `cargo xtask install`", more.display()).into());
     }
     fs::write(&file, text)?;
     let jars = format!("{}/*:{}/*", kafka_libs.display(), more.display());
-    let words = ["java", "-Xms2g", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &jars];
+    let args = ["java", "-Xms2g", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &jars];
     let rest = ["org.apache.kafka.connect.mirror.MirrorMaker", &file.display().to_string(), "--clusters", "B"];
-    let program = words.into_iter().chain(rest).map(str::to_owned).collect();
-    Ok(Broker::launch(confined(program, context.cpus.all(), None), "MirrorMaker 2", beside, folder)?)
+    let program = args.into_iter().chain(rest).map(str::to_owned).collect();
+    Ok(Broker::launch(confined(program, context.cpus.all(), None), "MirrorMaker 2", beside, dir)?)
 }
 
-fn has_jar(folder: &Path, name: &str) -> bool {
-    fs::read_dir(folder).into_iter().flatten().flatten().any(|jar| jar.file_name().to_string_lossy().starts_with(name))
+fn has_jar(dir: &Path, name: &str) -> bool {
+    fs::read_dir(dir).into_iter().flatten().flatten().any(|jar| jar.file_name().to_string_lossy().starts_with(name))
 }

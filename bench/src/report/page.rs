@@ -213,8 +213,8 @@ mod tests {
 
     /// Three pairs for every scenario, with some strings that need escaping.
     fn filled() -> (Vec<Scenario>, Results) {
-        let (scenarios, folder) = (table::all(), tempfile::tempdir().unwrap());
-        let mut results = Results::open(&folder.path().join("r.jsonl"), "s<&>", false).unwrap();
+        let (scenarios, dir) = (table::all(), tempfile::tempdir().unwrap());
+        let mut results = Results::open(&dir.path().join("r.jsonl"), "s<&>", false).unwrap();
         for s in &scenarios {
             for round in 0..3 {
                 let mut runs = vec![(s.ours.id().to_owned(), figures(800.0 + round as f64, 0.97))];
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_loop_that_was_not_kept_up_with_is_marked() {
+    fn an_open_loop_that_misses_its_rate_is_flagged() {
         let (scenarios, results) = filled();
         for row in summarize(&scenarios, &results) {
             // The figures that were filled in are of 49,600 and 12,400 requests a second.
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_get_the_same_verdicts() {
+    fn the_json_report_has_the_same_verdicts() {
         let (scenarios, results) = filled();
         let rows = summarize(&scenarios, &results);
         let json = machine_readable(&rows, "s");

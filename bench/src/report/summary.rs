@@ -2,7 +2,7 @@
 
 use super::GENERATOR_BUSY_MAX;
 use crate::estimate::Estimate;
-use crate::goal::{Bound, DOUBLED, ERRORS, FENCED, Goal, LOST, Metric, REORDERED, Verdict};
+use crate::goal::{Bound, DUPLICATED, ERRORS, FENCED, Goal, LOST, Metric, REORDERED, Verdict};
 use crate::load::Pace;
 use crate::peers::Contender;
 use crate::results::{Pair, Results, estimate, measured, usable};
@@ -235,7 +235,7 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     warnings
         .extend(fio.filter(|_| scenario.is_cluster()).map(|fio| format!("{FIO_NOTE} {:.0} MB/s", fio.median / 3.0)));
     for c in &contenders {
-        for metric in [ERRORS, FENCED, LOST, DOUBLED, REORDERED] {
+        for metric in [ERRORS, FENCED, LOST, DUPLICATED, REORDERED] {
             let count = total(&all, *c, metric).filter(|count| *count > 0.0);
             warnings.extend(count.map(|count| format!("{}: {count} {} {}", c.name(), metric.unit, metric.title)));
         }

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markup_in_text_is_text() {
+    fn markup_is_escaped() {
         assert_eq!(escape(r#"<b a="1">&</b>"#), "&lt;b a=&quot;1&quot;&gt;&amp;&lt;/b&gt;");
     }
 

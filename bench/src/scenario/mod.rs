@@ -355,7 +355,7 @@ impl Timing {
     }
 
     /// A rough estimate of one run's duration. It is used only for scheduling.
-    pub fn expect(&self, work: &Work, contender: Contender) -> Duration {
+    pub fn estimate(&self, work: &Work, contender: Contender) -> Duration {
         use crate::peers::Peer;
         let jvm = contender.peer == Peer::Kafka;
         // Most other workloads reuse a warm JVM.

@@ -2,9 +2,9 @@
 
 use super::{ClusterWork, Fault, Json, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
 use crate::goal::{
-    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DOUBLED, ERRORS, FENCED, FIRST_RECORDS, GAP,
-    GATEWAY_CPU_PER_GB, Goal, IDLE_PARTITION_FACTOR, LOST, MB_PER_CPU_S, MB_PER_S, MEAN_LESS_FLUSH, Metric, NEW_LEADER,
-    P50, P99, P99_OF_QUIET, P999, PEAK_RESIDENT, PER_CONNECTION, PER_PARTITION, READY, RECORDS_PER_CPU_S,
+    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DUPLICATED, ERRORS, FENCED, FIRST_RECORDS,
+    GAP, GATEWAY_CPU_PER_GB, Goal, IDLE_PARTITION_FACTOR, LOST, MB_PER_CPU_S, MB_PER_S, MEAN_LESS_FLUSH, Metric,
+    NEW_LEADER, P50, P99, P99_OF_QUIET, P999, PEAK_RESIDENT, PER_CONNECTION, PER_PARTITION, READY, RECORDS_PER_CPU_S,
     RECORDS_PER_S, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S, WORST_WINDOW,
 };
 use crate::load::Pace;
@@ -393,7 +393,7 @@ fn cluster() -> Vec<Scenario> {
             "random-kills",
             "kill -9 of a random node every 3 s for 10 minutes",
             RandomKills,
-            &[LOST, DOUBLED, REORDERED].map(never),
+            &[LOST, DUPLICATED, REORDERED].map(never),
         ),
         // Kafka does not fsync, so it guarantees nothing here.
         Scenario {
@@ -402,7 +402,7 @@ fn cluster() -> Vec<Scenario> {
                 "power-cuts",
                 "all nodes lose their power together, 100 times",
                 PowerCuts,
-                &[LOST, DOUBLED, REORDERED].map(never),
+                &[LOST, DUPLICATED, REORDERED].map(never),
             )
         },
         one(
@@ -489,7 +489,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_row_has_a_goal_and_every_name_is_one() {
+    fn every_row_has_a_goal_and_every_name_is_unique() {
         let all = all();
         let rows: BTreeSet<u8> = all.iter().filter(|s| !s.goals.is_empty()).map(|s| s.row).collect();
         assert_eq!(rows, (1..=20).collect());
@@ -499,13 +499,13 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_run_looks_at_every_row_of_one_node() {
+    fn a_quick_run_covers_every_single_node_row() {
         let rows: BTreeSet<u8> = all().iter().filter(|s| s.quick).map(|s| s.row).collect();
         assert_eq!(rows, (1..=17).collect());
     }
 
     #[test]
-    fn goals_that_compare_have_somebody_to_compare_with() {
+    fn relative_goals_have_a_rival() {
         for s in all() {
             assert!(s.rival.is_some() || s.goals.iter().all(|g| !g.is_ratio()), "{}", s.name);
             assert_ne!(Some(s.ours), s.rival, "{}", s.name);

@@ -1,6 +1,6 @@
 //! A busy-polling client that repeats one request on one connection, with or without TLS.
 
-use crate::frames::AnswerError;
+use crate::frames::ResponseError;
 use crate::load::Pace;
 use crate::stats::Latency;
 use crate::wan::Failure;
@@ -12,9 +12,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 pub(super) const HOST: &str = "localhost";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The receive buffer holds several of the largest responses.
-const ROOM_BYTES: usize = 4 << 20;
+const READ_BUFFER_BYTES: usize = 4 << 20;
 
 pub(super) struct Client(Stream);
 
@@ -22,7 +22,7 @@ pub(super) struct Client(Stream);
 #[derive(Clone, Copy)]
 pub(super) struct Load<'a> {
     pub(super) request: &'a [u8],
-    pub(super) check: fn(&[u8]) -> Result<(), AnswerError>,
+    pub(super) check: fn(&[u8]) -> Result<(), ResponseError>,
     pub(super) pace: Pace,
 }
 
@@ -39,70 +39,70 @@ impl Client {
     pub(super) fn connect(address: SocketAddr, protection: &Protection) -> io::Result<Client> {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         protection.open(socket, HOST).map(Client)
     }
 
     /// Sends one request, and returns the response without its length prefix.
-    pub(super) fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+    pub(super) fn send_request(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
         self.0.send(request.to_vec())?;
-        Incoming::new(ROOM_BYTES).read(&mut self.0)
+        Incoming::new(READ_BUFFER_BYTES).read(&mut self.0)
     }
 
     /// Sends requests while `should_continue`, which every iteration calls, and then waits for the last responses.
     pub(super) fn run(
         &mut self,
         load: Load<'_>,
-        mut goes_on: impl FnMut() -> io::Result<bool>,
+        mut should_continue: impl FnMut() -> io::Result<bool>,
     ) -> Result<Counted, Failure> {
         self.0.socket.set_nonblocking(true)?;
         let (begin, mut counted) = (Instant::now(), Counted::default());
-        let (mut asked, mut dues, mut is_asking) = (0_u32, VecDeque::<Instant>::new(), true);
-        let (mut out, mut sent, mut room, mut received) = (Vec::new(), 0, vec![0; ROOM_BYTES], 0);
-        while is_asking || !dues.is_empty() {
-            is_asking = is_asking && goes_on()?;
+        let (mut request_count, mut dues, mut is_sending) = (0_u32, VecDeque::<Instant>::new(), true);
+        let (mut out, mut sent, mut buffer, mut received) = (Vec::new(), 0, vec![0; READ_BUFFER_BYTES], 0);
+        while is_sending || !dues.is_empty() {
+            is_sending = is_sending && should_continue()?;
             let (now, mut requests) = (Instant::now(), Vec::new());
             while let Some(due) = match load.pace {
-                _ if !is_asking || sent < out.len() => None,
+                _ if !is_sending || sent < out.len() => None,
                 Pace::Closed { depth } => (dues.len() < depth).then_some(now),
                 Pace::Open { per_s } => {
-                    Some(begin + Duration::from_secs_f64(f64::from(asked) / per_s)).filter(|due| *due <= now)
+                    Some(begin + Duration::from_secs_f64(f64::from(request_count) / per_s)).filter(|due| *due <= now)
                 }
             } {
                 requests.extend_from_slice(load.request);
                 dues.push_back(due);
-                asked += 1;
+                request_count += 1;
             }
             if !requests.is_empty() {
                 (out, sent) = (self.0.seal(requests)?, 0);
             }
             if sent < out.len() {
-                sent += at_once(self.0.socket.write(&out[sent..]))?;
+                sent += nonblocking(self.0.socket.write(&out[sent..]))?;
             }
-            received += at_once(self.0.read(&mut room[received..]))?;
+            received += nonblocking(self.0.read(&mut buffer[received..]))?;
             let (now, mut at) = (Instant::now(), 0);
-            while let Some((len, rest)) = room[at..received].split_first_chunk()
-                && let Some(answer) = rest.get(..u32::from_be_bytes(*len) as usize)
+            while let Some((len, rest)) = buffer[at..received].split_first_chunk()
+                && let Some(response) = rest.get(..u32::from_be_bytes(*len) as usize)
             {
-                (load.check)(answer)?;
+                (load.check)(response)?;
                 counted.latencies.record(now - dues.pop_front().ok_or("an answer that nobody asked for")?);
-                counted.bytes += load.request.len() + answer.len();
-                at += 4 + answer.len();
+                counted.bytes += load.request.len() + response.len();
+                at += 4 + response.len();
             }
             if at > 0 {
-                room.copy_within(at..received, 0);
+                buffer.copy_within(at..received, 0);
                 received -= at;
-            } else if dues.front().is_some_and(|due| now - *due > PATIENCE) {
+            } else if dues.front().is_some_and(|due| now - *due > TIMEOUT) {
                 return Err("the broker does not answer".into());
             }
         }
         self.0.socket.set_nonblocking(false)?;
-        Ok(Counted { per_s: f64::from(asked) / begin.elapsed().as_secs_f64(), ..counted })
+        Ok(Counted { per_s: f64::from(request_count) / begin.elapsed().as_secs_f64(), ..counted })
     }
 }
 
 /// The byte count of a non-blocking read or write, or 0 if it would block.
-pub(super) fn at_once(moved: io::Result<usize>) -> io::Result<usize> {
+pub(super) fn nonblocking(moved: io::Result<usize>) -> io::Result<usize> {
     match moved {
         Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),

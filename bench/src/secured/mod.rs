@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use storm::Storm;
 
 const TOPIC: &str = "bench";
-const RULES: usize = 10_000;
+const ACL_COUNT: usize = 10_000;
 const IDLE: usize = 1_000;
 const STORM: usize = 10_000;
 const TURN: Duration = Duration::from_millis(500);
@@ -57,7 +57,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     let certificates = Certificates::issue()?;
     let (secure, with_tls) = (certificates.client.clone(), certificates.broker_properties());
     let with_tls: Vec<(&str, &str)> = with_tls.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    let with_rules = [
+    let with_acls = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
@@ -69,7 +69,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
         in_turns(variants, load, TURN / BRIEF, warm * BRIEF as usize, 2 * turns * BRIEF as usize)
     };
     let (large, small, open) = (produce(16_000)?, produce(100)?, Protection::default());
-    let writes = |request, pace| Load { request, check: |answer| frames::produced(answer).map(|_| ()), pace };
+    let writes = |request, pace| Load { request, check: |response| frames::produced(response).map(|_| ()), pace };
     let (mut plain, mut tls) = (start(&context.dir, &[], &open)?, start(&context.dir, &with_tls, &secure)?);
     let mut figures = json!({ "contender": contender.id() });
 
@@ -77,14 +77,14 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     let before = tls.broker.usage().resident;
     let greeted = |_| {
         Client::connect(tls.broker.address, &secure)
-            .and_then(|mut it| it.ask(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
+            .and_then(|mut it| it.send_request(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
     };
     let idle = (0..IDLE).map(greeted).collect::<Result<Vec<_>, _>>()?;
     sleep(Duration::from_secs(2));
     figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
     drop(idle);
 
-    let flat_out = writes(&large, Pace::Closed { depth: 64 });
+    let saturating = writes(&large, Pace::Closed { depth: 64 });
     let huge = produce(1_000_000)?;
     let bulk = writes(&huge, Pace::Closed { depth: 4 });
     [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(bulk))?;
@@ -92,7 +92,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     let fetch = frames::FetchTemplate::new(TOPIC, 0, 1 << 20, 0)?.at(latest(&mut plain, &mut tls, &large)?).to_vec();
     let reads = Load {
         request: &fetch,
-        check: |answer| frames::fetch_head(answer, answer.len()).map(|_| ()),
+        check: |response| frames::fetch_head(response, response.len()).map(|_| ()),
         pace: Pace::Closed { depth: 2 },
     };
     let read = compare(&mut [&mut plain, &mut tls], reads)?;
@@ -103,29 +103,30 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     drop((plain, tls));
 
     let (mut plain, mut tls) = (start(ram, &[], &open)?, start(ram, &with_tls, &secure)?);
-    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(flat_out))?;
-    let per_s = median(in_turns(&mut [&mut tls], flat_out, TURN, warm, 3)?[0].iter().map(|it| it.counted.per_s)) / 2.0;
+    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(saturating))?;
+    let per_s =
+        median(in_turns(&mut [&mut tls], saturating, TURN, warm, 3)?[0].iter().map(|it| it.counted.per_s)) / 2.0;
     figures["half_per_s"] = per_s.into();
     let half = writes(&large, Pace::Open { per_s });
     let p99_us = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.counted.latencies.at(99.0) as f64));
     figures["p99_us"] = closely(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
 
     let bystander = writes(&large, Pace::Open { per_s: 1_000.0 });
-    let calm = in_turns(&mut [&mut tls], bystander, 10 * TURN, 0, 1)?[0][0].counted.latencies.at(99.0);
+    let baseline = in_turns(&mut [&mut tls], bystander, 10 * TURN, 0, 1)?[0][0].counted.latencies.at(99.0);
     let mut storm = Storm::new(tls.broker.address, secure.tls.as_ref().ok_or("TLS")?, STORM)?;
     let during = tls.client.run(bystander, || storm.step())?;
-    figures["storm_p99_us"] = json!([calm, during.latencies.at(99.0)]);
+    figures["storm_p99_us"] = json!([baseline, during.latencies.at(99.0)]);
     figures["storm_s"] = storm.begin.elapsed().as_secs_f64().into();
     drop((storm, tls, plain));
 
-    let (mut plain, mut ruled, mut limited) =
-        (start(ram, &[], &open)?, start(ram, &with_rules, &open)?, start(ram, &[], &open)?);
-    for from in (0..RULES).step_by(1_000) {
-        frames::altered(&ruled.client.ask(&frames::rules(TOPIC, from..from + 1_000)?)?)?;
+    let (mut plain, mut authorized, mut limited) =
+        (start(ram, &[], &open)?, start(ram, &with_acls, &open)?, start(ram, &[], &open)?);
+    for from in (0..ACL_COUNT).step_by(1_000) {
+        frames::altered(&authorized.client.send_request(&frames::create_acls(TOPIC, from..from + 1_000)?)?)?;
     }
-    frames::altered(&limited.client.ask(&frames::ample_quotas()?)?)?;
-    [&mut plain, &mut ruled, &mut limited].into_iter().try_for_each(|it| it.warm(flat_out))?;
-    let all = closely(&mut [&mut plain, &mut ruled, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
+    frames::altered(&limited.client.send_request(&frames::unreachable_quotas()?)?)?;
+    [&mut plain, &mut authorized, &mut limited].into_iter().try_for_each(|it| it.warm(saturating))?;
+    let all = closely(&mut [&mut plain, &mut authorized, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
     figures["small_per_s"] = median(all[0].iter().map(|it| it.counted.per_s)).into();
     for (name, own) in [("rules", &all[1]), ("quotas", &all[2])] {
         figures[name] = own.iter().zip(&all[0]).map(|(own, plain)| own.counted.per_s / plain.counted.per_s).collect();
@@ -140,7 +141,7 @@ fn produce(batch_bytes: usize) -> Result<Vec<u8>, Failure> {
 
 /// Writes a megabyte or two to both brokers after a common offset, and returns that offset.
 fn latest(one: &mut Variant, other: &mut Variant, request: &[u8]) -> Result<i64, Failure> {
-    let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.ask(request)?)?);
+    let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.send_request(request)?)?);
     let mut ends = [write(one)?, write(other)?];
     let offset = ends[0].max(ends[1]);
     for (variant, end) in [one, other].into_iter().zip(&mut ends) {
@@ -164,9 +165,9 @@ impl Variant {
         let broker = Broker::start(&Setup { parent: dir, properties, ..context.setup(contender) })?;
         let mut client = Client::connect(broker.address, protection)?;
         let configs = Vec::from_iter(contender.topic_settings().iter().map(owned));
-        frames::created(&client.ask(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;
+        frames::created(&client.send_request(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;
         let (first, begin) = (produce(100)?, Instant::now());
-        while let Err(error) = frames::produced(&client.ask(&first)?) {
+        while let Err(error) = frames::produced(&client.send_request(&first)?) {
             if begin.elapsed() > Duration::from_secs(60) {
                 return Err(error.into());
             }

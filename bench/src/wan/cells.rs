@@ -2,9 +2,9 @@
 
 use super::clients::{Client, Role, Route};
 use super::line::Shrink;
-use super::{CLEAN, CONTENDERS, Contender, Failure, Line, PARTITIONS, Shape, deaths, lock, replication};
+use super::{CLEAN, CONTENDERS, Contender, Failure, Link, PARTITIONS, Shape, deaths, lock, replication};
 use crate::measure::Context;
-use crate::peers::regions::Copier;
+use crate::peers::regions::Replicator;
 use crate::streams;
 use serde_json::{Value, json};
 use std::sync::{Mutex, mpsc};
@@ -61,9 +61,9 @@ impl Impairment {
         Impairment { loss, burst: 1.0, reordered: 0.0 }
     }
 
-    pub(super) fn apply(self, line: &Line) {
-        line.set(Shape { loss: self.loss, burst: self.burst, ..CLEAN });
-        line.reorder(self.reordered);
+    pub(super) fn apply(self, link: &Link) {
+        link.set(Shape { loss: self.loss, burst: self.burst, ..CLEAN });
+        link.reorder(self.reordered);
     }
 }
 
@@ -161,7 +161,7 @@ impl Cell {
 
     fn demand(&self) -> Demand {
         match self.0 {
-            Work::Cpu | Work::Replication(Contender { copier: Copier::Mirror(_), .. }, _) => Demand::Whole,
+            Work::Cpu | Work::Replication(Contender { replicator: Replicator::Mirror(_), .. }, _) => Demand::Whole,
             Work::Client(_) | Work::Replication(_, Case::Mtu(_)) => Demand::Little,
             Work::Replication(..) | Work::Deaths(_) => Demand::Link,
         }
@@ -195,8 +195,8 @@ pub fn run(
 
 fn cases(contender: &Contender) -> Vec<Case> {
     let [clean, lossy, very_lossy] = [0.0, 0.02, 0.1].map(Impairment::loss);
-    match (contender.copier, contender.congestion) {
-        (Copier::Mirror(_), _) => vec![saturated(lossy)],
+    match (contender.replicator, contender.congestion) {
+        (Replicator::Mirror(_), _) => vec![saturated(lossy)],
         (_, "cubic") => vec![saturated(clean), saturated(lossy)],
         _ => {
             let mut cases = vec![Case::Outage, Case::HalfLoad(lossy)];

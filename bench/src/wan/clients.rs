@@ -4,9 +4,9 @@ use super::cells::Impairment;
 use super::line::Shrink;
 use super::progress::Progress;
 use super::traffic::Batch;
-use super::{CLEAN, Failure, Line, SETTLE, TOPIC};
+use super::{CLEAN, Failure, Link, SETTLE, TOPIC};
 use crate::frames;
-use crate::load::ask;
+use crate::load::send_request;
 use crate::measure::Context;
 use crate::peers::process::pinned;
 use crate::peers::regions::RemoteBroker;
@@ -51,17 +51,17 @@ impl Client {
     pub(super) fn measure(self, time: Duration, context: &Context) -> Result<Value, Failure> {
         // Over CUBIC, one fetch response takes many seconds.
         let time = if self.shrink.is_some() { time / 2 } else { time * 3 / 2 };
-        let line = Line::untuned(CLEAN, if let Route::Tls(congestion) = self.route { congestion } else { "cubic" }, 1)?;
-        let mut remote = RemoteBroker::start(self.partitions, &line, context)?;
+        let link = Link::untuned(CLEAN, if let Route::Tls(congestion) = self.route { congestion } else { "cubic" }, 1)?;
+        let mut remote = RemoteBroker::start(self.partitions, &link, context)?;
         if self.route == Route::Gateway {
-            remote.add_gateway(&line, context)?;
+            remote.add_gateway(&link, context)?;
         }
         if self.role == Role::Consumer {
-            line.near.within(|| self.fill(&remote, CLEAN.bytes_per_s * (SETTLE + time).as_secs_f64()))?;
+            link.near.within(|| self.fill(&remote, CLEAN.bytes_per_s * (SETTLE + time).as_secs_f64()))?;
         }
 
         let [source, settings, log] =
-            ["Client.java", "client.properties", "client.log"].map(|name| remote.broker.folder().join(name));
+            ["Client.java", "client.properties", "client.log"].map(|name| remote.broker.dir().join(name));
         fs::write(&source, include_str!("Client.java"))?;
         fs::write(&settings, &remote.client_properties)?;
         let mut command = pinned(context.cpus.all(), "java");
@@ -70,8 +70,8 @@ impl Client {
             .args([context.tools.kafka_libs.join("*"), source, self.role.name().into(), settings, TOPIC.into()])
             .stdout(Stdio::piped())
             .stderr(fs::File::create(&log)?);
-        Impairment::loss(if self.shrink.is_some() { 0.0 } else { 0.01 }).apply(&line);
-        let mut java = line.far.within(|| Ok(Process(command.spawn()?)))?;
+        Impairment::loss(if self.shrink.is_some() { 0.0 } else { 0.01 }).apply(&link);
+        let mut java = link.far.within(|| Ok(Process(command.spawn()?)))?;
         let exited = || format!("the Java client has exited: {}", fs::read_to_string(&log).unwrap_or_default());
 
         let mut reports = BufReader::new(java.0.stdout.take().ok_or("no pipe")?).lines().map_while(Result::ok);
@@ -82,7 +82,7 @@ impl Client {
             progress
         });
         std::thread::sleep(SETTLE);
-        let seen = self.shrink.map_or(Ok(()), |shrink| line.shrink_mtu(shrink)).map(|()| line.observe(time));
+        let seen = self.shrink.map_or(Ok(()), |shrink| link.shrink_mtu(shrink)).map(|()| link.observe(time));
         if java.0.try_wait()?.is_some() {
             return Err(exited().into());
         }
@@ -102,7 +102,7 @@ impl Client {
         let batch = Batch::new(260_000, 1_000).bytes;
         for index in 0..bytes as usize / batch.len() {
             let request = frames::produce(TOPIC, (index % self.partitions) as i32, 1, &batch)?;
-            frames::produced(&ask(remote.broker.address, &request)?)?;
+            frames::produced(&send_request(remote.broker.address, &request)?)?;
         }
         Ok(())
     }

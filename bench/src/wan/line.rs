@@ -1,7 +1,7 @@
 //! An emulated WAN link: two network namespaces with a TUN device each, and a thread that forwards packets between
 //! them. It needs root, but no qdisc module. The namespaces are anonymous, and end with this process.
 
-use super::way::{Shape, Way};
+use super::direction::{Direction, Shape};
 use super::{Failure, lock};
 use crate::machine::Ticks;
 use nix::libc;
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
 const DEVICE: &str = "line";
 /// The longest that the thread sleeps before it checks for shutdown.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lets one TCP connection have some round trips in flight, as after a loss.
 const TCP_BUFFERS: &str = "4096 131072 33554432";
 /// The least that the thread sleeps. Waking for every packet would cost more CPU than the brokers use.
@@ -65,13 +65,13 @@ pub struct Site {
 
 /// A running link between two sites. Dropping it stops the forwarding thread.
 #[derive(Debug)]
-pub struct Line {
+pub struct Link {
     /// The source site.
     pub near: Site,
     /// The remote site.
     pub far: Site,
     state: Arc<Mutex<State>>,
-    carrier: Option<JoinHandle<()>>,
+    forwarder: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
@@ -83,9 +83,9 @@ struct State {
     payload_bytes: [usize; 2],
     /// The part of both that was UDP's.
     udp_bytes: usize,
-    is_ending: bool,
+    is_stopping: bool,
     /// The number of forwarded packets, and of those that were over a millisecond late.
-    carried: (u64, u64),
+    forwarded: (u64, u64),
 }
 
 impl Site {
@@ -117,20 +117,20 @@ impl Site {
     }
 }
 
-impl Line {
+impl Link {
     /// Creates a link with the TCP congestion control `congestion` and large TCP buffers at both ends.
-    pub fn new(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
-        let line = Line::untuned(shape, congestion, seed)?;
-        for site in [&line.near, &line.far] {
+    pub fn new(shape: Shape, congestion: &str, seed: u64) -> Result<Link, Failure> {
+        let link = Link::untuned(shape, congestion, seed)?;
+        for site in [&link.near, &link.far] {
             for limit in ["rmem", "wmem"] {
                 site.within(|| Ok(fs::write(format!("/proc/sys/net/ipv4/tcp_{limit}"), TCP_BUFFERS)?))?;
             }
         }
-        Ok(line)
+        Ok(link)
     }
 
-    /// As [`Line::new`], with the host's limits for TCP buffers.
-    pub(super) fn untuned(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
+    /// As [`Link::new`], with the host's limits for TCP buffers.
+    pub(super) fn untuned(shape: Shape, congestion: &str, seed: u64) -> Result<Link, Failure> {
         let ((near, one), (far, other)) = (Site::new(1, congestion)?, Site::new(2, congestion)?);
         let state = Arc::new(Mutex::new(State {
             shape,
@@ -138,11 +138,16 @@ impl Line {
             mtu: MTU,
             payload_bytes: [0; 2],
             udp_bytes: 0,
-            is_ending: false,
-            carried: (0, 0),
+            is_stopping: false,
+            forwarded: (0, 0),
         }));
         let shared = Arc::clone(&state);
-        Ok(Line { near, far, state, carrier: Some(std::thread::spawn(move || carry(&[one, other], &shared, seed))) })
+        Ok(Link {
+            near,
+            far,
+            state,
+            forwarder: Some(std::thread::spawn(move || forward(&[one, other], &shared, seed))),
+        })
     }
 
     /// Changes the link's properties.
@@ -185,42 +190,43 @@ impl Line {
 
     /// The share of the packets since the last call that came over a millisecond late.
     pub fn take_late_share(&self) -> f64 {
-        let (all, late) = std::mem::take(&mut lock(&self.state).carried);
+        let (all, late) = std::mem::take(&mut lock(&self.state).forwarded);
         late as f64 / all.max(1) as f64
     }
 }
 
-impl Drop for Line {
+impl Drop for Link {
     fn drop(&mut self) {
-        lock(&self.state).is_ending = true;
-        self.carrier.take().map(JoinHandle::join);
+        lock(&self.state).is_stopping = true;
+        self.forwarder.take().map(JoinHandle::join);
     }
 }
 
-fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
+fn forward(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
     // A real link never waits for a CPU, so raise the priority. If that fails, the share of late packets shows it.
     // SAFETY: a call with integers alone; 0 is this thread.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -20) };
-    let (began, mut room) = (Instant::now(), [0; 2048]);
-    let mut ways = [seed, !seed].map(|seed| (Way::new(seed), VecDeque::<(Duration, Vec<u8>)>::new()));
+    let (began, mut buffer) = (Instant::now(), [0; 2048]);
+    let mut directions = [seed, !seed].map(|seed| (Direction::new(seed), VecDeque::<(Duration, Vec<u8>)>::new()));
     loop {
         let mut state = lock(state);
-        if state.is_ending {
+        if state.is_stopping {
             return;
         }
-        for (side, (way, under_way)) in ways.iter_mut().enumerate() {
-            while let Ok(bytes @ 1..) = (&devices[side]).read(&mut room) {
+        for (side, (direction, in_flight)) in directions.iter_mut().enumerate() {
+            while let Ok(bytes @ 1..) = (&devices[side]).read(&mut buffer) {
                 if bytes <= state.mtu
-                    && let Some(at) = way.send(&state.shape, began.elapsed(), bytes)
+                    && let Some(at) = direction.send(&state.shape, began.elapsed(), bytes)
                 {
-                    let at = if way.draw(state.reordered) { at + REORDER_DELAY } else { at };
-                    under_way
-                        .insert(under_way.partition_point(|(other, _)| *other <= at), (at, room[..bytes].to_vec()));
+                    let at = if direction.draw(state.reordered) { at + REORDER_DELAY } else { at };
+                    in_flight
+                        .insert(in_flight.partition_point(|(other, _)| *other <= at), (at, buffer[..bytes].to_vec()));
                 }
             }
             let now = began.elapsed();
-            while let Some((at, packet)) = under_way.pop_front_if(|(at, _)| *at <= now) {
-                state.carried = (state.carried.0 + 1, state.carried.1 + u64::from(now - at > Duration::from_millis(1)));
+            while let Some((at, packet)) = in_flight.pop_front_if(|(at, _)| *at <= now) {
+                state.forwarded =
+                    (state.forwarded.0 + 1, state.forwarded.1 + u64::from(now - at > Duration::from_millis(1)));
                 let is_udp = packet.get(9) == Some(&(libc::IPPROTO_UDP as u8));
                 let payload_bytes = packet.len().saturating_sub(if is_udp { UDP_HEADERS } else { TCP_HEADERS });
                 state.payload_bytes[side] += payload_bytes;
@@ -231,13 +237,13 @@ fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
         }
         drop(state);
         std::thread::sleep(TICK);
-        let next = ways
+        let next = directions
             .iter()
-            .filter_map(|(_, under_way)| under_way.front())
+            .filter_map(|(_, in_flight)| in_flight.front())
             .map(|(at, _)| at.saturating_sub(began.elapsed()))
             .min();
         let mut waits = [0, 1].map(|side| PollFd::new(devices[side].as_fd(), PollFlags::POLLIN));
-        let _ = ppoll(&mut waits, Some(next.unwrap_or(LOOK).min(LOOK).into()), None);
+        let _ = ppoll(&mut waits, Some(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL).into()), None);
     }
 }
 
@@ -278,14 +284,14 @@ mod tests {
             return;
         }
         let shape =
-            Shape { round_trip: Duration::from_millis(200), bytes_per_s: 1e6, loss: 0.0, burst: 1.0, is_cut: false };
-        let line = Line::new(shape, "reno", 1).unwrap();
+            Shape { round_trip: Duration::from_millis(200), bytes_per_s: 1e6, loss: 0.0, burst: 1.0, is_down: false };
+        let link = Link::new(shape, "reno", 1).unwrap();
         let [near, far] =
-            [&line.near, &line.far].map(|site| site.within(|| Ok(UdpSocket::bind((site.ip, 7))?)).unwrap());
+            [&link.near, &link.far].map(|site| site.within(|| Ok(UdpSocket::bind((site.ip, 7))?)).unwrap());
         let began = Instant::now();
-        near.send_to(b"x", (line.far.ip, 7)).unwrap();
+        near.send_to(b"x", (link.far.ip, 7)).unwrap();
         far.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        assert_eq!(far.recv_from(&mut [0; 9]).unwrap(), (1, (line.near.ip, 7).into()));
+        assert_eq!(far.recv_from(&mut [0; 9]).unwrap(), (1, (link.near.ip, 7).into()));
         assert!(began.elapsed() >= shape.round_trip / 2);
     }
 }

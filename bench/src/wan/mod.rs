@@ -1,28 +1,28 @@
 //! QUIC against TLS over TCP on an emulated WAN link: replication, MirrorMaker 2, and Java clients.
 //!
-//! [`direction`] models the link's effect on packets, and [`link`] applies it between two network namespaces. [`cells`]
+//! [`direction`] models the link's effect on packets, and [`line`] applies it between two network namespaces. [`cells`]
 //! lists the measurements; [`replication`], with its [`traffic`], and [`clients`] carry them out. [`progress`] computes
 //! the figures, and [`report::wan`](crate::report::wan) presents them.
 
 mod cells;
 mod clients;
+mod direction;
 mod line;
 mod progress;
 mod replication;
 mod traffic;
-mod way;
 
 pub use crate::transactors::Failure;
 pub use cells::{Cell, GROUPS, run};
-pub use line::{Line, Site};
+pub use direction::Shape;
+pub use line::{Link, Site};
 pub use traffic::{PARTITIONS, TOPIC};
-pub use way::Shape;
 
 use crate::estimate::Estimate;
 use crate::frames;
-use crate::load::ask;
+use crate::load::send_request;
 use crate::measure::Context;
-use crate::peers::regions::{Copier, three_nodes};
+use crate::peers::regions::{Replicator, three_nodes};
 use nix::sys::signal::Signal;
 use protocol::messages::MetadataResponse;
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 /// 100 ms and 100 Mbit/s.
 pub const CLEAN: Shape =
-    Shape { round_trip: Duration::from_millis(100), bytes_per_s: 12.5e6, loss: 0.0, burst: 1.0, is_cut: false };
+    Shape { round_trip: Duration::from_millis(100), bytes_per_s: 12.5e6, loss: 0.0, burst: 1.0, is_down: false };
 /// A sweep for [`Plan::losses`]: the share of the packets that are lost, and how many in a row.
 pub const LOSSES: [(f64, f64); 5] = [(0.0, 1.0), (0.001, 1.0), (0.01, 1.0), (0.02, 1.0), (0.01, 4.0)];
 /// The length of the link outage.
@@ -40,7 +40,7 @@ pub const OUTAGE: Duration = Duration::from_secs(30);
 /// The warm-up after a change of the link or the rate.
 const SETTLE: Duration = Duration::from_secs(4);
 /// The longest wait for records to be replicated, or for a change of the cluster's membership.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// The number of kills per transport. They alternate between the active controller and another node.
 const KILLS: usize = 12;
 
@@ -51,39 +51,44 @@ pub struct Contender {
     pub name: &'static str,
     /// Its display name.
     pub title: &'static str,
-    copier: Copier,
+    replicator: Replicator,
     /// The TCP congestion control.
     congestion: &'static str,
 }
 
 /// All replication setups.
 pub const CONTENDERS: [Contender; 8] = [
-    Contender { name: "quic", title: "QUIC", copier: Copier::Region("quic", 0), congestion: "bbr" },
-    Contender { name: "quic-1", title: "QUIC, 1 fetcher", copier: Copier::Region("quic", 1), congestion: "bbr" },
-    Contender { name: "tcp-bbr", title: "TLS, BBR", copier: Copier::Region("tcp", 0), congestion: "bbr" },
+    Contender { name: "quic", title: "QUIC", replicator: Replicator::Region("quic", 0), congestion: "bbr" },
+    Contender {
+        name: "quic-1",
+        title: "QUIC, 1 fetcher",
+        replicator: Replicator::Region("quic", 1),
+        congestion: "bbr",
+    },
+    Contender { name: "tcp-bbr", title: "TLS, BBR", replicator: Replicator::Region("tcp", 0), congestion: "bbr" },
     Contender {
         name: "tcp-bbr-9",
         title: "TLS, BBR, 16 fetchers",
-        copier: Copier::Region("tcp", 16),
+        replicator: Replicator::Region("tcp", 16),
         congestion: "bbr",
     },
-    Contender { name: "tcp-cubic", title: "TLS, CUBIC", copier: Copier::Region("tcp", 0), congestion: "cubic" },
+    Contender { name: "tcp-cubic", title: "TLS, CUBIC", replicator: Replicator::Region("tcp", 0), congestion: "cubic" },
     Contender {
         name: "tcp-cubic-9",
         title: "TLS, CUBIC, 16 fetchers",
-        copier: Copier::Region("tcp", 16),
+        replicator: Replicator::Region("tcp", 16),
         congestion: "cubic",
     },
     Contender {
         name: "mm2-tuned",
         title: "MirrorMaker 2 tuned, TLS, BBR",
-        copier: Copier::Mirror(true),
+        replicator: Replicator::Mirror(true),
         congestion: "bbr",
     },
     Contender {
         name: "mm2",
         title: "MirrorMaker 2 defaults, TLS, CUBIC",
-        copier: Copier::Mirror(false),
+        replicator: Replicator::Mirror(false),
         congestion: "cubic",
     },
 ];
@@ -115,19 +120,19 @@ pub fn measure(
 
 /// Kills nodes of a cluster repeatedly, and measures the time until another node drops them from its Metadata response.
 pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
-    let line = Line::new(CLEAN, "reno", 1)?;
-    let mut nodes = three_nodes(transport, &line.near, context)?;
-    line.near.within(|| {
+    let link = Link::new(CLEAN, "reno", 1)?;
+    let mut nodes = three_nodes(transport, &link.near, context)?;
+    link.near.within(|| {
         // Returns the broker count and controller id that a node reports.
-        let look = |address| -> Result<(usize, i32), Failure> {
-            let answer = ask(address, &frames::metadata(TOPIC)?)?;
-            let answer = MetadataResponse::decode(&mut frames::body(&answer)?, frames::METADATA_VERSION)?;
-            Ok((answer.brokers.len(), answer.controller_id))
+        let query = |address| -> Result<(usize, i32), Failure> {
+            let response = send_request(address, &frames::metadata(TOPIC)?)?;
+            let response = MetadataResponse::decode(&mut frames::body(&response)?, frames::METADATA_VERSION)?;
+            Ok((response.brokers.len(), response.controller_id))
         };
         let await_brokers = |address, count| {
             let began = Instant::now();
-            while look(address)?.0 != count {
-                if began.elapsed() > PATIENCE {
+            while query(address)?.0 != count {
+                if began.elapsed() > TIMEOUT {
                     return Err(Failure::from(format!("{address} does not come to name {count} brokers")));
                 }
                 std::thread::sleep(Duration::from_millis(2));
@@ -140,7 +145,7 @@ pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
                 node.wait_for_port().map_err(Failure::from).and_then(|()| await_brokers(node.address, 3).map(drop))
             })?;
             std::thread::sleep(Duration::from_millis(400 + 37 * turn as u64));
-            let controller = usize::try_from(look(nodes[0].address)?.1)?;
+            let controller = usize::try_from(query(nodes[0].address)?.1)?;
             let victim = (controller + turn % 2) % nodes.len();
             nodes[victim].signal(Signal::SIGKILL);
             times[turn % 2].push(await_brokers(nodes[(victim + 1) % nodes.len()].address, 2)?);

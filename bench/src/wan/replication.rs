@@ -3,9 +3,9 @@
 use super::cells::{Case, Impairment};
 use super::progress::{Figure, lag_percentiles};
 use super::traffic::{Batch, Traffic};
-use super::{CLEAN, Contender, Failure, Line, OUTAGE, PARTITIONS, PATIENCE, SETTLE, Shape};
+use super::{CLEAN, Contender, Failure, Link, OUTAGE, PARTITIONS, SETTLE, Shape, TIMEOUT};
 use crate::measure::Context;
-use crate::peers::regions::{Copier, Regions};
+use crate::peers::regions::{Regions, Replicator};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::thread::sleep;
@@ -21,20 +21,20 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn measure(contender: &Contender, case: Case, time: Duration, context: &Context) -> Result<Value, Failure> {
     let partitions = if let Case::Saturated { busy, .. } = case { busy + 1 } else { PARTITIONS };
-    let line = Line::new(CLEAN, contender.congestion, 1)?;
-    let regions = Regions::start_with(contender.copier, partitions, &line, context)?;
+    let link = Link::new(CLEAN, contender.congestion, 1)?;
+    let regions = Regions::start_with(contender.replicator, partitions, &link, context)?;
     let small = Batch::new(1, 100);
     let quiet_bytes_per_s = QUIET_RECORDS_PER_S * small.counted_bytes() as f64;
-    let quiet = Traffic::start(&line, &regions, 0..1, small)?;
-    let busy = Traffic::start(&line, &regions, 1..partitions, Batch::new(16 << 10, 1_000))?;
-    quiet.drain(PATIENCE)?;
-    busy.drain(PATIENCE)?;
+    let quiet = Traffic::start(&link, &regions, 0..1, small)?;
+    let busy = Traffic::start(&link, &regions, 1..partitions, Batch::new(16 << 10, 1_000))?;
+    quiet.drain(TIMEOUT)?;
+    busy.drain(TIMEOUT)?;
 
     // Three JVMs compile on the same cores.
-    let is_jvm = matches!(contender.copier, Copier::Mirror(_));
+    let is_jvm = matches!(contender.replicator, Replicator::Mirror(_));
     let warm_up = if is_jvm { Duration::from_secs(3 * context.timing.warm_jvm_s) } else { SETTLE };
     let load = |impairment: Impairment, backlog, share: f64| -> Result<(), Failure> {
-        impairment.apply(&line);
+        impairment.apply(&link);
         busy.offer(backlog, share * CLEAN.bytes_per_s)?;
         quiet.offer(0, quiet_bytes_per_s)?;
         sleep(warm_up);
@@ -45,9 +45,9 @@ pub(super) fn measure(contender: &Contender, case: Case, time: Duration, context
         Case::Saturated { impairment, .. } => {
             load(impairment, BACKLOG, OVERLOAD)?;
             let cpu_s = regions.cpu_s();
-            let seen = line.observe(time);
+            let seen = link.observe(time);
             let cpu_s = regions.cpu_s() - cpu_s;
-            if matches!(contender.copier, Copier::Region("quic", _)) && seen.udp_share < 0.5 {
+            if matches!(contender.replicator, Replicator::Region("quic", _)) && seen.udp_share < 0.5 {
                 return Err("the regions replicate over TCP instead of QUIC".into());
             }
             let goodput = busy.delivered()?.rate(&seen.window, seen.payload_rates[0]);
@@ -66,22 +66,22 @@ pub(super) fn measure(contender: &Contender, case: Case, time: Duration, context
         }
         Case::HalfLoad(impairment) => {
             load(impairment, 0, 0.5)?;
-            Ok(json!({ "lag_ms": lag_ms(&busy, &line.observe(time).window)? }))
+            Ok(json!({ "lag_ms": lag_ms(&busy, &link.observe(time).window)? }))
         }
         Case::Mtu(shrink) => {
             load(Impairment::loss(0.0), 0, 0.2)?;
-            line.shrink_mtu(shrink)?;
-            let window = line.observe(time / 2).window;
+            link.shrink_mtu(shrink)?;
+            let window = link.observe(time / 2).window;
             Ok(json!({ "stall_ms": busy.delivered()?.longest_stall(&window).json(1e3) }))
         }
         Case::Outage => {
             let (shape, before) = (Shape { loss: 0.01, ..CLEAN }, busy.delivered()?.total());
-            line.set(Shape { is_cut: true, ..shape });
+            link.set(Shape { is_down: true, ..shape });
             busy.offer(0, CLEAN.bytes_per_s / 2.0)?;
             sleep(OUTAGE);
-            line.set(shape);
+            link.set(shape);
             let restored = Instant::now();
-            busy.drain(PATIENCE)?;
+            busy.drain(TIMEOUT)?;
             let line_s = (busy.delivered()?.total() - before) as f64 / CLEAN.bytes_per_s;
             Ok(json!({ "seconds": restored.elapsed().as_secs_f64(), "line_seconds": line_s }))
         }

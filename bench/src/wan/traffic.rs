@@ -1,11 +1,11 @@
 //! An open-loop load on some partitions: one thread produces at the near end, and another consumes the copy at the far end. Both have
 //! the same clock.
 
-use super::line::Line;
+use super::line::Link;
 use super::progress::Progress;
 use super::{Failure, lock};
-use crate::frames::{self, Led};
-use crate::load::ask_on;
+use crate::frames::{self, PartitionInfo};
+use crate::load::send_request_on;
 use crate::peers::regions::Regions;
 use protocol::batch::iter_batches;
 use protocol::messages::fetch::{FetchRequest, FetchResponse};
@@ -69,13 +69,13 @@ impl Batch {
 impl Traffic {
     /// Writes `batch` once to each partition, and again in turn as [`Traffic::offer`] says.
     pub(super) fn start(
-        line: &Line,
+        link: &Link,
         regions: &Regions,
         partitions: Range<usize>,
         batch: Batch,
     ) -> Result<Traffic, Failure> {
-        let producer = line.near.within(|| Ok(TcpStream::connect(regions.near)?))?;
-        let consumer = line.far.within(|| Ok(TcpStream::connect(regions.far)?))?;
+        let producer = link.near.within(|| Ok(TcpStream::connect(regions.near)?))?;
+        let consumer = link.far.within(|| Ok(TcpStream::connect(regions.far)?))?;
         let (empty, backlog) =
             (vec![Progress::default(); partitions.len()], partitions.len() as u64 * batch.counted_bytes());
         let record_bytes = batch.counted_bytes() / batch.records;
@@ -176,8 +176,8 @@ fn produce(
     batch: &Batch,
     shared: &Mutex<State>,
 ) -> Result<(), Failure> {
-    let led = |index| Led { topic: TOPIC.to_owned(), partition: index as i32, leader: 0, in_sync: 1 };
-    let all: Vec<Led> = partitions.clone().map(led).collect();
+    let info = |index| PartitionInfo { topic: TOPIC.to_owned(), partition: index as i32, leader: 0, isr_size: 1 };
+    let all: Vec<PartitionInfo> = partitions.clone().map(info).collect();
     let mut due = Instant::now();
     for group in Vec::from_iter(&all).chunks(REQUEST_PARTITIONS).cycle() {
         let mut state = loop {
@@ -190,8 +190,8 @@ fn produce(
             due = Instant::now() + Duration::from_millis(10);
         };
 
-        for led in group {
-            state.sent[led.partition as usize - partitions.start].add(due, batch.counted_bytes());
+        for info in group {
+            state.sent[info.partition as usize - partitions.start].add(due, batch.counted_bytes());
         }
         let bytes = group.len() as u64 * batch.counted_bytes();
         let next = if state.backlog > 0 {
@@ -202,7 +202,7 @@ fn produce(
         state.backlog = state.backlog.saturating_sub(bytes);
         drop(state);
 
-        if frames::acknowledged(&ask_on(&mut socket, &frames::produce_to_each(group, &batch.bytes)?)?)?.len()
+        if frames::acknowledged(&send_request_on(&mut socket, &frames::produce_to_each(group, &batch.bytes)?)?)?.len()
             < group.len()
         {
             return Err("the source broker has refused records".into());
@@ -219,7 +219,7 @@ fn consume(mut socket: TcpStream, topic: &str, partitions: Range<usize>, state: 
     let from_start = partitions.clone().map(|index| (topic, index as i32, 0));
     let mut request = FetchRequest { max_wait_ms: 500, min_bytes: 1, ..requests::fetch_many(from_start, 4 << 20) };
     loop {
-        let response = ask_on(&mut socket, &frames::frame(frames::FETCH_VERSION, &request)?)?;
+        let response = send_request_on(&mut socket, &frames::frame(frames::FETCH_VERSION, &request)?)?;
         let (now, mut pause) = (Instant::now(), FETCH_PAUSE * partitions.len() as u32);
         let response = FetchResponse::decode(&mut frames::body(&response)?, frames::FETCH_VERSION)?;
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {

@@ -2,7 +2,7 @@
 //!
 //! It has the Java consumer's default limits. It belongs to no group and commits no offsets.
 
-use crate::frames::{self, AnswerError, FETCH_VERSION};
+use crate::frames::{self, FETCH_VERSION, ResponseError};
 use protocol::EncodeError;
 use protocol::batch::{Limits, iter_batches};
 use protocol::messages::{FetchRequest, FetchResponse};
@@ -49,18 +49,18 @@ impl<'a> Consumer<'a> {
         &mut self,
         response: &[u8],
         mut deliver: impl FnMut(Duration, usize),
-    ) -> Result<(), AnswerError> {
+    ) -> Result<(), ResponseError> {
         let response = FetchResponse::decode(&mut frames::body(response)?, FETCH_VERSION)?;
         frames::check_code(response.error_code)?;
         if response.session_id == 0 {
-            return Err(AnswerError::Unexpected("no fetch session; see max.incremental.fetch.session.cache.slots"));
+            return Err(ResponseError::Unexpected("no fetch session; see max.incremental.fetch.session.cache.slots"));
         }
 
         let mut changed = Vec::new();
         for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
             frames::check_code(partition.error_code)?;
             let offset = self.offsets.get_mut(&partition.partition_index);
-            let offset = offset.ok_or(AnswerError::Unexpected("a partition that was not requested"))?;
+            let offset = offset.ok_or(ResponseError::Unexpected("a partition that was not requested"))?;
 
             let next = read_records(partition.records.bytes().unwrap_or_default(), *offset, &mut deliver)?;
             if std::mem::replace(offset, next) != next {
@@ -75,19 +75,23 @@ impl<'a> Consumer<'a> {
 }
 
 /// Delivers the records of whole batches, which must continue at `offset`. Returns the offset after them.
-fn read_records(bytes: &[u8], mut offset: i64, deliver: &mut impl FnMut(Duration, usize)) -> Result<i64, AnswerError> {
+fn read_records(
+    bytes: &[u8],
+    mut offset: i64,
+    deliver: &mut impl FnMut(Duration, usize),
+) -> Result<i64, ResponseError> {
     for batch in iter_batches(bytes) {
         let batch = match batch {
             Err(error) if error.is_partial() => break,
             batch => batch?,
         };
         if batch.base_offset() != offset {
-            return Err(AnswerError::Offset { got: batch.base_offset(), wanted: offset });
+            return Err(ResponseError::Offset { got: batch.base_offset(), wanted: offset });
         }
 
         for record in &batch.records(&Limits::default())? {
             let value = record?.value.unwrap_or_default();
-            let due = value.first_chunk().ok_or(AnswerError::Unexpected("a record of another producer"))?;
+            let due = value.first_chunk().ok_or(ResponseError::Unexpected("a record of another producer"))?;
             deliver(Duration::from_nanos(u64::from_be_bytes(*due)), value.len());
         }
         offset = batch.next_offset();
@@ -98,7 +102,7 @@ fn read_records(bytes: &[u8], mut offset: i64, deliver: &mut impl FnMut(Duration
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frames::testing::answer;
+    use crate::frames::testing::response_frame;
     use protocol::batch::BatchBuilder;
     use protocol::messages::fetch::{FetchableTopicResponse, PartitionData};
     use protocol::{Reader, Records, RequestHeader};
@@ -126,14 +130,14 @@ mod tests {
     }
 
     /// Responds with records of partition 4, and returns the due times that were delivered.
-    fn respond(consumer: &mut Consumer<'_>, session_id: i32, records: &[u8]) -> Result<Vec<u128>, AnswerError> {
+    fn respond(consumer: &mut Consumer<'_>, session_id: i32, records: &[u8]) -> Result<Vec<u128>, ResponseError> {
         let partitions =
             vec![PartitionData { partition_index: 4, records: Records::Bytes(records), ..Default::default() }];
         let topic = FetchableTopicResponse { topic: "t".into(), partitions, ..Default::default() };
         let response = FetchResponse { session_id, responses: vec![topic], ..Default::default() };
 
         let mut delivered = Vec::new();
-        let frame = answer(|w| response.encode(w, FETCH_VERSION));
+        let frame = response_frame(|w| response.encode(w, FETCH_VERSION));
         consumer.handle_response(&frame[4..], |due, _| delivered.push(due.as_nanos())).map(|()| delivered)
     }
 
@@ -157,7 +161,7 @@ mod tests {
         let consumer = || Consumer::new("t", BTreeMap::from([(4, 10)]));
         assert!(matches!(
             respond(&mut consumer(), 99, &batch(11, &[1])),
-            Err(AnswerError::Offset { got: 11, wanted: 10 })
+            Err(ResponseError::Offset { got: 11, wanted: 10 })
         ));
         assert!(respond(&mut consumer(), 0, &[]).unwrap_err().to_string().contains("no fetch session"));
     }

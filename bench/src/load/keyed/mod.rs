@@ -12,8 +12,8 @@ use super::outbox::Outbox;
 use super::plan::{LoadError, Options, Window};
 use super::socket::Socket;
 use super::threads::{self, Tally, Worker};
-use super::{STALL_S, ask};
-use crate::frames::{self, AnswerError};
+use super::{STALL_S, send_request};
+use crate::frames::{self, ResponseError};
 use crate::stats::Stats;
 use consumer::Consumer;
 use mio::{Events, Poll, Token};
@@ -147,7 +147,7 @@ impl<'a> Clients<'a> {
                 incoming.take(&mut bytes).map_err(|error| failed(std::io::Error::other(error)))?
             {
                 role.handle_response(&response, begin, &mut self.tally)
-                    .map_err(|error| LoadError::Answer { conn, error })?;
+                    .map_err(|error| LoadError::Response { conn, error })?;
             }
         }
     }
@@ -206,17 +206,22 @@ impl Worker for Clients<'_> {
 }
 
 impl Role<'_> {
-    fn handle_response(&mut self, response: &[u8], begin: Instant, tally: &mut Tally) -> Result<(), AnswerError> {
+    fn handle_response(&mut self, response: &[u8], begin: Instant, tally: &mut Tally) -> Result<(), ResponseError> {
         let now = Instant::now();
         let (elapsed, in_window) = (now - begin, tally.in_window(now));
         match self {
             Role::Producer(producer) => {
                 let sent = producer.handle_response(response)?;
-                tally.stats.writes.answered(elapsed.saturating_sub(sent.oldest), sent.bytes, sent.records, in_window);
+                tally.stats.writes.record_response(
+                    elapsed.saturating_sub(sent.oldest),
+                    sent.bytes,
+                    sent.records,
+                    in_window,
+                );
                 Ok(())
             }
             Role::Consumer(consumer) => consumer.handle_response(response, |due, bytes| {
-                tally.stats.delivered.answered(elapsed.saturating_sub(due), bytes, 1, in_window);
+                tally.stats.delivered.record_response(elapsed.saturating_sub(due), bytes, 1, in_window);
                 tally.progress(bytes);
             }),
         }
@@ -239,7 +244,7 @@ fn end_offsets(plan: &Plan, consumer: usize) -> Result<BTreeMap<SocketAddr, BTre
 fn setup_request<T>(
     broker: SocketAddr,
     request: &[u8],
-    read: fn(&[u8]) -> Result<T, AnswerError>,
+    read: fn(&[u8]) -> Result<T, ResponseError>,
 ) -> Result<T, LoadError> {
     let failed = |reason: String| LoadError::Setup { broker, reason };
     let is_temporary = |code| {
@@ -248,8 +253,8 @@ fn setup_request<T>(
 
     let begin = Instant::now();
     loop {
-        match read(&ask(broker, request).map_err(|error| failed(error.to_string()))?) {
-            Err(AnswerError::Code(code)) if is_temporary(code) && begin.elapsed().as_secs() < STALL_S => {
+        match read(&send_request(broker, request).map_err(|error| failed(error.to_string()))?) {
+            Err(ResponseError::Code(code)) if is_temporary(code) && begin.elapsed().as_secs() < STALL_S => {
                 std::thread::sleep(RETRY_BACKOFF);
             }
             result => return result.map_err(|error| failed(error.to_string())),

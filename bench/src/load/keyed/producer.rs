@@ -3,7 +3,7 @@
 //! Times count from the start of the run. Nothing is retried: an error ends the run.
 
 use super::RECORD_BYTES_MIN;
-use crate::frames::{self, AnswerError};
+use crate::frames::{self, ResponseError};
 use protocol::EncodeError;
 use protocol::batch::BatchBuilder;
 use std::collections::{BTreeMap, VecDeque};
@@ -89,16 +89,16 @@ impl<'a> Producer<'a> {
     }
 
     /// Returns what a response, without its length prefix, acknowledges.
-    pub(super) fn handle_response(&mut self, response: &[u8]) -> Result<Sent, AnswerError> {
+    pub(super) fn handle_response(&mut self, response: &[u8]) -> Result<Sent, ResponseError> {
         frames::all_produced(response)?;
-        self.in_flight.pop_front().ok_or(AnswerError::Unexpected("a response without a request"))
+        self.in_flight.pop_front().ok_or(ResponseError::Unexpected("a response without a request"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frames::testing::produce_answer;
+    use crate::frames::testing::produce_response;
     use protocol::batch::BatchView;
     use protocol::messages::ProduceRequest;
     use protocol::{Reader, RequestHeader};
@@ -146,9 +146,9 @@ mod tests {
         }
         assert_eq!((poll(&mut producer, 9_000), producer.ready_at()), (None, None));
 
-        let sent = producer.handle_response(&produce_answer(0, 0)[4..]).unwrap();
+        let sent = producer.handle_response(&produce_response(0, 0)[4..]).unwrap();
         assert_eq!((sent.oldest, sent.records), (Duration::ZERO, 2));
         assert_eq!(poll(&mut producer, 9_000).unwrap(), [(0, 10, 2)]);
-        assert!(matches!(producer.handle_response(&produce_answer(45, -1)[4..]), Err(AnswerError::Code(45))));
+        assert!(matches!(producer.handle_response(&produce_response(45, -1)[4..]), Err(ResponseError::Code(45))));
     }
 }

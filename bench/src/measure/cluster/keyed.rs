@@ -18,7 +18,7 @@ const CLIENTS_PER_CPU: usize = 2;
 pub(super) fn run(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     cluster.create((TOPIC.to_owned(), PARTITIONS))?;
     let partitions = cluster.settle(&ALL)?;
-    let leaders: Vec<String> = partitions.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
+    let leaders: Vec<String> = partitions.iter().map(|info| cluster.nodes[info.leader].address.to_string()).collect();
 
     let cpus = &job.context.cpus;
     let (rate, clients) = (job.timing().keyed_rate as usize * cpus.broker.count(), CLIENTS_PER_CPU * cpus.load.count());

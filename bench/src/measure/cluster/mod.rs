@@ -73,14 +73,14 @@ pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureErr
 pub(super) fn with_topic(job: &Job<'_>, partitions: i32) -> Result<(Vec<Broker>, Vec<usize>), MeasureError> {
     let mut cluster = Cluster::start(job, &[])?;
     cluster.create((TOPIC.to_owned(), partitions))?;
-    let leaders = cluster.settle(&ALL)?.iter().map(|led| led.leader).collect();
+    let leaders = cluster.settle(&ALL)?.iter().map(|info| info.leader).collect();
     Ok((cluster.nodes, leaders))
 }
 
 fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value, MeasureError> {
     cluster.create((TOPIC.to_owned(), load.partitions))?;
     let all = cluster.settle(&ALL)?;
-    let leaders: Vec<String> = all.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
+    let leaders: Vec<String> = all.iter().map(|info| cluster.nodes[info.leader].address.to_string()).collect();
     // All replicas together may take half of what is free.
     let free = disk::free_bytes(&job.context.dir) / NODES as u64;
     let line = format!("{} --leaders {} {}", load_line(load), leaders.join(","), job.window(free / 6, free / 3));
@@ -102,20 +102,20 @@ fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, 
         cluster.settle(&[id])?;
         producer.gap_ms()?;
         let begin = Instant::now();
-        cluster.away = Some(id);
+        cluster.down = Some(id);
         cluster.nodes[id].signal(signal);
-        cluster.until_moved()?;
+        cluster.await_new_leaders()?;
         leaders_ms.push(begin.elapsed().as_millis() as u64);
-        let away_ms = producer.gap_ms()?;
+        let down_ms = producer.gap_ms()?;
         if signal == Signal::SIGSTOP {
             cluster.nodes[id].signal(Signal::SIGCONT);
         } else {
-            cluster.until_ended(id)?;
+            cluster.await_exit(id)?;
             cluster.nodes[id].kill_and_restart()?;
         }
-        cluster.away = None;
+        cluster.down = None;
         cluster.settle(&[])?;
-        gaps_ms.push(away_ms.max(producer.gap_ms()?));
+        gaps_ms.push(down_ms.max(producer.gap_ms()?));
     }
     let mut figures = producer.finish()?;
     figures["gap_ms"] = json!(gaps_ms.iter().max());
@@ -186,9 +186,9 @@ fn make_disks(job: &Job<'_>) -> Result<Vec<Disk>, MeasureError> {
     let refused = |reason| MeasureError::Load { program: "a disk whose power can be cut".into(), reason };
     FileSystem::Ext4.missing().map_or(Ok(()), |reason| Err(refused(reason)))?;
     // The mount table has absolute paths.
-    let folder = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
-    rigs::disk::remove_leftovers(&folder)?;
-    ALL.iter().map(|_| Ok(Disk::make_sized(&folder, FileSystem::Ext4, DISK_BYTES)?)).collect()
+    let dir = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
+    rigs::disk::remove_leftovers(&dir)?;
+    ALL.iter().map(|_| Ok(Disk::make_sized(&dir, FileSystem::Ext4, DISK_BYTES)?)).collect()
 }
 
 /// Each power cut waits until every partition accepts records again, but not until the ISR is complete.
@@ -219,17 +219,17 @@ fn partitions(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureErro
     restart::topics_of(job.timing().cluster_partitions).into_iter().try_for_each(|topic| cluster.create(topic))?;
     sleep(SETTLE);
     let all = cluster.settle(&ALL)?;
-    let its = || all.iter().filter(|led| led.leader == KILLED);
+    let its = || all.iter().filter(|info| info.leader == KILLED);
     let (healthy_fenced, before) = (cluster.fencings(&ALL), cluster.fencings(&[KILLED]));
     let killed = Instant::now();
-    cluster.away = Some(KILLED);
+    cluster.down = Some(KILLED);
     cluster.nodes[KILLED].signal(Signal::SIGKILL);
     let is_fenced = |c: &Cluster| (c.fencings(&[KILLED]) > before).then(Instant::now);
     let fenced = before.map(|_| cluster.until("the fencing", is_fenced)).transpose()?;
     let since_ms = |begin: Instant| begin.elapsed().as_millis() as u64;
-    cluster.until_moved()?;
+    cluster.await_new_leaders()?;
     let moved_ms = fenced.map(since_ms);
-    cluster.write_to(its().map(|led| (led.topic.clone(), led.partition)).collect())?;
+    cluster.write_to(its().map(|info| (info.topic.clone(), info.partition)).collect())?;
     Ok(json!({"serving_ms": fenced.map(since_ms), "moved_ms": moved_ms, "since_kill_ms": since_ms(killed),
         "leaders_moved": its().count(), "fenced": healthy_fenced,
         "shortened": shortened(all.len() as u64, Timing::FULL.cluster_partitions as u64, "partitions")}))
@@ -247,6 +247,6 @@ fn idle(cluster: &mut Cluster) -> Result<Value, MeasureError> {
 }
 
 /// The report's note for a run that was shorter than its goal requires, or null for a full run.
-fn shortened(done: u64, asked: u64, unit: &str) -> Value {
-    json!((done < asked).then(|| format!("{done} of {asked} {unit}")))
+fn shortened(done: u64, required: u64, unit: &str) -> Value {
+    json!((done < required).then(|| format!("{done} of {required} {unit}")))
 }

@@ -25,7 +25,7 @@ impl Producer {
         setting: Option<String>,
     ) -> Result<Producer, MeasureError> {
         cluster.create((TOPIC.to_owned(), PARTITIONS))?;
-        let source = cluster.nodes[0].folder().join("Counting.java");
+        let source = cluster.nodes[0].dir().join("Counting.java");
         std::fs::write(&source, include_str!("Counting.java")).map_err(failed)?;
         let servers: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
         let cpus = &job.context.cpus;
@@ -46,15 +46,15 @@ impl Producer {
 
     /// Waits until every partition makes progress. Returns the longest gap on any of them since the last call.
     pub(super) fn gap_ms(&mut self) -> Result<u64, MeasureError> {
-        self.ask("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
+        self.send_command("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
     }
 
     /// Stops, reads the topic, and counts records: `acknowledged`, `errors`, `lost`, `doubled`, `reordered`.
     pub(super) fn finish(mut self) -> Result<Value, MeasureError> {
-        self.ask("finish")
+        self.send_command("finish")
     }
 
-    fn ask(&mut self, command: &str) -> Result<Value, MeasureError> {
+    fn send_command(&mut self, command: &str) -> Result<Value, MeasureError> {
         let (Some(stdin), Some(stdout)) = (&mut self.process.0.stdin, &mut self.process.0.stdout) else {
             return Err(failed("no pipes"));
         };

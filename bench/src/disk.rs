@@ -118,8 +118,9 @@ pub fn settle() {
     nix::unistd::sync();
 }
 
-/// Like [`settle`], then waits up to ten seconds for the device below `path` to become idle. A file system that is mounted with
-/// `discard` trims deleted files after `sync` has returned, which stalls writes for hundreds of milliseconds.
+/// Like [`settle`], then waits up to ten seconds for the device below `path` to become idle. A file system that is
+/// mounted with `discard` trims deleted files after `sync` has returned, which stalls writes for hundreds of
+/// milliseconds.
 pub(crate) fn wait_until_idle(path: &Path) {
     settle();
     for _ in 0..50 {

@@ -56,7 +56,8 @@ impl Ticks {
     }
 
     fn parse(stat: &str) -> Ticks {
-        // cpu user nice system idle iowait irq softirq steal guest guest_nice; guest times are in user and nice already.
+        // cpu user nice system idle iowait irq softirq steal guest guest_nice; guest times are in user and nice
+        // already.
         let line = stat.lines().find(|l| l.starts_with("cpu ")).unwrap_or_default();
         let n: Vec<u64> = line.split_whitespace().skip(1).take(8).filter_map(|w| w.parse().ok()).collect();
         let at = |i: usize| n.get(i).copied().unwrap_or(0);

@@ -169,7 +169,7 @@ impl Stats {
         self.generator_busy = self.generator_busy.max(other.generator_busy);
     }
 
-    /// All figures by name; latencies in microseconds. Sides without an answer are left out.
+    /// All figures by name; latencies in microseconds. Sides without a response are left out.
     pub fn to_json(&self) -> Value {
         let mut out = json!({"seconds": self.elapsed.as_secs_f64(), "generator_busy": self.generator_busy});
         for (name, side) in [("writes", &self.writes), ("reads", &self.reads), ("delivered", &self.delivered)] {

@@ -1,4 +1,5 @@
-//! The same load through the engine's library API, which also encodes and checksums each batch and hands it to a shard's thread.
+//! The same load through the engine's library API, which also encodes and checksums each batch and hands it to a
+//! shard's thread.
 
 use super::{Error, Log, Plan, RETENTION_BYTES, batch, driver, value};
 use crate::load::cpu_time;

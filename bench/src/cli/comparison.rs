@@ -68,7 +68,8 @@ pub(crate) struct Compare {
     /// Seconds of cluster-busy; fewer cannot meet its goal [default: 3600, quick: 30].
     #[arg(long)]
     busy_seconds: Option<u64>,
-    /// A shell command that saturates the CPUs in cluster-busy, in place of spinning threads; the scenario lasts as long as it does.
+    /// A shell command that saturates the CPUs in cluster-busy, in place of spinning threads; the scenario lasts as
+    /// long as it does.
     #[arg(long, value_name = "COMMAND", conflicts_with = "busy_seconds")]
     busy_with: Option<String>,
     /// Power failures in cluster-power-cuts; fewer cannot meet its goals [default: 100, quick: 5].

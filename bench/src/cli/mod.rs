@@ -31,7 +31,8 @@ pub(crate) struct Cli {
 enum Cmd {
     /// Produce as fast as the broker responds (closed loop), or at a fixed rate (open loop).
     Produce(drive::Produce),
-    /// Run keyed, idempotent producers with linger.ms=1 at a fixed rate, and measure end-to-end latency to their consumers.
+    /// Run keyed, idempotent producers with linger.ms=1 at a fixed rate, and measure end-to-end latency to their
+    /// consumers.
     Keyed(keyed::Keyed),
     /// Commit offsets, each connection for a group of its own.
     Commit(drive::Commit),

@@ -1,4 +1,5 @@
-//! Checks the host before anything is measured, so that a bad option is not reported minutes later as a broker's failure.
+//! Checks the host before anything is measured, so that a bad option is not reported minutes later as a broker's
+//! failure.
 
 use bench::measure::Context;
 use std::path::Path;

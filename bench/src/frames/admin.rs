@@ -24,7 +24,7 @@ pub fn create_topic(
     frame(CREATE_VERSION, &requests::create_topic(topic, partitions, replication_factor, &configs))
 }
 
-/// The error code of a CreateTopics answer (without its length prefix) with one topic.
+/// The error code of a CreateTopics response (without its length prefix) with one topic.
 pub fn created(response: &[u8]) -> Result<(), ResponseError> {
     let name = i16_at(response, 12)?.max(0) as usize;
     check_code(i16_at(response, 14 + name)?)
@@ -52,7 +52,7 @@ pub fn metadata(topic: &str) -> Result<Vec<u8>, EncodeError> {
     frame(METADATA_VERSION, &request)
 }
 
-/// How many partitions of a Metadata answer (without its length prefix) have a leader and no error.
+/// How many partitions of a Metadata response (without its length prefix) have a leader and no error.
 pub fn leaders(response: &[u8]) -> Result<usize, ResponseError> {
     let response = MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?;
     let partitions = response.topics.iter().filter(|t| t.error_code == 0).flat_map(|t| &t.partitions);

@@ -21,7 +21,7 @@ pub struct PartitionInfo {
     pub isr_size: usize,
 }
 
-/// The partitions of a Metadata answer (without its length prefix) that have a leader, in order.
+/// The partitions of a Metadata response (without its length prefix) that have a leader, in order.
 pub fn partition_infos(response: &[u8]) -> Result<Vec<PartitionInfo>, ResponseError> {
     let mut all = Vec::new();
     for topic in MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?.topics {
@@ -57,7 +57,7 @@ pub fn produce_to_each(partitions: &[&PartitionInfo], records: &[u8]) -> Result<
     frame(PRODUCE_VERSION, &request)
 }
 
-/// Topic and index of the partitions that a Produce answer (without its length prefix) acknowledges.
+/// Topic and index of the partitions that a Produce response (without its length prefix) acknowledges.
 pub fn acknowledged(response: &[u8]) -> Result<Vec<(String, i32)>, ResponseError> {
     let mut all = Vec::new();
     for topic in ProduceResponse::decode(&mut body(response)?, PRODUCE_VERSION)?.responses {

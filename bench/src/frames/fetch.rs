@@ -44,7 +44,7 @@ pub struct FetchHead {
     pub first: Option<FirstBatch>,
 }
 
-/// The first batch of an answer.
+/// The first batch of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FirstBatch {
     /// Offset of its first record.

@@ -18,7 +18,7 @@ pub fn commit(group: &str, topic: &str, partition: i32, offset: i64) -> Result<V
     frame(COMMIT_VERSION, &requests::offset_commit(group, topic, partition, offset))
 }
 
-/// The error of an OffsetCommit answer (without its length prefix) for one partition.
+/// The error of an OffsetCommit response (without its length prefix) for one partition.
 pub fn committed(response: &[u8]) -> Result<(), ResponseError> {
     // correlation, throttle, topic count, name, partition count, index, error
     let name = i16_at(response, 12)?.max(0) as usize;
@@ -37,7 +37,7 @@ pub fn find_coordinator(group: &str) -> Result<Vec<u8>, EncodeError> {
     frame(FIND_VERSION, &request)
 }
 
-/// The error of a FindCoordinator answer (without its length prefix).
+/// The error of a FindCoordinator response (without its length prefix).
 pub fn coordinator_found(response: &[u8]) -> Result<(), ResponseError> {
     i32_at(response, 4)?;
     check_code(i16_at(response, 8)?)

@@ -1,7 +1,7 @@
 //! Compressed batches of JSON events, as a web shop would produce them.
 //!
-//! Field names and enumerations repeat, while ids, times and amounts do not. Random bytes would leave a codec nothing to
-//! do, and a repeated record would make decompression one long copy.
+//! Field names and enumerations repeat, while ids, times and amounts do not. Random bytes would leave a codec nothing
+//! to do, and a repeated record would make decompression one long copy.
 
 use protocol::batch::BatchBuilder;
 use protocol::compress::Codec;
@@ -18,7 +18,8 @@ const AGENTS: &[&str] = &[
     "Mozilla/5.0 (X11; Linux x86_64; rv:133.0) Gecko/20100101 Firefox/133.0",
 ];
 
-/// A batch of about `plain_bytes` before compression, and its record count. Each `seed` gives other events, but as many.
+/// A batch of about `plain_bytes` before compression, and its record count. Each `seed` gives other events, but as
+/// many.
 pub fn json_batch(plain_bytes: usize, codec: Codec, seed: u64, timestamp_ms: i64) -> (Vec<u8>, usize) {
     let count = (plain_bytes / EVENT_BYTES).max(1);
     let (mut builder, mut random) = (BatchBuilder::new().compression(codec, None), Random(seed));

@@ -1,4 +1,5 @@
-//! The requests of [keyed producers and consumers](crate::load::keyed), other than Fetch. Responses come without their length prefix.
+//! The requests of [keyed producers and consumers](crate::load::keyed), other than Fetch. Responses come without their
+//! length prefix.
 
 use super::produce::PRODUCE_VERSION;
 use super::{ResponseError, body, check_code, frame};

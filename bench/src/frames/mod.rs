@@ -33,10 +33,10 @@ pub enum ResponseError {
     /// The broker returned an error code.
     #[error("the broker answered error {0} ({name})", name = protocol::ErrorCode::try_from(*.0).map_or("unknown", |c| c.name()))]
     Code(i16),
-    /// The answer is shorter than its own fields.
+    /// The response is shorter than its own fields.
     #[error("an answer of {0} bytes is too short")]
     Short(usize),
-    /// The answer cannot be decoded.
+    /// The response cannot be decoded.
     #[error("an answer that is none: {0}")]
     Decode(#[from] protocol::DecodeError),
     /// A fetched batch cannot be read.

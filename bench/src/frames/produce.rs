@@ -39,7 +39,7 @@ pub fn produce_head(topic: &str, partition: i32, acks: i16, records: &[u8]) -> R
     Ok(whole)
 }
 
-/// Checks a Produce answer (without its length prefix) and returns the base offset.
+/// Checks a Produce response (without its length prefix) and returns the base offset.
 pub fn produced(response: &[u8]) -> Result<i64, ResponseError> {
     // correlation, topic count, name, partition count, index, error, base offset
     let name = i16_at(response, 8)?.max(0) as usize;

@@ -38,7 +38,7 @@ use std::time::Duration;
 /// A run fails after this many seconds without a response.
 pub const STALL_S: u64 = 30;
 
-/// Sends one request over a blocking socket and returns the answer without its length prefix.
+/// Sends one request over a blocking socket and returns the response without its length prefix.
 pub fn send_request(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(Duration::from_secs(STALL_S)))?;
@@ -51,7 +51,7 @@ pub fn send_request_on(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec
     read_response(socket)
 }
 
-/// The next answer on a connection, without its length prefix.
+/// The next response on a connection, without its length prefix.
 pub fn read_response(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     Incoming::default().read(socket)
 }

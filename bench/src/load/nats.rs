@@ -66,7 +66,7 @@ fn connect_and_subscribe(address: SocketAddr, inbox: &str) -> io::Result<std::ne
     Ok(socket)
 }
 
-/// Sends one request and waits for its answer.
+/// Sends one request and waits for its response.
 pub fn send_request(address: SocketAddr, subject: &str, payload: &str) -> io::Result<Vec<u8>> {
     let mut socket = connect_and_subscribe(address, "_INBOX.ask")?;
     socket.set_read_timeout(Some(Duration::from_secs(STALL_S)))?;

@@ -29,7 +29,8 @@ pub struct Options {
     pub warm_until_flat: bool,
     /// Local JVMs whose JIT compilers such a warm-up also waits for.
     pub jvm_pids: Vec<u32>,
-    /// Where readers start, by partition; 0 for the rest. With its end offsets, [`ReadMode::Follow`] needs no empty topic.
+    /// Where readers start, by partition; 0 for the rest. With its end offsets, [`ReadMode::Follow`] needs no empty
+    /// topic.
     pub start_offsets: Vec<i64>,
     /// The most threads to divide the connections among; 0 means one.
     pub threads: usize,
@@ -88,8 +89,8 @@ pub enum RequestKind {
     /// Produce, with one batch for one partition.
     #[default]
     Batches,
-    /// The same with compressed JSON events. Each connection has its own batch, so that the broker's CPU cannot learn the
-    /// branches of one. `batch_bytes` is the size before compression, and `record_bytes` is not used.
+    /// The same with compressed JSON events. Each connection has its own batch, so that the broker's CPU cannot learn
+    /// the branches of one. `batch_bytes` is the size before compression, and `record_bytes` is not used.
     Json(Codec),
     /// OffsetCommit, with one offset for one partition; connection `i` commits for group `bench-i`.
     Commits,

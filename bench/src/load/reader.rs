@@ -53,7 +53,7 @@ pub(super) struct Reader {
     state: State,
 }
 
-/// Why an answer could not be read.
+/// Why a response could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
     #[error(transparent)]
@@ -111,7 +111,7 @@ impl Reader {
         let Some(head) = fetch_head(&bytes[4..bytes.len().min(len)], len - 4)? else { return Ok(()) };
         let fetched = self.summarize(&head)?;
         let here = bytes.len().min(len);
-        // One request is outstanding, so nothing follows an answer.
+        // One request is outstanding, so nothing follows a response.
         self.filled = 0;
         self.state = State::Body { left: len - here, fetched };
         Ok(())

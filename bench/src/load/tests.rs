@@ -20,7 +20,7 @@ fn readers(topic: &str, partitions: i32, connections: usize, mode: ReadMode) -> 
     Readers { topic: topic.into(), partitions, connections, max_bytes: 10_000, mode }
 }
 
-/// Ends after so many bytes. Its duration is only a hang timeout.
+/// Ends after `bytes_max` bytes. Its duration is only a hang timeout.
 fn window(bytes_max: u64) -> Window {
     Window { warm_up: Duration::ZERO, duration: HANG, bytes_max, ..Window::default() }
 }
@@ -86,7 +86,7 @@ fn fetching_repeats_and_counts_only_complete_batches() {
     let stats = drive(&fake, None, Some(readers("cold", 1, 3, ReadMode::Repeat)), window(300_000)).unwrap();
     assert!(stats.reads.requests > 12, "{} answers", stats.reads.requests);
     assert_eq!(stats.reads.bytes % batch.len() as u64, 0, "the cut batch behind the last does not count");
-    // Answers hold three batches and a half; the tenth comes alone.
+    // Responses hold three batches and a half; the tenth comes alone.
     assert!(stats.reads.bytes > 2 * stats.reads.requests * batch.len() as u64);
 }
 

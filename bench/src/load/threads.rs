@@ -1,7 +1,7 @@
 //! The generator's threads: an event loop each, and one measured window for all.
 //!
-//! The calling thread runs the first [`Worker`], and between its turns decides when the window begins and ends. A run with
-//! one worker therefore starts no thread.
+//! The calling thread runs the first [`Worker`], and between its turns decides when the window begins and ends. A run
+//! with one worker therefore starts no thread.
 
 use super::STALL_S;
 use super::clock::{self, Busy, WindowClock};

@@ -41,7 +41,8 @@ impl Sample {
 }
 
 impl Job<'_> {
-    /// Runs `bench <line>` and returns what it measured, with what the broker used meanwhile. Spaces separate the arguments.
+    /// Runs `bench <line>` and returns what it measured, with what the broker used meanwhile. Spaces separate the
+    /// arguments.
     pub(super) fn drive(&self, broker: &Broker, line: &str) -> Result<Value, MeasureError> {
         self.drive_all(std::slice::from_ref(broker), line)
     }

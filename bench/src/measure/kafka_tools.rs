@@ -61,7 +61,8 @@ pub(super) fn end_to_end_latency(job: &Job<'_>) -> Result<Value, MeasureError> {
         Tool::start(job, &broker, "EndToEndLatency", &["--producer-acks", "all", "--num-records", &records.to_string()])
     };
 
-    // The tool's mean covers all of its records, so the broker is warmed by a separate run. It prints a line per 1,000 records.
+    // The tool's mean covers all of its records, so the broker is warmed by a separate run. It prints a line per 1,000
+    // records.
     if job.is_jvm() {
         let (mut tool, begin, mut warm_up) = (start(10_000_000)?, Instant::now(), WarmUp::new(vec![broker.pid()]));
         while !is_warm(job, begin, &warm_up) {

@@ -76,7 +76,8 @@ fn extent(segments: Segments, partition_bytes_per_s: u64, seconds_min: u64) -> (
     }
 }
 
-/// Otherwise Kafka's first windows would measure its JIT compiler. The topic is another one, so that the measured one is new.
+/// Otherwise Kafka's first windows would measure its JIT compiler. The topic is another one, so that the measured one
+/// is new.
 fn warm_jvm(job: &Job<'_>, broker: &Broker) -> Result<(), MeasureError> {
     job.topic(broker, "warm-up", LOAD.partitions, None)?;
     let Produce { partitions, connections, record, .. } = LOAD;

@@ -1,4 +1,5 @@
-//! End-to-end latency against offered load: the rate doubles until the broker falls behind. Each partition has one producer and one consumer.
+//! End-to-end latency against offered load: the rate doubles until the broker falls behind. Each partition has one
+//! producer and one consumer.
 
 use super::drive::of_side;
 use super::produce::{TOPIC, load_line};

@@ -1,4 +1,4 @@
-//! Transactions on the load's core: by Kafka's Java clients, which `Transacting.java` drives, or by our generator.
+//! Transactions on the load's core: by Kafka's Java clients, which `Transacting.java` drives, or by the load generator.
 
 use super::{Job, MeasureError};
 use crate::peers::Broker;

@@ -39,11 +39,11 @@ pub struct Contender {
 
 /// Ringlog with its defaults.
 pub const RINGLOG: Contender = Contender { peer: Peer::Ringlog, class: Class::Fsync };
-/// Ours with `durability=none`.
+/// Ringlog with `durability=none`.
 pub const RINGLOG_NONE: Contender = Contender { peer: Peer::Ringlog, class: Class::NoSync };
-/// Ours over QUIC.
+/// Ringlog over QUIC.
 pub const GATEWAY: Contender = Contender { peer: Peer::Gateway, class: Class::Fsync };
-/// Our QUIC transport in a process of its own.
+/// Ringlog's QUIC transport in a process of its own.
 pub const TRANSPORT: Contender = Contender { peer: Peer::Transport, class: Class::NoSync };
 /// Kafka with its defaults.
 pub const KAFKA: Contender = Contender { peer: Peer::Kafka, class: Class::NoSync };
@@ -51,7 +51,7 @@ pub const KAFKA: Contender = Contender { peer: Peer::Kafka, class: Class::NoSync
 pub const KAFKA_FSYNC: Contender = Contender { peer: Peer::Kafka, class: Class::Fsync };
 /// JetStream with `sync_interval: always`.
 pub const NATS: Contender = Contender { peer: Peer::Nats, class: Class::Fsync };
-/// Our engine in a process of its own.
+/// Ringlog's engine in a process of its own.
 pub const ENGINE: Contender = Contender { peer: Peer::Engine, class: Class::Fsync };
 /// fio, direct and unsynced.
 pub const FIO: Contender = Contender { peer: Peer::Fio, class: Class::NoSync };

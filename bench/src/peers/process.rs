@@ -32,7 +32,7 @@ pub struct Tools {
     pub ringlog: PathBuf,
     /// Its `--io`.
     pub io: String,
-    /// The folder with Kafka's jars.
+    /// The directory with Kafka's jars.
     pub kafka_libs: PathBuf,
     /// How Kafka is tuned.
     pub kafka: KafkaTuning,
@@ -113,7 +113,7 @@ impl BrokerError {
     }
 }
 
-/// A running broker. Dropping it kills the process and removes its folder.
+/// A running broker. Dropping it kills the process and removes its directory.
 #[derive(Debug)]
 pub struct Broker {
     // Its directory is deleted too, so a graceful shutdown would gain nothing.
@@ -141,7 +141,7 @@ pub struct Usage {
 }
 
 impl Broker {
-    /// Starts a broker with a folder of its own and waits until it listens.
+    /// Starts a broker with a directory of its own and waits until it listens.
     pub fn start(setup: &Setup<'_>) -> Result<Broker, BrokerError> {
         let dir = create_broker_dir(setup.parent)?;
         let address = free_address()?;

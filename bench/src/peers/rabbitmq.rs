@@ -1,5 +1,5 @@
-//! How RabbitMQ is started: without plugins, with a private epmd, and with every listener on loopback. It uses none of the system's
-//! configuration or data.
+//! How RabbitMQ is started: without plugins, with a private epmd, and with every listener on loopback. It uses none of
+//! the system's configuration or data.
 
 use super::process::{Broker, BrokerError, confined, create_broker_dir, free_address};
 use std::fs;
@@ -45,7 +45,8 @@ pub(crate) fn start(parent: &Path, cpu: usize) -> Result<(Broker, Broker), Broke
         format!("RABBITMQ_LOG_BASE={home}"),
         // Idle schedulers must not spin, which would count as work.
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none".to_owned(),
-        // The script then replaces itself with the Erlang VM, so the process that is measured and killed is the right one.
+        // The script then replaces itself with the Erlang VM, so the process that is measured and killed is the right
+        // one.
         "RUNNING_UNDER_SYSTEMD=true".to_owned(),
         SERVER.to_owned(),
     ];

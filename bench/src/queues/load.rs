@@ -1,4 +1,5 @@
-//! The closed-loop load: a thread for each publisher and worker, while the caller's thread warms up, measures and drains.
+//! The closed-loop load: a thread for each publisher and worker, while the caller's thread warms up, measures and
+//! drains.
 
 use super::ledger::Ledger;
 use super::{MESSAGE_BYTES, Message, Queue, TIMEOUT, WORKERS};

@@ -1,8 +1,9 @@
-//! A work queue on share groups, RabbitMQ's quorum queues and Redis Streams, under the same load. The figure is messages per CPU-second
-//! of the broker, for publishing, delivering and acknowledging together.
+//! A work queue on share groups, RabbitMQ's quorum queues and Redis Streams, under the same load. The figure is
+//! messages per CPU-second of the broker, for publishing, delivering and acknowledging together.
 //!
-//! The AMQP and RESP clients are minimal and blocking. The libraries would add 30 crates each (`redis`, `lapin`) or tokio's multi-threaded
-//! runtime (`amqprs`) to every workspace build, and would decide how writes are batched, which changes the broker's cost.
+//! The AMQP and RESP clients are minimal and blocking. The libraries would add 30 crates each (`redis`, `lapin`) or
+//! tokio's multi-threaded runtime (`amqprs`) to every workspace build, and would decide how writes are batched, which
+//! changes the broker's cost.
 
 mod amqp;
 mod ledger;

@@ -88,7 +88,8 @@ impl Queue for ShareGroup {
     }
 
     fn worker(&self, _: usize, batch: u16) -> Result<Box<dyn Worker>, Failure> {
-        // The Java client's defaults. A record batch has as many messages as a worker requests, so nothing is rounded up.
+        // The Java client's defaults. A record batch has as many messages as a worker requests, so nothing is rounded
+        // up.
         let settings = ShareSettings {
             group: self.name.clone(),
             topics: vec![self.name.clone()],

@@ -281,7 +281,7 @@ mod tests {
     fn an_open_loop_that_misses_its_rate_is_flagged() {
         let (scenarios, results) = filled();
         for row in summarize(&scenarios, &results) {
-            // The figures that were filled in are of 49,600 and 12,400 requests a second.
+            // The figures that were filled in are of 49,600 and 12,400 requests per second.
             let marked = row.warnings.iter().filter(|w| w.contains("did not hold the rate")).count();
             assert_eq!(marked, if row.scenario.name.starts_with("open-") { 2 } else { 0 }, "{}", row.scenario.name);
         }

@@ -311,7 +311,8 @@ fn judged(scenario: &Scenario, all: &[&Pair], goal: Goal) -> Judged {
 impl Row<'_> {
     /// A contender's figure.
     pub fn estimate(&self, contender: Contender, key: &str) -> Option<Estimate> {
-        // A rate that saturated the system in half of the runs has no median latency; the other runs alone would flatter it.
+        // A rate that saturated the system in half of the runs has no median latency; the other runs alone would
+        // flatter it.
         let is_sweep = matches!(self.scenario.work, Work::Sweep(_));
         let runs = self.pairs.iter().filter(|pair| pair.of(contender.id()).is_some()).count();
         estimate(&self.pairs, contender.id(), key).filter(|it| !is_sweep || 2 * it.count > runs)

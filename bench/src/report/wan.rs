@@ -11,7 +11,8 @@ use std::ops::RangeInclusive;
 /// The marker after which the tables are inserted into a page.
 pub const MARK: &str = "<!-- figures: bench wan -->\n";
 
-/// One for each two contenders, of which the second is dashed. Distinct on light and dark backgrounds, and with colour blindness.
+/// One for each two contenders, of which the second is dashed. Distinct on light and dark backgrounds, and with colour
+/// blindness.
 const COLOURS: [&str; CONTENDERS.len() / 2] = ["#2f81f7", "#009e73", "#8c8c8c", "#e0690b"];
 
 /// The rows that follow those of the [`CONTENDERS`].

@@ -1,7 +1,8 @@
-//! The QUIC transport alone, in this process: two pinned threads move frames of a megabyte over one loopback stream. Kafka's protocol,
-//! the broker and the disk are left out.
+//! The QUIC transport alone, in this process: two pinned threads move frames of a megabyte over one loopback stream.
+//! Kafka's protocol, the broker and the disk are left out.
 //!
-//! [`shard`] has the endpoints that run on a shard's driver, and [`tasks`] those on tokio: the gateway's, and the plain quinn baseline.
+//! [`shard`] has the endpoints that run on a shard's driver, and [`tasks`] those on tokio: the gateway's, and the plain
+//! quinn baseline.
 
 mod shard;
 mod tasks;
@@ -97,8 +98,9 @@ pub fn run(plan: &Plan<'_>) -> Result<Value, Error> {
     }))
 }
 
-/// One result per transfer. They alternate, and each ratio is taken within a round, so a drifting host affects all alike.
-/// The total is the whole process's CPU time, which includes the kernel's io_uring workers: nothing else may run in it meanwhile.
+/// One result per transfer. They alternate, and each ratio is taken within a round, so a drifting host affects all
+/// alike. The total is the whole process's CPU time, which includes the kernel's io_uring workers: nothing else may run
+/// in it meanwhile.
 pub(crate) fn compare(plan: &Plan<'_>, rounds: u64) -> Result<Vec<Value>, Error> {
     let round = |_| TRANSFERS.iter().map(|(transfer, _)| measure(*transfer, plan)).collect();
     let rounds: Vec<Vec<[Meter; 2]>> = (0..rounds).map(round).collect::<Result<_, Error>>()?;

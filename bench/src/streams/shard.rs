@@ -1,4 +1,5 @@
-//! The ends of a transfer that run as in a node: our transport on an I/O driver, in the calling order of the shard loop.
+//! The ends of a transfer that run as in a node: Ringlog's transport on an I/O driver, in the calling order of the
+//! shard loop.
 
 use super::{DEPTH, Error, FRAME, Meter, Setup, bind};
 use engine::io::SharedDatagrams;

@@ -1,5 +1,5 @@
-//! The ends of a transfer that run on quinn and a single-threaded tokio runtime. They send without copying, and assemble each frame in
-//! one reused buffer.
+//! The ends of a transfer that run on quinn and a single-threaded tokio runtime. They send without copying, and
+//! assemble each frame in one reused buffer.
 
 use super::{DEPTH, Error, Meter, Setup, Transfer, bind};
 use bytes::Bytes;

@@ -168,7 +168,8 @@ impl Cell {
     }
 }
 
-/// Measures `jobs` cells at a time, or twice as many light ones, and passes on each outcome. A failed cell does not stop the others.
+/// Measures `jobs` cells at a time, or twice as many light ones, and passes on each outcome. A failed cell does not
+/// stop the others.
 pub fn run(
     cells: &[Cell],
     jobs: usize,

@@ -1,4 +1,5 @@
-//! The cells in which Kafka's Java client, with its default settings, reaches a broker across the link. `Client.java` drives it.
+//! The cells in which Kafka's Java client, with its default settings, reaches a broker across the link. `Client.java`
+//! drives it.
 
 use super::cells::Impairment;
 use super::line::Shrink;

@@ -49,8 +49,9 @@ impl Progress {
         &self.0[start..end]
     }
 
-    /// Growth per second: the least-squares slope through the deliveries, so that a large response at an edge of the window is neither
-    /// gained nor lost. It cannot exceed `link_rate`, which is all that is known if the deliveries are too rare.
+    /// Growth per second: the least-squares slope through the deliveries, so that a large response at an edge of the
+    /// window is neither gained nor lost. It cannot exceed `link_rate`, which is all that is known if the deliveries
+    /// are too rare.
     pub(super) fn rate(&self, window: &Range<Instant>, link_rate: f64) -> Figure {
         let mut deliveries = self.during(window).to_vec();
         deliveries.reverse();
@@ -81,8 +82,8 @@ impl Progress {
     }
 }
 
-/// The p50 and p99 lag in seconds, of records with these times of sending and arrival. One that has not arrived counts with its age
-/// at `now`, and makes every percentile from its rank on a lower bound.
+/// The p50 and p99 lag in seconds, of records with these times of sending and arrival. One that has not arrived counts
+/// with its age at `now`, and makes every percentile from its rank on a lower bound.
 pub(super) fn lag_percentiles(records: &[(Instant, Option<Instant>)], now: Instant) -> [Figure; 2] {
     let mut lags: Vec<_> =
         records.iter().map(|(sent, arrived)| (arrived.unwrap_or(now) - *sent, arrived.is_some())).collect();

@@ -1,4 +1,5 @@
-//! The cells that replicate a topic across the link. Each has its own link and brokers, so none inherits a queue or a congestion window.
+//! The cells that replicate a topic across the link. Each has its own link and brokers, so none inherits a queue or a
+//! congestion window.
 
 use super::cells::{Case, Impairment};
 use super::progress::{Figure, lag_percentiles};

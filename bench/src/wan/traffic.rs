@@ -1,5 +1,5 @@
-//! An open-loop load on some partitions: one thread produces at the near end, and another consumes the copy at the far end. Both have
-//! the same clock.
+//! An open-loop load on some partitions: one thread produces at the near end, and another consumes the copy at the far
+//! end. Both have the same clock.
 
 use super::line::Link;
 use super::progress::Progress;
@@ -105,7 +105,8 @@ impl Traffic {
         Ok(())
     }
 
-    /// The longest time from due to acknowledged since the last call. That part of a lag is the source host's, not the link's.
+    /// The longest time from due to acknowledged since the last call. That part of a lag is the source host's, not the
+    /// link's.
     pub(super) fn take_source_delay(&self) -> Duration {
         std::mem::take(&mut lock(&self.state).source_delay)
     }

@@ -1,8 +1,8 @@
 //! Keyed producers and consumers, the usual load of the OpenMessaging Benchmark.
 //!
 //! Unlike the rest of the generator, these batch and fetch as the Java clients do. Each client has a connection to each
-//! leader, and its requests span partitions. [`producer`] and [`consumer`] are the state of one connection, without I/O.
-//! A record's value starts with the time at which it was due, so any thread can tell its end-to-end latency.
+//! leader, and its requests span partitions. [`producer`] and [`consumer`] are the state of one connection, without
+//! I/O. A record's value starts with the time at which it was due, so any thread can tell its end-to-end latency.
 
 mod consumer;
 mod producer;
@@ -58,7 +58,8 @@ pub struct Plan {
 
 /// Runs a plan; `on_begin` is called when the warm-up is over.
 ///
-/// In the result, `writes` counts Produce requests, each with the latency of its oldest record. `delivered` counts records.
+/// In the result, `writes` counts Produce requests, each with the latency of its oldest record. `delivered` counts
+/// records.
 pub fn run(plan: &Plan, options: &Options, on_begin: impl FnMut()) -> Result<Stats, LoadError> {
     let count = options.threads.min(plan.producers.max(plan.consumers)).max(1);
     let share = |clients: usize, thread: usize| (thread..clients).step_by(count).collect::<Vec<usize>>();
@@ -228,7 +229,8 @@ impl Role<'_> {
     }
 }
 
-/// The end offsets of a consumer's partitions, by leader. Consumers get consecutive partitions, as from the range assignor.
+/// The end offsets of a consumer's partitions, by leader. Consumers get consecutive partitions, as from the range
+/// assignor.
 fn end_offsets(plan: &Plan, consumer: usize) -> Result<BTreeMap<SocketAddr, BTreeMap<i32, i64>>, LoadError> {
     let bound = |consumer: usize| consumer * plan.leaders.len() / plan.consumers;
     let mut by_leader = BTreeMap::<_, BTreeMap<_, _>>::new();

@@ -59,7 +59,8 @@ impl<'a> Producer<'a> {
         self.waiting.push_back(record);
     }
 
-    /// When the oldest record has lingered long enough. `None` if there is none, or no further request may be in flight.
+    /// When the oldest record has lingered long enough. `None` if there is none, or no further request may be in
+    /// flight.
     pub(super) fn ready_at(&self) -> Option<Duration> {
         self.waiting.front().filter(|_| self.in_flight.len() < IN_FLIGHT_MAX).map(|record| record.due + LINGER)
     }

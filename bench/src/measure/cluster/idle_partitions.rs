@@ -18,7 +18,8 @@ const LOAD: Produce =
 /// Covers several heartbeats and empty replica fetches.
 const REST: Duration = Duration::from_secs(2);
 
-/// Nodes that use more cores than this without load are taken to be still creating replicas, for so many periods at most.
+/// Nodes that use more cores than this without load are taken to be still creating replicas, for at most [`RESTS_MAX`]
+/// periods.
 const REST_CORES_MAX: f64 = 0.3;
 const RESTS_MAX: usize = 10;
 

@@ -1,4 +1,5 @@
-//! The OpenMessaging Benchmark's usual workload on three nodes: keyed 1 KB records over 100 partitions, at a fixed rate.
+//! The OpenMessaging Benchmark's usual workload on three nodes: keyed 1 KB records over 100 partitions, at a fixed
+//! rate.
 
 use super::ALL;
 use super::nodes::Cluster;

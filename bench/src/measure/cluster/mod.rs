@@ -213,7 +213,8 @@ fn power_cuts(job: &Job<'_>, cluster: &mut Cluster, disks: &[Disk]) -> Result<Va
     Ok(figures)
 }
 
-/// Metadata show the fencing and the new leaders at once, so the moment of the fencing is taken from the controller's log.
+/// Metadata show the fencing and the new leaders at once, so the moment of the fencing is taken from the controller's
+/// log.
 fn partitions(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     const KILLED: usize = 0;
     restart::topics_of(job.timing().cluster_partitions).into_iter().try_for_each(|topic| cluster.create(topic))?;

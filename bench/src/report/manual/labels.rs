@@ -1,4 +1,5 @@
-//! What the manual calls workloads, systems and metrics. Scripts read the titles of the terminal and JSON reports, so those are separate.
+//! What the manual calls workloads, systems and metrics. Scripts read the titles of the terminal and JSON reports, so
+//! those are separate.
 
 use crate::load::Pace;
 use crate::peers::Contender;

@@ -1,8 +1,8 @@
 //! The tables and plots of the manual's performance page. Goals and verdicts stay in the terminal and HTML reports.
 //!
-//! A page `NAME.md` keeps its results in `NAME.results.jsonl`, one record per line, and its plots in `NAME.PLOT.svg`. Every record has a
-//! `section`, a `name` that is unique within it, and the `setup` that it was measured on. A section's table goes between
-//! `<!-- figures: SECTION -->` and the next `<!-- end of figures -->`.
+//! A page `NAME.md` keeps its results in `NAME.results.jsonl`, one record per line, and its plots in `NAME.PLOT.svg`.
+//! Every record has a `section`, a `name` that is unique within it, and the `setup` that it was measured on. A
+//! section's table goes between `<!-- figures: SECTION -->` and the next `<!-- end of figures -->`.
 
 pub mod comparison;
 mod labels;

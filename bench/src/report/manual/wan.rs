@@ -1,4 +1,5 @@
-//! The results of `bench wan` as records and tables of the manual. [`report::wan`](crate::report::wan) reads and plots them.
+//! The results of `bench wan` as records and tables of the manual. [`report::wan`](crate::report::wan) reads and plots
+//! them.
 
 use super::setup;
 use crate::report::wan::{Results, name};

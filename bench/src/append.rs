@@ -211,7 +211,7 @@ mod tests {
         let stats = run(&plan, dir.path()).unwrap();
         assert!(stats.writes.requests > 0, "nothing became durable in a second");
         assert_eq!(stats.writes.bytes, stats.writes.requests * (64 << 10));
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the folder is removed");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the directory is removed");
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn try_start(context: &Context) -> Result<(), String> {
 fn error_line(output: &str) -> String {
     let is_error = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
     let line = output.lines().find(is_error).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
-    line.unwrap_or("it ended without a word").trim().to_owned()
+    line.unwrap_or("it exited without output").trim().to_owned()
 }
 
 fn with_io(context: &Context, io: &str) -> Context {
@@ -138,7 +138,7 @@ mod tests {
         let clap = "error: invalid value 'glommio' for '--io <IO>'\n  [possible values: auto, uring, posix]\n";
         assert_eq!(error_line(clap), "error: invalid value 'glommio' for '--io <IO>'");
         assert_eq!(error_line("starting\nno such thing\n\n"), "no such thing");
-        assert_eq!(error_line(""), "it ended without a word");
+        assert_eq!(error_line(""), "it exited without output");
     }
 
     #[test]

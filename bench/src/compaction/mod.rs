@@ -151,7 +151,7 @@ pub enum Error {
     #[error(transparent)]
     Load(#[from] LoadError),
     /// The partition's directory was not found.
-    #[error("no folder {name} below {root}")]
+    #[error("no directory {name} under {root}")]
     NoDirectory {
         /// The directory's name.
         name: String,
@@ -201,7 +201,7 @@ pub fn run(contender: Contender, tools: &Tools, cpus: &CpuList, parent: &Path, p
 
 fn create_topic(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
     let response = load::send_request(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
-    frames::created(&response).map_err(|error| Error::Refused { what: "making a topic", error })?;
+    frames::created(&response).map_err(|error| Error::Refused { what: "creating a topic", error })?;
     Ok(wait_for_leaders(broker, topic, 1).map_err(io::Error::other)?)
 }
 

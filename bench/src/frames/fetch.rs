@@ -105,7 +105,7 @@ mod tests {
             assert_eq!(fetch_head(&body[..n], body.len()).unwrap(), Some(expected));
         }
         let short = fetch_head(&body[..30], 30);
-        assert!(matches!(short, Err(ResponseError::Short(30))), "an answer that ends early is one: {short:?}");
+        assert!(matches!(short, Err(ResponseError::Short(30))), "a response that ends early is an error: {short:?}");
     }
 
     #[test]

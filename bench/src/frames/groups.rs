@@ -73,7 +73,7 @@ mod tests {
                 Ok(()) => assert_eq!(error_code, 0),
                 Err(error) => assert!(matches!(error, ResponseError::Code(25)), "{error}"),
             }
-            assert!((4..bytes.len()).all(|cut| committed(&bytes[4..cut]).is_err()), "half an answer is none");
+            assert!((4..bytes.len()).all(|cut| committed(&bytes[4..cut]).is_err()), "a truncated response is an error");
         }
     }
 

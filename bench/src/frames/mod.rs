@@ -34,10 +34,10 @@ pub enum ResponseError {
     #[error("the broker answered error {0} ({name})", name = protocol::ErrorCode::try_from(*.0).map_or("unknown", |c| c.name()))]
     Code(i16),
     /// The response is shorter than its own fields.
-    #[error("an answer of {0} bytes is too short")]
+    #[error("a response of {0} bytes is too short")]
     Short(usize),
     /// The response cannot be decoded.
-    #[error("an answer that is none: {0}")]
+    #[error("a malformed response: {0}")]
     Decode(#[from] protocol::DecodeError),
     /// A fetched batch cannot be read.
     #[error("a corrupt batch: {0}")]
@@ -46,7 +46,7 @@ pub enum ResponseError {
     #[error("the broker returned {0}")]
     Unexpected(&'static str),
     /// The records do not start at the fetch offset.
-    #[error("records from offset {got} came where {wanted} was asked for")]
+    #[error("the records start at offset {got} instead of the fetch offset {wanted}")]
     Offset {
         /// The first batch's base offset.
         got: i64,
@@ -54,7 +54,7 @@ pub enum ResponseError {
         wanted: i64,
     },
     /// The response has no complete batch.
-    #[error("{got} bytes of records came of a batch of {batch}: ask for more at once")]
+    #[error("only {got} of a batch's {batch} bytes were returned: raise the fetch size")]
     Truncated {
         /// The bytes received.
         got: usize,

@@ -211,7 +211,7 @@ pub enum LoadError {
         response: String,
     },
     /// No response arrived for this many seconds.
-    #[error("no answer for {0} s")]
+    #[error("no response for {0} s")]
     Stalled(u64),
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]

@@ -84,7 +84,7 @@ fn fetching_repeats_and_counts_only_complete_batches() {
     let (batch, _) = frames::batch(3_000, 100, 0);
     fake.fill("cold", 0, &batch, 10);
     let stats = drive(&fake, None, Some(readers("cold", 1, 3, ReadMode::Repeat)), window(300_000)).unwrap();
-    assert!(stats.reads.requests > 12, "{} answers", stats.reads.requests);
+    assert!(stats.reads.requests > 12, "{} responses", stats.reads.requests);
     assert_eq!(stats.reads.bytes % batch.len() as u64, 0, "the cut batch behind the last does not count");
     // Responses hold three batches and a half; the tenth comes alone.
     assert!(stats.reads.bytes > 2 * stats.reads.requests * batch.len() as u64);

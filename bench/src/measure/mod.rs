@@ -117,10 +117,10 @@ pub enum MeasureError {
         seconds: u64,
     },
     /// A node of a cluster exited unexpectedly.
-    #[error("node {0} has ended by itself")]
+    #[error("node {0} exited unexpectedly")]
     NodeExited(usize),
     /// This contender does not support the workload.
-    #[error("{0} cannot do this")]
+    #[error("{0} does not support this workload")]
     Unsupported(&'static str),
 }
 
@@ -260,7 +260,7 @@ impl Job<'_> {
         if self.contender.peer == Peer::Nats {
             let bytes_max = retain.and_then(|b| i64::try_from(b).ok()).unwrap_or(-1);
             let made = nats::create_streams(broker.address, partitions, bytes_max);
-            return made.map_err(|error| MeasureError::Io { what: "making streams".into(), error });
+            return made.map_err(|error| MeasureError::Io { what: "creating streams".into(), error });
         }
         let retention = retain.map(|bytes| {
             vec![("segment.bytes", bytes / 4), ("retention.bytes", bytes), ("file.delete.delay.ms", 1_000)]
@@ -279,7 +279,7 @@ impl Job<'_> {
         let mut configs: Vec<(String, String)> =
             self.contender.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();
         configs.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())));
-        let what = || format!("making topic '{name}' with {partitions} partitions");
+        let what = || format!("creating topic '{name}' with {partitions} partitions");
         let response = broker
             .request(&frames::create_topic(name, partitions, 1, &configs)?)
             .map_err(|error| MeasureError::Io { what: what(), error })?;
@@ -337,5 +337,5 @@ fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i
 
 /// Checks that `path` exists. The error includes `remedy`.
 pub fn check_exists(path: &Path, remedy: &str) -> Result<(), String> {
-    if path.exists() { Ok(()) } else { Err(format!("{} is not there: {remedy}", path.display())) }
+    if path.exists() { Ok(()) } else { Err(format!("{} does not exist: {remedy}", path.display())) }
 }

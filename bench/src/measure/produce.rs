@@ -46,7 +46,7 @@ pub(super) fn json(job: &Job<'_>, work: Json) -> Result<Value, MeasureError> {
 
 /// The disk is throttled from the start. Each partition's first record creates its files, so it precedes the window.
 pub(super) fn slow_disk(job: &Job<'_>, work: &Produce, writes_per_s: u64) -> Result<Value, MeasureError> {
-    let what = "slowing the disk, which takes root and the blkio controller of cgroup v1".to_owned();
+    let what = "throttling the disk, which needs root and the blkio controller of cgroup v1".to_owned();
     let group =
         ControlGroup::writes(&job.context.dir, writes_per_s).map_err(|error| MeasureError::Io { what, error })?;
     let broker = job.start_with(Some(&group), job.context.tools.kafka.heap_mib, &[])?;

@@ -51,7 +51,7 @@ impl Plan {
             let delay = self.heartbeat.mul_f64(number as f64 / count as f64);
             connections.add(self.address, self.member(number / self.members, number), delay)?;
         }
-        until(&mut connections, "not every member was let in", |connections| connections.settled() == count)?;
+        until(&mut connections, "not every member has joined", |connections| connections.settled() == count)?;
         Ok(connections)
     }
 }
@@ -187,7 +187,7 @@ fn is_stable(connections: &Connections, plan: &Plan) -> bool {
 }
 
 fn await_stable(connections: &mut Connections, plan: &Plan) -> Result<Instant, MembersError> {
-    until(connections, "the group is not at rest", |connections| is_stable(connections, plan))?;
+    until(connections, "the group is not stable", |connections| is_stable(connections, plan))?;
     Ok(Instant::now())
 }
 

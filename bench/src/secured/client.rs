@@ -85,7 +85,7 @@ impl Client {
                 && let Some(response) = rest.get(..u32::from_be_bytes(*len) as usize)
             {
                 (load.check)(response)?;
-                counted.latencies.record(now - dues.pop_front().ok_or("an answer that nobody asked for")?);
+                counted.latencies.record(now - dues.pop_front().ok_or("a response without a request")?);
                 counted.bytes += load.request.len() + response.len();
                 at += 4 + response.len();
             }
@@ -93,7 +93,7 @@ impl Client {
                 buffer.copy_within(at..received, 0);
                 received -= at;
             } else if dues.front().is_some_and(|due| now - *due > TIMEOUT) {
-                return Err("the broker does not answer".into());
+                return Err("the broker does not respond".into());
             }
         }
         self.0.socket.set_nonblocking(false)?;

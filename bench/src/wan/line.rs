@@ -92,7 +92,7 @@ impl Site {
     fn new(host: u8, congestion: &str) -> Result<(Site, File), Failure> {
         let home = File::open(OWN_NAMESPACE)?;
         unshare(CloneFlags::CLONE_NEWNET)
-            .map_err(|error| format!("a network namespace cannot be made, which takes root: {error}"))?;
+            .map_err(|error| format!("cannot create a network namespace, which needs root: {error}"))?;
         let namespace = File::open(OWN_NAMESPACE);
         setns(home, CloneFlags::CLONE_NEWNET)?;
         let site = Site { namespace: namespace?, ip: Ipv4Addr::new(10, 9, 0, host).into() };

@@ -133,7 +133,7 @@ pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
             let began = Instant::now();
             while query(address)?.0 != count {
                 if began.elapsed() > TIMEOUT {
-                    return Err(Failure::from(format!("{address} does not come to name {count} brokers")));
+                    return Err(Failure::from(format!("{address} did not report {count} brokers in time")));
                 }
                 std::thread::sleep(Duration::from_millis(2));
             }

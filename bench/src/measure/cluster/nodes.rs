@@ -52,7 +52,7 @@ impl Cluster {
         let knows_all = |node: &Broker| frames::brokers(&node.request(&request).ok()?).ok().filter(|n| *n == NODES);
         self.until("three live brokers", |c| c.nodes.iter().try_for_each(|node| knows_all(node).map(drop)))?;
         let request = frames::create_topic(&topic.0, topic.1, NODES as i16, &[])?;
-        self.until("making a topic", |c| {
+        self.until("creating a topic", |c| {
             let created = frames::created(&c.nodes[0].request(&request).ok()?);
             // TOPIC_ALREADY_EXISTS means that an earlier attempt timed out but succeeded.
             matches!(created, Ok(()) | Err(ResponseError::Code(36))).then_some(())

@@ -46,7 +46,7 @@ impl Producer {
 
     /// Waits until every partition makes progress. Returns the longest gap on any of them since the last call.
     pub(super) fn gap_ms(&mut self) -> Result<u64, MeasureError> {
-        self.send_command("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
+        self.send_command("gap")?.as_u64().ok_or_else(|| failed("the reported gap is not a number"))
     }
 
     /// Stops, reads the topic, and counts records: `acknowledged`, `errors`, `lost`, `doubled`, `reordered`.

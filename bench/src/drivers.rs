@@ -1,4 +1,4 @@
-//! The same scenarios on each of our I/O drivers, in turn: the figures behind the choice of the default.
+//! Runs the same scenarios on each of Ringlog's I/O drivers. The results justify the choice of the default.
 
 use crate::compare::facts;
 use crate::measure::{self, Context};
@@ -11,10 +11,10 @@ use std::fmt::Write;
 /// The values of `--io`, the default first.
 pub const DRIVERS: &[&str] = &["uring", "posix", "tokio-uring", "glommio"];
 
-/// The scenarios that tell drivers apart: large and small batches, single records, latency at a rate, fetch.
+/// The scenarios that are sensitive to the driver: large and small batches, single records, an open loop, and fetch.
 pub const SCENARIOS: &[&str] = &["1m-1", "16k-4p", "100b", "open-16k", "fetch-1m"];
 
-/// What is shown of each.
+/// The table's columns: each metric's key and heading.
 const SHOWN: &[(&str, &str)] = &[
     ("mb_per_s", "MB/s"),
     ("requests_per_s", "requests/s"),
@@ -23,7 +23,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("p99_us", "p99 µs"),
 ];
 
-/// The drivers that the binary starts with, and why it does not with the others.
+/// Returns the drivers with which the binary starts, and the error for each of the others.
 pub fn usable(context: &Context, wanted: &[String]) -> (Vec<String>, Vec<String>) {
     let (mut works, mut refused) = (Vec::new(), Vec::new());
     for io in wanted {
@@ -39,17 +39,17 @@ fn try_start(context: &Context) -> Result<(), String> {
     match Broker::start(&context.setup(RINGLOG)) {
         Ok(_) => Ok(()),
         Err(BrokerError::NotListening { log, .. }) => {
-            Err(first_words(&std::fs::read_to_string(&log).unwrap_or_default()))
+            Err(error_line(&std::fs::read_to_string(&log).unwrap_or_default()))
         }
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// The line that says why, of a program's output.
-fn first_words(output: &str) -> String {
-    let says = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
-    let line = output.lines().find(says).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
-    line.unwrap_or("it ended without a word").trim().to_owned()
+/// The line of a program's output that best explains its failure.
+fn error_line(output: &str) -> String {
+    let is_error = |line: &&str| line.to_lowercase().contains("error") || line.contains("refused");
+    let line = output.lines().find(is_error).or_else(|| output.lines().rfind(|l| !l.trim().is_empty()));
+    line.unwrap_or("it exited without output").trim().to_owned()
 }
 
 fn with_io(context: &Context, io: &str) -> Context {
@@ -58,7 +58,7 @@ fn with_io(context: &Context, io: &str) -> Context {
     context
 }
 
-/// Measures what `results` does not have yet: every driver once a round, forwards and backwards in turn.
+/// Measures what `results` does not have yet. Each round runs every driver once, and the order alternates.
 ///
 /// A run that fails is left out, and the others go on. Returns the reasons.
 pub fn run(
@@ -128,23 +128,23 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_scenarios_that_tell_drivers_apart_exist() {
+    fn the_default_scenarios_exist() {
         let all = all();
         assert!(SCENARIOS.iter().all(|name| all.iter().any(|s| s.name == *name)));
     }
 
     #[test]
-    fn a_refusal_is_told_in_its_own_words() {
+    fn the_error_line_is_extracted_from_the_output() {
         let clap = "error: invalid value 'glommio' for '--io <IO>'\n  [possible values: auto, uring, posix]\n";
-        assert_eq!(first_words(clap), "error: invalid value 'glommio' for '--io <IO>'");
-        assert_eq!(first_words("starting\nno such thing\n\n"), "no such thing");
-        assert_eq!(first_words(""), "it ended without a word");
+        assert_eq!(error_line(clap), "error: invalid value 'glommio' for '--io <IO>'");
+        assert_eq!(error_line("starting\nno such thing\n\n"), "no such thing");
+        assert_eq!(error_line(""), "it exited without output");
     }
 
     #[test]
     fn the_table_has_a_line_for_each_driver_that_was_measured() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut results = Results::open(&folder.path().join("r"), "s", false).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut results = Results::open(&dir.path().join("r"), "s", false).unwrap();
         let runs =
             vec![("uring".to_owned(), json!({"mb_per_s": 900.0})), ("posix".to_owned(), json!({"mb_per_s": 700.0}))];
         let pair = Pair { scenario: "1m-1".into(), round: 0, fio_mb_per_s: None, runs, facts: json!({}) };

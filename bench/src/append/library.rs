@@ -1,4 +1,5 @@
-//! The same load through the engine's library API, which also encodes and checksums each batch and hands it to a shard's thread.
+//! The same load through the engine's library API, which also encodes and checksums each batch and hands it to a
+//! shard's thread.
 
 use super::{Error, Log, Plan, RETENTION_BYTES, batch, driver, value};
 use crate::load::cpu_time;
@@ -77,7 +78,7 @@ fn run_slice(target: &mut impl Target, plan: &Plan, stats: &mut Stats) -> Result
         }
         let Some((submitted, ticket)) = in_flight.pop_front() else { break };
         target.wait_until_durable(ticket)?;
-        stats.writes.answered(submitted.elapsed(), plan.block, 1, stats.elapsed + (now - begin));
+        stats.writes.record_response(submitted.elapsed(), plan.block, 1, stats.elapsed + (now - begin));
     }
 
     let cpu = stats.elapsed.mul_f64(stats.generator_busy) + cpu_time().saturating_sub(cpu_before);

@@ -1,4 +1,4 @@
-//! `compaction`: what compacting costs, ours and Kafka's.
+//! `compaction`: compares the cost of log compaction on Ringlog and Kafka.
 
 use super::host::Host;
 use bench::compaction::{self, Figures, Plan};
@@ -10,7 +10,7 @@ use clap::Args;
 use protocol::compress::Codec;
 use std::time::Duration;
 
-/// What is asked: ours by theirs at least, and how much slower others may get.
+/// The goals: the minimum ratio to Kafka's MB per CPU-second, and the maximum slowdown of the clients' p99 latency.
 const CPU_GOAL: f64 = 3.0;
 const P99_GOAL: f64 = 1.5;
 
@@ -55,8 +55,8 @@ pub(super) fn codec(word: &str) -> Result<Codec, String> {
 impl Compaction {
     pub(crate) fn run(&self) -> Result<(), String> {
         let context = self.host.context(Timing::FULL);
-        bench::measure::present(&context.tools.ringlog, "`cargo build --release -p node` first")?;
-        bench::peers::process::sweep(&context.dir);
+        bench::measure::check_exists(&context.tools.ringlog, "`cargo build --release -p node` first")?;
+        bench::peers::process::remove_stale_dirs(&context.dir);
         let load_cpu = context.cpus.load.first();
         bench::machine::pin(load_cpu).map_err(|error| format!("pinning to CPU {load_cpu}: {error}"))?;
         let contenders: &[Contender] = if self.ours_only { &[RINGLOG] } else { &[RINGLOG, KAFKA] };
@@ -65,7 +65,8 @@ impl Compaction {
             let plan = self.plan(codec);
             let mut rounds = Vec::new();
             for round in 0..self.rounds {
-                // A B, B A, …: what a disk or a host does over time is for both.
+                // The order alternates (A B, B A, …), so that drift of the disk or the host affects both brokers
+                // equally.
                 let mut order = contenders.to_vec();
                 order.rotate_left(round % contenders.len());
                 for contender in order {
@@ -114,7 +115,7 @@ fn row(contender: Contender, codec: Codec, figures: &Figures) -> String {
     format!("{cost} {others}")
 }
 
-/// Medians of the rounds against what is asked.
+/// Compares the medians of the rounds with the goals.
 fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
     let of = |contender: Contender, figure: fn(&Figures) -> f64| {
         let values: Vec<f64> =
@@ -127,11 +128,11 @@ fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
         let ratio = ours / theirs;
         text += &format!("{ratio:.2} × Kafka's MB per CPU second (≥ {CPU_GOAL}: {}), ", word(ratio >= CPU_GOAL));
     }
-    if let Some(slower) = of(RINGLOG, Figures::slower) {
-        text += &format!("p99 of others {slower:.2} × idle (≤ {P99_GOAL}: {})", word(slower <= P99_GOAL));
+    if let Some(slowdown) = of(RINGLOG, Figures::slowdown) {
+        text += &format!("p99 of others {slowdown:.2} × idle (≤ {P99_GOAL}: {})", word(slowdown <= P99_GOAL));
     }
-    if let Some(slower) = of(KAFKA, Figures::slower) {
-        text += &format!("; Kafka's {slower:.2} ×");
+    if let Some(slowdown) = of(KAFKA, Figures::slowdown) {
+        text += &format!("; Kafka's {slowdown:.2} ×");
     }
     text + "; medians"
 }
@@ -139,7 +140,7 @@ fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bench::compaction::Noticed;
+    use bench::compaction::ClientLatency;
 
     #[test]
     fn goals_are_judged_by_medians() {
@@ -149,14 +150,14 @@ mod tests {
             seconds: 1.0,
             cpu_s,
             seconds_beside: 1.0,
-            idle: Noticed { produced_p99_us: 100, delivered_p99_us: 200, slowest_us: 300 },
-            busy: Noticed { produced_p99_us: busy, delivered_p99_us: 200, slowest_us: 900 },
+            idle: ClientLatency { produced_p99_us: 100, delivered_p99_us: 200, slowest_us: 300 },
+            busy: ClientLatency { produced_p99_us: busy, delivered_p99_us: 200, slowest_us: 900 },
         };
         let rounds = [(RINGLOG, 0.1, 120), (KAFKA, 0.4, 400), (RINGLOG, 0.2, 150), (RINGLOG, 9.0, 999)];
         let rounds = rounds.map(|(contender, cpu_s, busy)| (contender, figures(cpu_s, busy)));
-        let said = verdict(Codec::Lz4, &rounds);
+        let text = verdict(Codec::Lz4, &rounds);
         let expected = "lz4: 2.00 × Kafka's MB per CPU second (≥ 3: missed), p99 of others 1.50 × idle (≤ 1.5: met); \
                         Kafka's 4.00 ×; medians";
-        assert_eq!(said, expected);
+        assert_eq!(text, expected);
     }
 }

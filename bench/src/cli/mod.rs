@@ -1,5 +1,5 @@
-//! The commands: [`drive`] is the load generator, [`groups`] its members of groups, [`comparison`] what compares and reports,
-//! [`drivers`] compares our own; [`host`] says where things are.
+//! The commands. [`drive`] runs the load generator, [`groups`] simulates consumer groups, [`comparison`] compares
+//! brokers and writes reports, and [`drivers`] compares Ringlog's I/O drivers. [`host`] has the shared options.
 
 mod builds;
 mod compaction;
@@ -31,7 +31,8 @@ pub(crate) struct Cli {
 enum Cmd {
     /// Produce as fast as the broker responds (closed loop), or at a fixed rate (open loop).
     Produce(drive::Produce),
-    /// Run keyed, idempotent producers with linger.ms=1 at a fixed rate, and measure end-to-end latency to their consumers.
+    /// Run keyed, idempotent producers with linger.ms=1 at a fixed rate, and measure end-to-end latency to their
+    /// consumers.
     Keyed(keyed::Keyed),
     /// Commit offsets, each connection for a group of its own.
     Commit(drive::Commit),
@@ -108,7 +109,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_holds_together() {
+    fn the_command_line_definition_is_valid() {
         Cli::command().debug_assert();
     }
 }

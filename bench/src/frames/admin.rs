@@ -1,6 +1,6 @@
-//! What a run asks before and after the load: topics made, partitions led, a greeting.
+//! The requests that set up and tear down a run: topic administration, Metadata and ApiVersions.
 
-use super::{AnswerError, body, check_code, frame, i16_at};
+use super::{ResponseError, body, check_code, frame, i16_at};
 use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::delete_topics::DeleteTopicsRequest;
@@ -24,10 +24,10 @@ pub fn create_topic(
     frame(CREATE_VERSION, &requests::create_topic(topic, partitions, replication_factor, &configs))
 }
 
-/// The error code of a CreateTopics answer (without its length prefix) with one topic.
-pub fn created(answer: &[u8]) -> Result<(), AnswerError> {
-    let name = i16_at(answer, 12)?.max(0) as usize;
-    check_code(i16_at(answer, 14 + name)?)
+/// The error code of a CreateTopics response (without its length prefix) with one topic.
+pub fn created(response: &[u8]) -> Result<(), ResponseError> {
+    let name = i16_at(response, 12)?.max(0) as usize;
+    check_code(i16_at(response, 14 + name)?)
 }
 
 pub(crate) fn delete_topics(topics: &[String]) -> Result<Vec<u8>, EncodeError> {
@@ -40,10 +40,10 @@ pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, 
     frame(ALTER_VERSION, &requests::set_configs(TOPIC, topic, &[(key, value)]))
 }
 
-/// The error code for the first resource, rule or quota in an answer (without its length prefix) to a change of them.
-pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
+/// Checks the first result in a response (without its length prefix) to a change of configs, ACLs or quotas.
+pub fn altered(response: &[u8]) -> Result<(), ResponseError> {
     // correlation, throttle time, count, code
-    check_code(i16_at(answer, 12)?)
+    check_code(i16_at(response, 12)?)
 }
 
 /// A Metadata request for one topic that must exist.
@@ -52,26 +52,26 @@ pub fn metadata(topic: &str) -> Result<Vec<u8>, EncodeError> {
     frame(METADATA_VERSION, &request)
 }
 
-/// How many partitions of a Metadata answer (without its length prefix) have a leader and no error.
-pub fn leaders(answer: &[u8]) -> Result<usize, AnswerError> {
-    let response = MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?;
+/// How many partitions of a Metadata response (without its length prefix) have a leader and no error.
+pub fn leaders(response: &[u8]) -> Result<usize, ResponseError> {
+    let response = MetadataResponse::decode(&mut body(response)?, METADATA_VERSION)?;
     let partitions = response.topics.iter().filter(|t| t.error_code == 0).flat_map(|t| &t.partitions);
     Ok(partitions.filter(|p| p.error_code == 0 && p.leader_id >= 0).count())
 }
 
-/// An ApiVersions request: what a client says first.
+/// An ApiVersions request, which a client sends first.
 pub fn versions() -> Result<Vec<u8>, EncodeError> {
     frame(0, &ApiVersionsRequest::default())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::answer;
+    use super::super::testing::response_frame;
     use super::*;
     use protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 
     #[test]
-    fn only_led_partitions_without_error_count() {
+    fn only_partitions_with_a_leader_and_no_error_count() {
         let partition = |partition_index, error_code, leader_id| MetadataResponsePartition {
             partition_index,
             error_code,
@@ -81,7 +81,7 @@ mod tests {
         let partitions = vec![partition(0, 0, 1), partition(1, 5, -1), partition(2, 0, 1), partition(3, 0, -1)];
         let topic = MetadataResponseTopic { name: Some("t".into()), partitions, ..Default::default() };
         let response = MetadataResponse { topics: vec![topic], ..Default::default() };
-        let bytes = answer(|w| response.encode(w, METADATA_VERSION));
+        let bytes = response_frame(|w| response.encode(w, METADATA_VERSION));
         assert_eq!(leaders(&bytes[4..]).unwrap(), 2);
         assert!(leaders(&bytes[4..30]).is_err());
     }

@@ -1,7 +1,7 @@
-//! Requests encoded once, and the few bytes of an answer that a load generator looks at.
+//! Pre-encoded requests, and parsers for the few response fields that the load generator needs.
 //!
-//! Versions without flexible encoding are used (Produce 7, Fetch 11), so that an answer's fields lie at fixed places.
-//! Every request carries the same correlation id: answers come in order, which is checked by counting.
+//! The versions have no flexible encoding (Produce 7, Fetch 11), so response fields are at predictable positions. Every
+//! request has the same correlation id: responses arrive in order, and are matched by counting.
 
 mod admin;
 mod cluster;
@@ -17,27 +17,27 @@ pub(crate) use fetch::FETCH_VERSION;
 pub(crate) use keyed::{all_produced, init_producer_id, list_end_offset, listed_offset, produce_batches, producer_id};
 
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};
-pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
+pub use cluster::{PartitionInfo, acknowledged, brokers, elect_preferred, partition_infos, produce_to_each};
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};
-pub use groups::{commit, committed, coordinator_found, find_coordinator, introduction};
+pub use groups::{commit, committed, coordinator_found, find_coordinator, versions_with_software};
 pub use json::json_batch;
 pub use produce::{batch, produce, produce_head, produced};
-pub use secured::{ample_quotas, rules};
+pub use secured::{create_acls, unreachable_quotas};
 
 use protocol::client::{Api, InFlight};
 use protocol::{EncodeError, Reader};
 
-/// What went wrong in an answer.
+/// Why a response is not a success.
 #[derive(Debug, thiserror::Error)]
-pub enum AnswerError {
-    /// The broker answered with an error code.
+pub enum ResponseError {
+    /// The broker returned an error code.
     #[error("the broker answered error {0} ({name})", name = protocol::ErrorCode::try_from(*.0).map_or("unknown", |c| c.name()))]
     Code(i16),
-    /// The answer is shorter than its own fields.
-    #[error("an answer of {0} bytes is too short")]
+    /// The response is shorter than its own fields.
+    #[error("a response of {0} bytes is too short")]
     Short(usize),
-    /// The answer cannot be decoded.
-    #[error("an answer that is none: {0}")]
+    /// The response cannot be decoded.
+    #[error("a malformed response: {0}")]
     Decode(#[from] protocol::DecodeError),
     /// A fetched batch cannot be read.
     #[error("a corrupt batch: {0}")]
@@ -45,55 +45,55 @@ pub enum AnswerError {
     /// The response is well formed, but does not fit the request.
     #[error("the broker returned {0}")]
     Unexpected(&'static str),
-    /// Records from elsewhere.
-    #[error("records from offset {got} came where {wanted} was asked for")]
+    /// The records do not start at the fetch offset.
+    #[error("the records start at offset {got} instead of the fetch offset {wanted}")]
     Offset {
-        /// What came.
+        /// The first batch's base offset.
         got: i64,
-        /// What was asked for.
+        /// The fetch offset.
         wanted: i64,
     },
-    /// Not even one whole batch.
-    #[error("{got} bytes of records came of a batch of {batch}: ask for more at once")]
-    Cut {
-        /// What came, in bytes.
+    /// The response has no complete batch.
+    #[error("only {got} of a batch's {batch} bytes were returned: raise the fetch size")]
+    Truncated {
+        /// The bytes received.
         got: usize,
-        /// What the batch has, in bytes.
+        /// The size of the batch in bytes.
         batch: usize,
     },
 }
 
-/// A request as it travels, length prefix included.
+/// Encodes a request with its header and length prefix.
 pub(crate) fn frame<Q: Api>(version: i16, request: &Q) -> Result<Vec<u8>, EncodeError> {
     InFlight { key: Q::KEY, version, correlation_id: 1 }.frame("bench", |w| request.encode(w, version))
 }
 
 /// What follows the correlation id of a response without its length prefix.
-pub(crate) fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
-    answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
+pub(crate) fn body(response: &[u8]) -> Result<Reader<'_>, ResponseError> {
+    response.get(4..).map(Reader::new).ok_or(ResponseError::Short(response.len()))
 }
 
-pub(crate) fn check_code(code: i16) -> Result<(), AnswerError> {
-    if code == 0 { Ok(()) } else { Err(AnswerError::Code(code)) }
+pub(crate) fn check_code(code: i16) -> Result<(), ResponseError> {
+    if code == 0 { Ok(()) } else { Err(ResponseError::Code(code)) }
 }
 
-fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N], AnswerError> {
-    bytes.get(at..).and_then(|b| b.first_chunk::<N>()).copied().ok_or(AnswerError::Short(bytes.len()))
+fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N], ResponseError> {
+    bytes.get(at..).and_then(|b| b.first_chunk::<N>()).copied().ok_or(ResponseError::Short(bytes.len()))
 }
 
-fn i16_at(bytes: &[u8], at: usize) -> Result<i16, AnswerError> {
+fn i16_at(bytes: &[u8], at: usize) -> Result<i16, ResponseError> {
     array(bytes, at).map(i16::from_be_bytes)
 }
 
-fn i32_at(bytes: &[u8], at: usize) -> Result<i32, AnswerError> {
+fn i32_at(bytes: &[u8], at: usize) -> Result<i32, ResponseError> {
     array(bytes, at).map(i32::from_be_bytes)
 }
 
-fn i64_at(bytes: &[u8], at: usize) -> Result<i64, AnswerError> {
+fn i64_at(bytes: &[u8], at: usize) -> Result<i64, ResponseError> {
     array(bytes, at).map(i64::from_be_bytes)
 }
 
-/// Answers, for tests of this crate.
+/// Encoded responses for this crate's tests.
 #[cfg(test)]
 pub(crate) mod testing {
     use super::{fetch::FETCH_VERSION, groups::COMMIT_VERSION, produce::PRODUCE_VERSION};
@@ -105,36 +105,36 @@ pub(crate) mod testing {
     use protocol::{EncodeError, Records, Writer};
 
     /// A frame, length prefix included.
-    pub(crate) fn answer(encode: impl Fn(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
+    pub(crate) fn response_frame(encode: impl Fn(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
         let mut w = Writer::new();
         encode(&mut w).unwrap();
         let body = [&1_i32.to_be_bytes()[..], &w.into_bytes().unwrap()].concat();
         [&(body.len() as u32).to_be_bytes()[..], &body].concat()
     }
 
-    /// For one partition.
-    pub(crate) fn produce_answer(error_code: i16, base_offset: i64) -> Vec<u8> {
+    /// A Produce response for one partition.
+    pub(crate) fn produce_response(error_code: i16, base_offset: i64) -> Vec<u8> {
         let partition = PartitionProduceResponse { index: 3, error_code, base_offset, ..Default::default() };
         let topic =
             TopicProduceResponse { name: "topic".into(), partition_responses: vec![partition], ..Default::default() };
         let response = ProduceResponse { responses: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, PRODUCE_VERSION))
+        response_frame(|w| response.encode(w, PRODUCE_VERSION))
     }
 
-    /// For one partition that was committed.
-    pub(crate) fn commit_answer(topic: &str) -> Vec<u8> {
+    /// A successful OffsetCommit response for one partition.
+    pub(crate) fn commit_response(topic: &str) -> Vec<u8> {
         let partition = OffsetCommitResponsePartition { partition_index: 0, error_code: 0 };
         let topic = OffsetCommitResponseTopic { name: topic.into(), partitions: vec![partition], ..Default::default() };
         let response = OffsetCommitResponse { topics: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, COMMIT_VERSION))
+        response_frame(|w| response.encode(w, COMMIT_VERSION))
     }
 
-    /// For one partition of topic `t`.
-    pub(crate) fn fetch_answer(error_code: i16, high_watermark: i64, records: &[u8]) -> Vec<u8> {
+    /// A Fetch response for one partition of topic `t`.
+    pub(crate) fn fetch_response(error_code: i16, high_watermark: i64, records: &[u8]) -> Vec<u8> {
         let records = Records::Bytes(records);
         let partition = PartitionData { error_code, high_watermark, records, ..Default::default() };
         let topic = FetchableTopicResponse { topic: "t".into(), partitions: vec![partition], ..Default::default() };
         let response = FetchResponse { responses: vec![topic], ..Default::default() };
-        answer(|w| response.encode(w, FETCH_VERSION))
+        response_frame(|w| response.encode(w, FETCH_VERSION))
     }
 }

@@ -1,6 +1,6 @@
-//! Produce: batches, the request around them, and its answer.
+//! Produce: record batches, requests and responses.
 
-use super::{AnswerError, check_code, frame, i16_at, i64_at};
+use super::{ResponseError, check_code, frame, i16_at, i64_at};
 use protocol::EncodeError;
 use protocol::batch::BatchBuilder;
 use protocol::messages::produce::ProduceRequest;
@@ -11,7 +11,7 @@ pub(super) const PRODUCE_VERSION: i16 = 7;
 pub fn batch(batch_bytes: usize, record_bytes: usize, timestamp_ms: i64) -> (Vec<u8>, usize) {
     let mut builder = BatchBuilder::new();
     let mut count = 0;
-    // Incompressible enough that no file system or link gains from it, equal from run to run.
+    // Pseudo-random values defeat compression by a file system or link, and are the same in every run.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     while count == 0 || builder.plain_size_bytes() + record_bytes <= batch_bytes {
         let value: Vec<u8> = (0..record_bytes)
@@ -31,7 +31,7 @@ pub fn produce(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result
     frame(PRODUCE_VERSION, &ProduceRequest { acks, ..requests::produce(topic, partition, records) })
 }
 
-/// The same request without its records, which lie at its end: they are the same for every partition.
+/// Like [`produce`], without the records at its end, so that the requests for all partitions can share them.
 pub fn produce_head(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result<Vec<u8>, EncodeError> {
     let mut whole = produce(topic, partition, acks, records)?;
     assert!(whole.ends_with(records), "a Produce {PRODUCE_VERSION} request ends with its records");
@@ -39,25 +39,25 @@ pub fn produce_head(topic: &str, partition: i32, acks: i16, records: &[u8]) -> R
     Ok(whole)
 }
 
-/// Checks a Produce answer (without its length prefix) and returns the base offset.
-pub fn produced(answer: &[u8]) -> Result<i64, AnswerError> {
+/// Checks a Produce response (without its length prefix) and returns the base offset.
+pub fn produced(response: &[u8]) -> Result<i64, ResponseError> {
     // correlation, topic count, name, partition count, index, error, base offset
-    let name = i16_at(answer, 8)?.max(0) as usize;
+    let name = i16_at(response, 8)?.max(0) as usize;
     let at = 10 + name + 4 + 4;
-    check_code(i16_at(answer, at)?)?;
-    i64_at(answer, at + 2)
+    check_code(i16_at(response, at)?)?;
+    i64_at(response, at + 2)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::produce_answer;
+    use super::super::testing::produce_response;
     use super::*;
 
     #[test]
-    fn a_produce_answer_gives_its_offset_or_its_error() {
-        assert_eq!(produced(&produce_answer(0, 77)[4..]).unwrap(), 77);
-        assert!(matches!(produced(&produce_answer(10, 77)[4..]), Err(AnswerError::Code(10))));
-        let whole = produce_answer(0, 77);
+    fn a_produce_response_yields_its_offset_or_its_error() {
+        assert_eq!(produced(&produce_response(0, 77)[4..]).unwrap(), 77);
+        assert!(matches!(produced(&produce_response(10, 77)[4..]), Err(ResponseError::Code(10))));
+        let whole = produce_response(0, 77);
         assert!((4..24).all(|cut| produced(&whole[4..cut]).is_err()));
     }
 

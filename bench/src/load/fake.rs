@@ -1,5 +1,6 @@
-//! A broker for tests of the generator: partitions in vectors, a thread a connection, Produce 7, Fetch 11 and OffsetCommit 7 only. It checks
-//! what it is sent, and can be told to answer late or to refuse.
+//! A fake broker for the load generator's tests, with in-memory partitions and a thread per connection.
+//!
+//! It serves only Produce 7, Fetch 11 and OffsetCommit 7. It validates requests, and can delay or reject them.
 
 use crate::frames::testing;
 use protocol::client::Incoming;
@@ -23,9 +24,9 @@ pub(super) struct Logs {
     pub consumed: BTreeMap<Key, usize>,
     /// Commits by group.
     pub commits: BTreeMap<String, usize>,
-    /// Before each answer.
+    /// The delay before each response.
     pub delay: Duration,
-    /// Produce requests from here on are refused with error 2.
+    /// Produce requests after this many fail with CORRUPT_MESSAGE.
     pub refuse_after: Option<usize>,
     produced: usize,
 }
@@ -59,7 +60,7 @@ impl Fake {
         }
     }
 
-    /// Batches that a partition has.
+    /// The number of batches in a partition.
     pub(super) fn count(&self, topic: &str, partition: i32) -> usize {
         self.logs.lock().unwrap().batches.get(&(topic.to_owned(), partition)).map_or(0, Vec::len)
     }
@@ -85,15 +86,15 @@ impl Logs {
         assert_eq!(protocol::crc::crc32c(&batch[21..]), crc, "the batch came whole");
         self.produced += 1;
         if self.refuse_after.is_some_and(|n| self.produced > n) {
-            return testing::produce_answer(2, -1);
+            return testing::produce_response(2, -1);
         }
-        testing::produce_answer(0, self.append(&topic.name, partition.index, batch))
+        testing::produce_response(0, self.append(&topic.name, partition.index, batch))
     }
 
     fn commit(&mut self, body: &mut Reader<'_>) -> Vec<u8> {
         let request = OffsetCommitRequest::decode(body, 7).unwrap();
         *self.commits.entry(request.group_id.to_string()).or_default() += 1;
-        testing::commit_answer(&request.topics[0].name)
+        testing::commit_response(&request.topics[0].name)
     }
 
     fn fetch(&mut self, body: &mut Reader<'_>) -> Vec<u8> {
@@ -108,13 +109,13 @@ impl Logs {
         let mut records = Vec::new();
         for (batch, _) in log.iter().filter(|(_, end)| *end > wanted.fetch_offset) {
             if !records.is_empty() && records.len() + batch.len() > wanted.partition_max_bytes as usize {
-                // As Kafka does: the answer ends in the middle of the batch that has no room.
+                // Like Kafka, truncate the first batch that does not fit.
                 records.extend_from_slice(&batch[..batch.len() / 2]);
                 break;
             }
             records.extend_from_slice(batch);
         }
-        testing::fetch_answer(0, end, &records)
+        testing::fetch_response(0, end, &records)
     }
 }
 
@@ -122,19 +123,19 @@ fn serve(mut socket: TcpStream, logs: &Mutex<Logs>) {
     while let Ok(frame) = Incoming::default().read(&mut socket) {
         let mut body = Reader::new(&frame);
         let header = RequestHeader::decode(&mut body).unwrap();
-        let (answer, delay) = {
+        let (response, delay) = {
             let mut logs = logs.lock().unwrap();
-            let answer = match header.api_key {
+            let response = match header.api_key {
                 0 => logs.produce(&mut body),
                 8 => logs.commit(&mut body),
                 _ => logs.fetch(&mut body),
             };
-            (answer, logs.delay)
+            (response, logs.delay)
         };
         // A long poll that finds nothing would wait, too.
-        let empty = header.api_key == 1 && answer.len() < 100;
+        let empty = header.api_key == 1 && response.len() < 100;
         std::thread::sleep(if empty { Duration::from_millis(2) } else { delay });
-        if socket.write_all(&answer).is_err() {
+        if socket.write_all(&response).is_err() {
             return;
         }
     }

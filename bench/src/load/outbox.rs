@@ -1,18 +1,20 @@
-//! Requests on their way to a socket. Small ones are copied together, so that one call sends all that are due; of large ones
-//! only places are kept, and one vectored call sends several from where they lie.
+//! A connection's send queue.
+//!
+//! Small requests are copied into one buffer, so that one system call sends them all. Large ones are queued by
+//! reference, and sent with vectored writes.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
-/// Requests from here on are sent from where they lie, in bytes.
-const LARGE: usize = 8 * 1024;
+/// Requests of at least this many bytes are not copied.
+const LARGE_REQUEST_BYTES: usize = 8 * 1024;
 
-/// Most pieces in one vectored send.
+/// The most slices in one vectored write.
 const PIECES_MAX: usize = 16;
 
-/// A request that is encoded once: what differs between partitions, then the batch that all of them share and that so stays
-/// in the processor's cache.
+/// A pre-encoded request: a head for its partition, and a batch that all partitions share, which keeps it in the CPU
+/// cache.
 #[derive(Clone, Debug)]
 pub(super) struct Frame {
     /// Length, header, topic, partition.
@@ -33,7 +35,7 @@ impl Frame {
     }
 }
 
-/// What one connection has still to send. A connection's requests are either all small or all large.
+/// The unsent requests of one connection. They are either all small or all large.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     small: Vec<u8>,
@@ -43,9 +45,9 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Takes a request.
+    /// Queues a request.
     pub(super) fn push(&mut self, frame: &Frame) {
-        if frame.len() >= LARGE {
+        if frame.len() >= LARGE_REQUEST_BYTES {
             self.large.push_back(frame.clone());
         } else {
             self.small.extend_from_slice(&frame.head);
@@ -53,12 +55,12 @@ impl Outbox {
         }
     }
 
-    /// Takes the bytes of a request.
+    /// Queues a copy of an encoded request.
     pub(crate) fn push_bytes(&mut self, bytes: &[u8]) {
         self.small.extend_from_slice(bytes);
     }
 
-    /// Writes until nothing is left (true) or the socket takes no more.
+    /// Writes until the queue is empty (true) or the socket would block (false).
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
         loop {
             let sent = if !self.small.is_empty() {
@@ -118,14 +120,14 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    /// Takes few bytes at a time and refuses every third call.
-    struct Reluctant {
+    /// Accepts few bytes at a time, and would block on every third call.
+    struct ShortWriter {
         taken: Vec<u8>,
         calls: usize,
-        room: usize,
+        write_bytes_max: usize,
     }
 
-    impl Write for Reluctant {
+    impl Write for ShortWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.write_vectored(&[IoSlice::new(bytes)])
         }
@@ -135,7 +137,7 @@ mod tests {
             if self.calls.is_multiple_of(3) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let all: Vec<u8> = pieces.iter().flat_map(|p| p.iter().copied()).take(self.room).collect();
+            let all: Vec<u8> = pieces.iter().flat_map(|p| p.iter().copied()).take(self.write_bytes_max).collect();
             self.taken.extend_from_slice(&all);
             Ok(all.len())
         }
@@ -154,15 +156,15 @@ mod tests {
             expected.extend_from_slice(&batch);
             outbox.push(&Frame { head, batch: batch.clone() });
         }
-        let mut socket = Reluctant { taken: Vec::new(), calls: 0, room: 7_001 };
+        let mut socket = ShortWriter { taken: Vec::new(), calls: 0, write_bytes_max: 7_001 };
         while !outbox.flush(&mut socket).unwrap() {}
         assert!(socket.taken == expected, "{batch_bytes} bytes, {count} requests");
         assert_eq!(outbox.at, 0);
     }
 
     #[test]
-    fn what_a_reluctant_socket_gets_is_what_was_pushed() {
-        for (batch_bytes, count) in [(100, 20), (LARGE, 1), (20_000, 5), (16_000, 40)] {
+    fn short_writes_preserve_the_byte_stream() {
+        for (batch_bytes, count) in [(100, 20), (LARGE_REQUEST_BYTES, 1), (20_000, 5), (16_000, 40)] {
             check(batch_bytes, count);
         }
     }

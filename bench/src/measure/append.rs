@@ -1,4 +1,4 @@
-//! The engine without broker and network, and fio with the same block and depth on the same core and file system.
+//! Measures the storage engine alone, and fio with the same block size, queue depth, core and file system.
 
 use super::{Job, MeasureError};
 use crate::disk::Fio;
@@ -16,7 +16,7 @@ pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, Me
             let missing = || MeasureError::Load { program: "fio".into(), reason: "not installed, or it failed".into() };
             Ok(json!({"mb_per_s": mb_per_s.ok_or_else(missing)?, "seconds": seconds}))
         }
-        _ => Err(MeasureError::Cannot(job.contender.name())),
+        _ => Err(MeasureError::Unsupported(job.contender.name())),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The load generator as a process of its own on its CPUs, and what the broker and the machine did while it measured.
+//! Runs the load generator as a pinned child process, and samples the broker's and the host's resource usage.
 
 use super::{Job, MeasureError};
 use crate::machine::Ticks;
@@ -19,14 +19,14 @@ const UNTIL_FLAT: &str = "--warm-up-until-flat";
 /// The generator's commands that take `--threads`.
 const THREADED: &[&str] = &["produce", "keyed", "commit", "fetch", "end-to-end", "catch-up"];
 
-/// Broker and machine at one time.
+/// A snapshot of the resource usage of the brokers and the host.
 pub(super) struct Sample {
-    /// Of the largest broker.
+    /// The highest of any broker.
     peak_resident: u64,
     compiler_cpu_s: f64,
     usage: Usage,
     ticks: Ticks,
-    /// By the whole machine, to the disk that is measured.
+    /// The bytes that all processes have written to the measured disk.
     disk_bytes: Option<u64>,
 }
 
@@ -41,12 +41,13 @@ impl Sample {
 }
 
 impl Job<'_> {
-    /// Runs `bench <line>` and returns what it measured, with what the broker used meanwhile. Spaces separate the arguments.
+    /// Runs `bench <line>` and returns what it measured, with what the broker used meanwhile. Spaces separate the
+    /// arguments.
     pub(super) fn drive(&self, broker: &Broker, line: &str) -> Result<Value, MeasureError> {
         self.drive_all(std::slice::from_ref(broker), line)
     }
 
-    /// The same with what several brokers used together.
+    /// Like [`Job::drive`], with the combined usage of several brokers.
     pub(super) fn drive_all(&self, brokers: &[Broker], line: &str) -> Result<Value, MeasureError> {
         let mut generator =
             pinned(&self.context.cpus.load, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
@@ -109,20 +110,20 @@ impl Job<'_> {
             }
         }
         let after = Sample::now(brokers, &self.context.dir);
-        let mut complaint = String::new();
+        let mut stderr_text = String::new();
         if let Some(mut stderr) = child.stderr.take() {
-            let _ = stderr.read_to_string(&mut complaint);
+            let _ = stderr.read_to_string(&mut stderr_text);
         }
         let status = child.wait().map_err(|e| failed(e.to_string()))?;
         if !status.success() {
-            return Err(failed(complaint.trim().to_owned()));
+            return Err(failed(stderr_text.trim().to_owned()));
         }
         let mut figures: Value = serde_json::from_str(&last).map_err(|e| failed(format!("{e} in '{last}'")))?;
         figures["warm_up_s"] = json!(warm_up.as_secs_f64());
         Ok(with_usage(figures, &before, &after))
     }
 
-    /// The window's flags, for a run that counts.
+    /// The generator's options for the warm-up and the measurement window.
     pub(super) fn window(&self, warm_bytes_max: u64, bytes_max: u64) -> String {
         let t = self.timing();
         let (warm, requests, until_flat) =
@@ -140,7 +141,7 @@ impl Job<'_> {
         Ok(of_side(self.drive(broker, &format!("{load} {window}"))?, side))
     }
 
-    /// Writes so many bytes, and measures nothing.
+    /// Writes `bytes` bytes to a topic, without measuring.
     pub(super) fn fill(
         &self,
         broker: &Broker,
@@ -177,7 +178,7 @@ pub(super) fn with_usage(mut figures: Value, before: &Sample, after: &Sample) ->
     figures
 }
 
-/// Lifts the figures of one side to the top, and relates the broker's CPU time and the disk's writes to them.
+/// Moves the results of one side to the top level, and derives the CPU time and disk writes per unit of its work.
 pub(super) fn of_side(mut figures: Value, side: &str) -> Value {
     let mut inner = figures[side].take();
     let cpu_s = figures["cpu_s"].as_f64().unwrap_or(f64::NAN);

@@ -61,7 +61,8 @@ pub(super) fn end_to_end_latency(job: &Job<'_>) -> Result<Value, MeasureError> {
         Tool::start(job, &broker, "EndToEndLatency", &["--producer-acks", "all", "--num-records", &records.to_string()])
     };
 
-    // The tool's mean covers all of its records, so the broker is warmed by a separate run. It prints a line per 1,000 records.
+    // The tool's mean covers all of its records, so the broker is warmed by a separate run. It prints a line per 1,000
+    // records.
     if job.is_jvm() {
         let (mut tool, begin, mut warm_up) = (start(10_000_000)?, Instant::now(), WarmUp::new(vec![broker.pid()]));
         while !is_warm(job, begin, &warm_up) {
@@ -98,7 +99,7 @@ struct Tool {
 impl Tool {
     fn start(job: &Job<'_>, broker: &Broker, class: &'static str, options: &[&str]) -> Result<Tool, MeasureError> {
         let failed = |error: io::Error| MeasureError::Load { program: class.into(), reason: error.to_string() };
-        let errors = broker.folder().join("tool.log");
+        let errors = broker.dir().join("tool.log");
         let mut child = job
             .kafka_tool(class, broker)
             .args(["--topic", TOPIC, "--record-size", &RECORD_BYTES.to_string()])

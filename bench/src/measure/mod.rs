@@ -1,5 +1,6 @@
-//! One run of one scenario on one empty broker: warmed up, measured, its data removed. What the kinds of
-//! work have in common is here, each kind has a file of its own.
+//! Runs one scenario on one empty broker: warms it up, measures it, and removes its data.
+//!
+//! This file has the shared parts, and each kind of workload has its own module.
 
 mod append;
 mod baseline;
@@ -24,7 +25,7 @@ pub use drive::BEGIN;
 pub(crate) use warm_jvm::WarmJvm;
 
 use crate::disk;
-use crate::frames::{self, AnswerError};
+use crate::frames::{self, ResponseError};
 use crate::load::{self, nats};
 use crate::peers::tls::Certificates;
 use crate::peers::{Broker, BrokerError, Contender, ControlGroup, Peer, Setup, Tools};
@@ -37,21 +38,21 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Until a start's work is over.
+/// The pause for a broker to finish its startup work.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// Where and how it is measured.
+/// The programs, host resources and durations of a measurement.
 #[derive(Clone, Debug)]
 pub struct Context {
     /// The programs.
     pub tools: Tools,
-    /// Folder on the disk to be measured.
+    /// A directory on the disk to measure.
     pub dir: std::path::PathBuf,
     /// The CPUs of the broker and of the load.
     pub cpus: Placement,
-    /// How long.
+    /// The durations and sizes of the runs.
     pub timing: Timing,
-    /// A shell command that keeps the processors full in `cluster-busy`.
+    /// A shell command that saturates the CPUs in `cluster-busy`.
     pub busy_with: Option<String>,
 }
 
@@ -71,56 +72,56 @@ impl Context {
     }
 }
 
-/// Why there are no figures.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MeasureError {
-    /// A broker.
+    /// A broker could not be started.
     #[error(transparent)]
     Broker(#[from] BrokerError),
-    /// A disk whose power is cut.
+    /// A disk of the power loss scenario failed.
     #[error(transparent)]
     Disk(#[from] rigs::disk::DiskError),
-    /// A request of ours.
+    /// A setup step failed with an I/O error.
     #[error("{what}: {error}")]
-    Ask {
-        /// What was asked for.
+    Io {
+        /// The step.
         what: String,
         /// The cause.
         error: std::io::Error,
     },
-    /// The broker refused one.
+    /// The broker rejected a setup request.
     #[error("{what}: {error}")]
     Refused {
-        /// What was asked for.
+        /// The purpose of the request.
         what: String,
         /// The cause.
-        error: AnswerError,
+        error: ResponseError,
     },
     /// A request could not be encoded.
     #[error("encoding a request: {0}")]
     Encode(#[from] protocol::EncodeError),
-    /// The load generator, or another program that drives.
+    /// The load generator or another client program failed.
     #[error("{program}: {reason}")]
     Load {
         /// Which program.
         program: String,
-        /// What it said.
+        /// Its error message.
         reason: String,
     },
-    /// Partitions without a leader, a broker that does not come back.
+    /// A wait timed out, such as for leaders or for a restart.
     #[error("{what} did not happen within {seconds} s")]
-    Late {
+    Timeout {
         /// What was waited for.
         what: String,
-        /// How long.
+        /// The timeout.
         seconds: u64,
     },
-    /// A node of a cluster.
-    #[error("node {0} has ended by itself")]
-    Ended(usize),
-    /// Work that this contender cannot do.
-    #[error("{0} cannot do this")]
-    Cannot(&'static str),
+    /// A node of a cluster exited unexpectedly.
+    #[error("node {0} exited unexpectedly")]
+    NodeExited(usize),
+    /// This contender does not support the workload.
+    #[error("{0} does not support this workload")]
+    Unsupported(&'static str),
 }
 
 /// The figures of one run.
@@ -140,11 +141,11 @@ pub(crate) fn run_against(
     warm_jvm: Option<&WarmJvm>,
 ) -> Result<Value, MeasureError> {
     if scenario.needs_java_clients() {
-        present(&context.tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")
+        check_exists(&context.tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")
             .map_err(|reason| MeasureError::Load { program: "Kafka's Java clients".into(), reason })?;
     }
 
-    // What the run before left in the page cache is written first.
+    // Let the previous run's write-back finish, so that it does not slow down this one.
     disk::wait_until_idle(&context.dir);
     let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();
     let tls =
@@ -253,13 +254,13 @@ impl Job<'_> {
         Ok(broker)
     }
 
-    /// Makes a topic in the contender's durability class and waits until all of it is led. `retain`: bytes of a partition that
-    /// are kept, in four segments.
+    /// Creates a topic with the contender's durability, and waits for its leaders. `retain` is the retention limit of a
+    /// partition in bytes, which is divided into four segments.
     fn topic(&self, broker: &Broker, name: &str, partitions: i32, retain: Option<u64>) -> Result<(), MeasureError> {
         if self.contender.peer == Peer::Nats {
             let bytes_max = retain.and_then(|b| i64::try_from(b).ok()).unwrap_or(-1);
             let made = nats::create_streams(broker.address, partitions, bytes_max);
-            return made.map_err(|error| MeasureError::Ask { what: "making streams".into(), error });
+            return made.map_err(|error| MeasureError::Io { what: "creating streams".into(), error });
         }
         let retention = retain.map(|bytes| {
             vec![("segment.bytes", bytes / 4), ("retention.bytes", bytes), ("file.delete.delay.ms", 1_000)]
@@ -278,25 +279,25 @@ impl Job<'_> {
         let mut configs: Vec<(String, String)> =
             self.contender.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();
         configs.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())));
-        let what = || format!("making topic '{name}' with {partitions} partitions");
-        let answer = broker
+        let what = || format!("creating topic '{name}' with {partitions} partitions");
+        let response = broker
             .request(&frames::create_topic(name, partitions, 1, &configs)?)
-            .map_err(|error| MeasureError::Ask { what: what(), error })?;
-        match frames::created(&answer) {
-            // Kafka says so when many partitions take longer than a request may; it goes on.
-            Ok(()) | Err(AnswerError::Code(7)) => wait_for_leaders(broker, name, partitions),
+            .map_err(|error| MeasureError::Io { what: what(), error })?;
+        match frames::created(&response) {
+            // With many partitions Kafka returns REQUEST_TIMED_OUT, but still creates the topic.
+            Ok(()) | Err(ResponseError::Code(7)) => wait_for_leaders(broker, name, partitions),
             Err(error) => Err(MeasureError::Refused { what: what(), error }),
         }
     }
 }
 
-/// Until every partition of a topic has a leader that serves it: Kafka's metadata name one a moment before it does.
+/// Waits until every partition has a leader that serves fetches. Kafka reports a leader shortly before it does.
 pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) -> Result<(), MeasureError> {
     let request = frames::metadata(topic)?;
     let mut served = 0;
     wait_until(&format!("a leader for each of {partitions} partitions"), 300, Duration::from_millis(20), || {
-        let led = broker.request(&request).ok().and_then(|answer| frames::leaders(&answer).ok());
-        if led != usize::try_from(partitions).ok() {
+        let leaders = broker.request(&request).ok().and_then(|response| frames::leaders(&response).ok());
+        if leaders != usize::try_from(partitions).ok() {
             return Ok(None);
         }
         served = serving(broker, topic, served, partitions)?;
@@ -304,29 +305,29 @@ pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) ->
     })
 }
 
-/// Calls `look` every `interval` until it finds something or fails, for at most `seconds`.
+/// Calls `probe` every `interval` until it returns a value or fails, for at most `seconds`.
 fn wait_until<T>(
     what: &str,
     seconds: u64,
     interval: Duration,
-    mut look: impl FnMut() -> Result<Option<T>, MeasureError>,
+    mut probe: impl FnMut() -> Result<Option<T>, MeasureError>,
 ) -> Result<T, MeasureError> {
     let begin = Instant::now();
     while begin.elapsed().as_secs() < seconds {
-        if let Some(found) = look()? {
+        if let Some(found) = probe()? {
             return Ok(found);
         }
         std::thread::sleep(interval);
     }
-    Err(MeasureError::Late { what: what.into(), seconds })
+    Err(MeasureError::Timeout { what: what.into(), seconds })
 }
 
-/// The first partition from `from` on that does not answer a fetch of its start.
+/// The first partition, starting at `from`, for which a fetch of offset 0 fails.
 fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i32, MeasureError> {
     let Ok(mut socket) = load::connect(broker.address, &broker.protection) else { return Ok(from) };
     for partition in from..partitions {
         let mut fetch = frames::FetchTemplate::new(topic, partition, 1, 0)?;
-        let serves = |answer: Vec<u8>| matches!(frames::fetch_head(&answer, answer.len()), Ok(Some(_)));
+        let serves = |response: Vec<u8>| matches!(frames::fetch_head(&response, response.len()), Ok(Some(_)));
         if !socket.send(fetch.at(0).to_vec()).and_then(|()| Incoming::default().read(&mut socket)).is_ok_and(serves) {
             return Ok(partition);
         }
@@ -334,7 +335,7 @@ fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i
     Ok(partitions)
 }
 
-/// Whether `path` is there, with what to do when it is not.
-pub fn present(path: &Path, cure: &str) -> Result<(), String> {
-    if path.exists() { Ok(()) } else { Err(format!("{} is not there: {cure}", path.display())) }
+/// Checks that `path` exists. The error includes `remedy`.
+pub fn check_exists(path: &Path, remedy: &str) -> Result<(), String> {
+    if path.exists() { Ok(()) } else { Err(format!("{} does not exist: {remedy}", path.display())) }
 }

@@ -1,6 +1,7 @@
 //! Keeps Kafka's process from one run to the next, because its JIT compiler needs over a minute on one core.
 //!
-//! Between runs it has no topics and is suspended, so it takes no CPU, disk or page cache from the other systems. Ringlog always starts anew.
+//! Between runs it has no topics and is suspended, so it takes no CPU, disk or page cache from the other systems.
+//! Ringlog always starts anew.
 
 use super::{Job, MeasureError};
 use crate::frames;
@@ -41,7 +42,7 @@ impl Job<'_> {
             return Ok(Lease { broker: Some(self.start()?), returns_to: None });
         };
         // The watchdog or the OOM killer may have ended it since the last run.
-        let kept = jvm.slot().take().and_then(|mut broker| broker.runs().then_some(broker));
+        let kept = jvm.slot().take().and_then(|mut broker| broker.is_running().then_some(broker));
         let mut broker = match kept {
             Some(broker) => broker,
             None => self.start_with(None, self.context.tools.kafka.heap_mib, &PROPERTIES)?,
@@ -85,7 +86,7 @@ fn delete_topics(broker: &Broker) -> Option<()> {
 }
 
 fn topics_on_disk(broker: &Broker) -> Option<Vec<String>> {
-    let entries = fs::read_dir(broker.folder().join("data")).ok()?.flatten();
+    let entries = fs::read_dir(broker.dir().join("data")).ok()?.flatten();
     let directories = entries.filter(|entry| entry.path().is_dir());
     let mut topics: Vec<String> = directories.filter_map(|entry| topic_of(entry.file_name().to_str()?)).collect();
     topics.sort();

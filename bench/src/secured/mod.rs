@@ -1,4 +1,7 @@
-//! What protection costs: brokers that differ in one thing, given the same load in short turns, so that what else the machine does hits all alike.
+//! Measures the overhead of TLS, ACLs and quotas.
+//!
+//! Brokers that differ in one setting get the same load in short alternating turns, so that noise on the host affects
+//! them equally.
 
 mod client;
 mod storm;
@@ -18,15 +21,16 @@ use std::time::{Duration, Instant};
 use storm::Storm;
 
 const TOPIC: &str = "bench";
-const RULES: usize = 10_000;
+const ACL_COUNT: usize = 10_000;
 const IDLE: usize = 1_000;
 const STORM: usize = 10_000;
 const TURN: Duration = Duration::from_millis(500);
-/// So many turns take the time of one where small differences are looked for: the speed of a shared machine changes within a second.
+/// Turns are shorter by this factor where small differences matter, because a shared host's speed varies within a
+/// second.
 const BRIEF: u32 = 10;
-/// Written before anything counts. Memory that a virtual machine touches for the first time costs more than all else here.
+/// The bytes written as a warm-up. In a virtual machine, first touching a page costs more than anything measured here.
 const WARM_BYTES: usize = 1 << 30;
-/// For the same reason a log stays short, so that its memory is used again.
+/// For the same reason, retention keeps the log short, so that its memory is reused.
 const SHORT_LOG: [(&str, &str); 5] = [
     ("log.segment.bytes", "67108864"),
     ("log.retention.bytes", "134217728"),
@@ -41,45 +45,46 @@ struct Variant {
     client: Client,
 }
 
-/// What a turn came to.
+/// The result of one turn.
 struct Turn {
     counted: Counted,
     cpu_s: f64,
 }
 
-/// All figures of a contender, each from so many `turns`. For those that a disk's changing pace would drown, the data is in `ram`.
+/// Measures a contender with `turns` turns per figure. The tmpfs directory `ram` holds the data where the disk's
+/// variance would hide the effect.
 pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize) -> Result<Value, Failure> {
     let certificates = Certificates::issue()?;
     let (secure, with_tls) = (certificates.client.clone(), certificates.broker_properties());
     let with_tls: Vec<(&str, &str)> = with_tls.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    let with_rules = [
+    let with_acls = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
     let start = |dir, properties, protection| Variant::start(contender, context, dir, properties, protection);
-    // A JVM gets faster by work.
+    // A JVM needs more work to warm up.
     let warm = if contender.peer == Peer::Kafka { 16 } else { 2 };
     let compare = |variants: &mut [&mut Variant], load| in_turns(variants, load, TURN, warm, turns);
     let closely = |variants: &mut [&mut Variant], load| {
         in_turns(variants, load, TURN / BRIEF, warm * BRIEF as usize, 2 * turns * BRIEF as usize)
     };
     let (large, small, open) = (produce(16_000)?, produce(100)?, Protection::default());
-    let writes = |request, pace| Load { request, check: |answer| frames::produced(answer).map(|_| ()), pace };
+    let writes = |request, pace| Load { request, check: |response| frames::produced(response).map(|_| ()), pace };
     let (mut plain, mut tls) = (start(&context.dir, &[], &open)?, start(&context.dir, &with_tls, &secure)?);
     let mut figures = json!({ "contender": contender.id() });
 
-    // Before any load, whose memory they would use again.
+    // Measure idle connections before any load, because they would reuse its freed memory.
     let before = tls.broker.usage().resident;
     let greeted = |_| {
         Client::connect(tls.broker.address, &secure)
-            .and_then(|mut it| it.ask(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
+            .and_then(|mut it| it.send_request(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
     };
     let idle = (0..IDLE).map(greeted).collect::<Result<Vec<_>, _>>()?;
     sleep(Duration::from_secs(2));
     figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
     drop(idle);
 
-    let flat_out = writes(&large, Pace::Closed { depth: 64 });
+    let saturating = writes(&large, Pace::Closed { depth: 64 });
     let huge = produce(1_000_000)?;
     let bulk = writes(&huge, Pace::Closed { depth: 4 });
     [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(bulk))?;
@@ -87,7 +92,7 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     let fetch = frames::FetchTemplate::new(TOPIC, 0, 1 << 20, 0)?.at(latest(&mut plain, &mut tls, &large)?).to_vec();
     let reads = Load {
         request: &fetch,
-        check: |answer| frames::fetch_head(answer, answer.len()).map(|_| ()),
+        check: |response| frames::fetch_head(response, response.len()).map(|_| ()),
         pace: Pace::Closed { depth: 2 },
     };
     let read = compare(&mut [&mut plain, &mut tls], reads)?;
@@ -98,29 +103,30 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
     drop((plain, tls));
 
     let (mut plain, mut tls) = (start(ram, &[], &open)?, start(ram, &with_tls, &secure)?);
-    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(flat_out))?;
-    let per_s = median(in_turns(&mut [&mut tls], flat_out, TURN, warm, 3)?[0].iter().map(|it| it.counted.per_s)) / 2.0;
+    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(saturating))?;
+    let per_s =
+        median(in_turns(&mut [&mut tls], saturating, TURN, warm, 3)?[0].iter().map(|it| it.counted.per_s)) / 2.0;
     figures["half_per_s"] = per_s.into();
     let half = writes(&large, Pace::Open { per_s });
     let p99_us = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.counted.latencies.at(99.0) as f64));
     figures["p99_us"] = closely(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
 
     let bystander = writes(&large, Pace::Open { per_s: 1_000.0 });
-    let calm = in_turns(&mut [&mut tls], bystander, 10 * TURN, 0, 1)?[0][0].counted.latencies.at(99.0);
+    let baseline = in_turns(&mut [&mut tls], bystander, 10 * TURN, 0, 1)?[0][0].counted.latencies.at(99.0);
     let mut storm = Storm::new(tls.broker.address, secure.tls.as_ref().ok_or("TLS")?, STORM)?;
     let during = tls.client.run(bystander, || storm.step())?;
-    figures["storm_p99_us"] = json!([calm, during.latencies.at(99.0)]);
+    figures["storm_p99_us"] = json!([baseline, during.latencies.at(99.0)]);
     figures["storm_s"] = storm.begin.elapsed().as_secs_f64().into();
     drop((storm, tls, plain));
 
-    let (mut plain, mut ruled, mut limited) =
-        (start(ram, &[], &open)?, start(ram, &with_rules, &open)?, start(ram, &[], &open)?);
-    for from in (0..RULES).step_by(1_000) {
-        frames::altered(&ruled.client.ask(&frames::rules(TOPIC, from..from + 1_000)?)?)?;
+    let (mut plain, mut authorized, mut limited) =
+        (start(ram, &[], &open)?, start(ram, &with_acls, &open)?, start(ram, &[], &open)?);
+    for from in (0..ACL_COUNT).step_by(1_000) {
+        frames::altered(&authorized.client.send_request(&frames::create_acls(TOPIC, from..from + 1_000)?)?)?;
     }
-    frames::altered(&limited.client.ask(&frames::ample_quotas()?)?)?;
-    [&mut plain, &mut ruled, &mut limited].into_iter().try_for_each(|it| it.warm(flat_out))?;
-    let all = closely(&mut [&mut plain, &mut ruled, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
+    frames::altered(&limited.client.send_request(&frames::unreachable_quotas()?)?)?;
+    [&mut plain, &mut authorized, &mut limited].into_iter().try_for_each(|it| it.warm(saturating))?;
+    let all = closely(&mut [&mut plain, &mut authorized, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
     figures["small_per_s"] = median(all[0].iter().map(|it| it.counted.per_s)).into();
     for (name, own) in [("rules", &all[1]), ("quotas", &all[2])] {
         figures[name] = own.iter().zip(&all[0]).map(|(own, plain)| own.counted.per_s / plain.counted.per_s).collect();
@@ -133,9 +139,9 @@ fn produce(batch_bytes: usize) -> Result<Vec<u8>, Failure> {
     Ok(frames::produce(TOPIC, 0, -1, &batch)?)
 }
 
-/// An offset from which on both have a megabyte or two, written a moment ago.
+/// Writes a megabyte or two to both brokers after a common offset, and returns that offset.
 fn latest(one: &mut Variant, other: &mut Variant, request: &[u8]) -> Result<i64, Failure> {
-    let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.ask(request)?)?);
+    let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.send_request(request)?)?);
     let mut ends = [write(one)?, write(other)?];
     let offset = ends[0].max(ends[1]);
     for (variant, end) in [one, other].into_iter().zip(&mut ends) {
@@ -159,9 +165,9 @@ impl Variant {
         let broker = Broker::start(&Setup { parent: dir, properties, ..context.setup(contender) })?;
         let mut client = Client::connect(broker.address, protection)?;
         let configs = Vec::from_iter(contender.topic_settings().iter().map(owned));
-        frames::created(&client.ask(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;
+        frames::created(&client.send_request(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;
         let (first, begin) = (produce(100)?, Instant::now());
-        while let Err(error) = frames::produced(&client.ask(&first)?) {
+        while let Err(error) = frames::produced(&client.send_request(&first)?) {
             if begin.elapsed() > Duration::from_secs(60) {
                 return Err(error.into());
             }
@@ -180,7 +186,7 @@ impl Variant {
     }
 }
 
-/// The counted turns of each variant.
+/// Runs `load` on each variant in rotating order. Returns each variant's turns after the first `warm`.
 fn in_turns(
     variants: &mut [&mut Variant],
     load: Load<'_>,

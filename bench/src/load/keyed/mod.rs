@@ -1,8 +1,8 @@
 //! Keyed producers and consumers, the usual load of the OpenMessaging Benchmark.
 //!
 //! Unlike the rest of the generator, these batch and fetch as the Java clients do. Each client has a connection to each
-//! leader, and its requests span partitions. [`producer`] and [`consumer`] are the state of one connection, without I/O.
-//! A record's value starts with the time at which it was due, so any thread can tell its end-to-end latency.
+//! leader, and its requests span partitions. [`producer`] and [`consumer`] are the state of one connection, without
+//! I/O. A record's value starts with the time at which it was due, so any thread can tell its end-to-end latency.
 
 mod consumer;
 mod producer;
@@ -12,8 +12,8 @@ use super::outbox::Outbox;
 use super::plan::{LoadError, Options, Window};
 use super::socket::Socket;
 use super::threads::{self, Tally, Worker};
-use super::{STALL_S, ask};
-use crate::frames::{self, AnswerError};
+use super::{STALL_S, send_request};
+use crate::frames::{self, ResponseError};
 use crate::stats::Stats;
 use consumer::Consumer;
 use mio::{Events, Poll, Token};
@@ -52,13 +52,14 @@ pub struct Plan {
     pub record_bytes: usize,
     /// The rate of all producers together.
     pub records_per_s: f64,
-    /// What is counted. Its limits on requests apply to delivered records.
+    /// The measurement window. Its limits on requests apply to delivered records.
     pub window: Window,
 }
 
 /// Runs a plan; `on_begin` is called when the warm-up is over.
 ///
-/// In the result, `writes` counts Produce requests, each with the latency of its oldest record. `delivered` counts records.
+/// In the result, `writes` counts Produce requests, each with the latency of its oldest record. `delivered` counts
+/// records.
 pub fn run(plan: &Plan, options: &Options, on_begin: impl FnMut()) -> Result<Stats, LoadError> {
     let count = options.threads.min(plan.producers.max(plan.consumers)).max(1);
     let share = |clients: usize, thread: usize| (thread..clients).step_by(count).collect::<Vec<usize>>();
@@ -147,7 +148,7 @@ impl<'a> Clients<'a> {
                 incoming.take(&mut bytes).map_err(|error| failed(std::io::Error::other(error)))?
             {
                 role.handle_response(&response, begin, &mut self.tally)
-                    .map_err(|error| LoadError::Answer { conn, error })?;
+                    .map_err(|error| LoadError::Response { conn, error })?;
             }
         }
     }
@@ -206,24 +207,30 @@ impl Worker for Clients<'_> {
 }
 
 impl Role<'_> {
-    fn handle_response(&mut self, response: &[u8], begin: Instant, tally: &mut Tally) -> Result<(), AnswerError> {
+    fn handle_response(&mut self, response: &[u8], begin: Instant, tally: &mut Tally) -> Result<(), ResponseError> {
         let now = Instant::now();
         let (elapsed, in_window) = (now - begin, tally.in_window(now));
         match self {
             Role::Producer(producer) => {
                 let sent = producer.handle_response(response)?;
-                tally.stats.writes.answered(elapsed.saturating_sub(sent.oldest), sent.bytes, sent.records, in_window);
+                tally.stats.writes.record_response(
+                    elapsed.saturating_sub(sent.oldest),
+                    sent.bytes,
+                    sent.records,
+                    in_window,
+                );
                 Ok(())
             }
             Role::Consumer(consumer) => consumer.handle_response(response, |due, bytes| {
-                tally.stats.delivered.answered(elapsed.saturating_sub(due), bytes, 1, in_window);
+                tally.stats.delivered.record_response(elapsed.saturating_sub(due), bytes, 1, in_window);
                 tally.progress(bytes);
             }),
         }
     }
 }
 
-/// The end offsets of a consumer's partitions, by leader. Consumers get consecutive partitions, as from the range assignor.
+/// The end offsets of a consumer's partitions, by leader. Consumers get consecutive partitions, as from the range
+/// assignor.
 fn end_offsets(plan: &Plan, consumer: usize) -> Result<BTreeMap<SocketAddr, BTreeMap<i32, i64>>, LoadError> {
     let bound = |consumer: usize| consumer * plan.leaders.len() / plan.consumers;
     let mut by_leader = BTreeMap::<_, BTreeMap<_, _>>::new();
@@ -239,7 +246,7 @@ fn end_offsets(plan: &Plan, consumer: usize) -> Result<BTreeMap<SocketAddr, BTre
 fn setup_request<T>(
     broker: SocketAddr,
     request: &[u8],
-    read: fn(&[u8]) -> Result<T, AnswerError>,
+    read: fn(&[u8]) -> Result<T, ResponseError>,
 ) -> Result<T, LoadError> {
     let failed = |reason: String| LoadError::Setup { broker, reason };
     let is_temporary = |code| {
@@ -248,8 +255,8 @@ fn setup_request<T>(
 
     let begin = Instant::now();
     loop {
-        match read(&ask(broker, request).map_err(|error| failed(error.to_string()))?) {
-            Err(AnswerError::Code(code)) if is_temporary(code) && begin.elapsed().as_secs() < STALL_S => {
+        match read(&send_request(broker, request).map_err(|error| failed(error.to_string()))?) {
+            Err(ResponseError::Code(code)) if is_temporary(code) && begin.elapsed().as_secs() < STALL_S => {
                 std::thread::sleep(RETRY_BACKOFF);
             }
             result => return result.map_err(|error| failed(error.to_string())),

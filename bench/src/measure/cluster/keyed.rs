@@ -1,4 +1,5 @@
-//! The OpenMessaging Benchmark's usual workload on three nodes: keyed 1 KB records over 100 partitions, at a fixed rate.
+//! The OpenMessaging Benchmark's usual workload on three nodes: keyed 1 KB records over 100 partitions, at a fixed
+//! rate.
 
 use super::ALL;
 use super::nodes::Cluster;
@@ -18,7 +19,7 @@ const CLIENTS_PER_CPU: usize = 2;
 pub(super) fn run(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     cluster.create((TOPIC.to_owned(), PARTITIONS))?;
     let partitions = cluster.settle(&ALL)?;
-    let leaders: Vec<String> = partitions.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
+    let leaders: Vec<String> = partitions.iter().map(|info| cluster.nodes[info.leader].address.to_string()).collect();
 
     let cpus = &job.context.cpus;
     let (rate, clients) = (job.timing().keyed_rate as usize * cpus.broker.count(), CLIENTS_PER_CPU * cpus.load.count());

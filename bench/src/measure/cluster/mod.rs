@@ -1,4 +1,5 @@
-//! Three nodes under load and under faults. [`nodes`] looks at the cluster, [`producer`] is the client that suffers the faults.
+//! Three-node scenarios, under load and with faults. [`nodes`] observes the cluster, and [`producer`] is the client
+//! that runs during the faults.
 
 mod idle_partitions;
 mod keyed;
@@ -25,17 +26,18 @@ use std::time::{Duration, Instant};
 
 const ALL: [usize; NODES] = [0, 1, 2];
 
-/// Between two random kills.
+/// The interval between random kills.
 const KILL_EVERY: Duration = Duration::from_secs(3);
 
-/// The longest that a randomly killed node stays down: ours is back before it is fenced in some cases, later in others.
+/// The longest downtime of a randomly killed node. Ringlog restarts before it is fenced in some cases, and after in
+/// others.
 const DOWN_MS_MAX: u64 = 2_000;
 
-/// Threads that spin on each processor to keep it full.
+/// The number of spinning threads per CPU.
 const SPINNERS: usize = 2;
 /// The longest that a cluster works between two power cuts, in milliseconds.
 const POWERED_MS_MAX: u64 = 1_000;
-/// A node's disk where power is cut. Its file is sparse.
+/// The size of each node's disk in the power loss scenario. The backing file is sparse.
 const DISK_BYTES: u64 = 8 << 30;
 
 pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureError> {
@@ -71,14 +73,14 @@ pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureErr
 pub(super) fn with_topic(job: &Job<'_>, partitions: i32) -> Result<(Vec<Broker>, Vec<usize>), MeasureError> {
     let mut cluster = Cluster::start(job, &[])?;
     cluster.create((TOPIC.to_owned(), partitions))?;
-    let leaders = cluster.settle(&ALL)?.iter().map(|led| led.leader).collect();
+    let leaders = cluster.settle(&ALL)?.iter().map(|info| info.leader).collect();
     Ok((cluster.nodes, leaders))
 }
 
 fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value, MeasureError> {
     cluster.create((TOPIC.to_owned(), load.partitions))?;
     let all = cluster.settle(&ALL)?;
-    let leaders: Vec<String> = all.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
+    let leaders: Vec<String> = all.iter().map(|info| cluster.nodes[info.leader].address.to_string()).collect();
     // All replicas together may take half of what is free.
     let free = disk::free_bytes(&job.context.dir) / NODES as u64;
     let line = format!("{} --leaders {} {}", load_line(load), leaders.join(","), job.window(free / 6, free / 3));
@@ -87,7 +89,7 @@ fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value
     Ok(figures)
 }
 
-/// The active controller stays so until its turn comes, so it is among those that are hit.
+/// Applies the fault to each node in turn. The active controller keeps its role until its turn, so it is hit too.
 fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, MeasureError> {
     let (signal, settings) = match fault {
         Fault::Kill => (Signal::SIGKILL, None),
@@ -100,20 +102,20 @@ fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, 
         cluster.settle(&[id])?;
         producer.gap_ms()?;
         let begin = Instant::now();
-        cluster.away = Some(id);
+        cluster.down = Some(id);
         cluster.nodes[id].signal(signal);
-        cluster.until_moved()?;
+        cluster.await_new_leaders()?;
         leaders_ms.push(begin.elapsed().as_millis() as u64);
-        let away_ms = producer.gap_ms()?;
+        let down_ms = producer.gap_ms()?;
         if signal == Signal::SIGSTOP {
             cluster.nodes[id].signal(Signal::SIGCONT);
         } else {
-            cluster.until_ended(id)?;
+            cluster.await_exit(id)?;
             cluster.nodes[id].kill_and_restart()?;
         }
-        cluster.away = None;
+        cluster.down = None;
         cluster.settle(&[])?;
-        gaps_ms.push(away_ms.max(producer.gap_ms()?));
+        gaps_ms.push(down_ms.max(producer.gap_ms()?));
     }
     let mut figures = producer.finish()?;
     figures["gap_ms"] = json!(gaps_ms.iter().max());
@@ -146,7 +148,7 @@ fn spin(job: &Job<'_>) {
     thread::scope(|scope| {
         for cpu in Vec::from_iter(job.context.cpus.all().iter()).repeat(SPINNERS) {
             scope.spawn(move || {
-                // A thread that cannot be pinned spins elsewhere; `machine_busy` tells.
+                // A thread that cannot be pinned spins on another CPU, which `machine_busy` reveals.
                 let _ = machine::pin(cpu);
                 while begin.elapsed().as_secs() < seconds {}
             });
@@ -154,7 +156,7 @@ fn spin(job: &Job<'_>) {
     });
 }
 
-/// How the command ends does not matter: one that ends early makes a shortened run.
+/// The exit status is ignored. If the command exits early, the run is reported as shortened.
 fn run_on_all_cpus(job: &Job<'_>, command: &str) -> Result<(), MeasureError> {
     let ended = Command::new("taskset").args(["-c", &job.context.cpus.all().to_string(), "sh", "-c", command]).status();
     ended.map(drop).map_err(|error| MeasureError::Load { program: command.into(), reason: error.to_string() })
@@ -183,20 +185,20 @@ fn random_kills(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureEr
 fn make_disks(job: &Job<'_>) -> Result<Vec<Disk>, MeasureError> {
     let refused = |reason| MeasureError::Load { program: "a disk whose power can be cut".into(), reason };
     FileSystem::Ext4.missing().map_or(Ok(()), |reason| Err(refused(reason)))?;
-    // Mounts are listed by their whole paths.
-    let folder = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
-    rigs::disk::remove_leftovers(&folder)?;
-    ALL.iter().map(|_| Ok(Disk::make_sized(&folder, FileSystem::Ext4, DISK_BYTES)?)).collect()
+    // The mount table has absolute paths.
+    let dir = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
+    rigs::disk::remove_leftovers(&dir)?;
+    ALL.iter().map(|_| Ok(Disk::make_sized(&dir, FileSystem::Ext4, DISK_BYTES)?)).collect()
 }
 
-/// Each cut comes after every partition has taken records again, whether or not all replicas are back in sync.
+/// Each power cut waits until every partition accepts records again, but not until the ISR is complete.
 fn power_cuts(job: &Job<'_>, cluster: &mut Cluster, disks: &[Disk]) -> Result<Value, MeasureError> {
     let mut producer = Producer::start(job, cluster, None)?;
     let (cuts, random) = (job.timing().power_cuts, RandomState::new());
     for cut in 0..cuts {
         sleep(Duration::from_millis(random.hash_one(cut) % POWERED_MS_MAX));
         cluster.check_alive()?;
-        // No node is to see that another has gone.
+        // Freeze all nodes first, so that none sees another fail.
         cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGSTOP));
         disks.iter().try_for_each(Disk::cut_power)?;
         cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGKILL));
@@ -211,23 +213,24 @@ fn power_cuts(job: &Job<'_>, cluster: &mut Cluster, disks: &[Disk]) -> Result<Va
     Ok(figures)
 }
 
-/// Metadata show the fencing and the new leaders at once, so the moment of the fencing is taken from the controller's log.
+/// Metadata show the fencing and the new leaders at once, so the moment of the fencing is taken from the controller's
+/// log.
 fn partitions(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     const KILLED: usize = 0;
     restart::topics_of(job.timing().cluster_partitions).into_iter().try_for_each(|topic| cluster.create(topic))?;
     sleep(SETTLE);
     let all = cluster.settle(&ALL)?;
-    let its = || all.iter().filter(|led| led.leader == KILLED);
+    let its = || all.iter().filter(|info| info.leader == KILLED);
     let (healthy_fenced, before) = (cluster.fencings(&ALL), cluster.fencings(&[KILLED]));
     let killed = Instant::now();
-    cluster.away = Some(KILLED);
+    cluster.down = Some(KILLED);
     cluster.nodes[KILLED].signal(Signal::SIGKILL);
     let is_fenced = |c: &Cluster| (c.fencings(&[KILLED]) > before).then(Instant::now);
     let fenced = before.map(|_| cluster.until("the fencing", is_fenced)).transpose()?;
     let since_ms = |begin: Instant| begin.elapsed().as_millis() as u64;
-    cluster.until_moved()?;
+    cluster.await_new_leaders()?;
     let moved_ms = fenced.map(since_ms);
-    cluster.write_to(its().map(|led| (led.topic.clone(), led.partition)).collect())?;
+    cluster.write_to(its().map(|info| (info.topic.clone(), info.partition)).collect())?;
     Ok(json!({"serving_ms": fenced.map(since_ms), "moved_ms": moved_ms, "since_kill_ms": since_ms(killed),
         "leaders_moved": its().count(), "fenced": healthy_fenced,
         "shortened": shortened(all.len() as u64, Timing::FULL.cluster_partitions as u64, "partitions")}))
@@ -244,7 +247,7 @@ fn idle(cluster: &mut Cluster) -> Result<Value, MeasureError> {
     Ok(json!({"resident_mb": resident as f64 / 1e6, "cpu_share": (cpu_s() - before) / SETTLE.as_secs_f64()}))
 }
 
-/// What the report says of a run that did less than its goal asks; null for a full one.
-fn shortened(done: u64, asked: u64, unit: &str) -> Value {
-    json!((done < asked).then(|| format!("{done} of {asked} {unit}")))
+/// The report's note for a run that was shorter than its goal requires, or null for a full run.
+fn shortened(done: u64, required: u64, unit: &str) -> Value {
+    json!((done < required).then(|| format!("{done} of {required} {unit}")))
 }

@@ -1,4 +1,4 @@
-//! Kafka's Java producer in a process of its own. `Counting.java` drives it, and says what the commands mean.
+//! Kafka's Java producer in a child process. `Counting.java` drives it, and documents the commands.
 
 use super::nodes::Cluster;
 use crate::measure::produce::TOPIC;
@@ -18,14 +18,14 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// Makes the topic, and returns when the producer is warm. `setting` is its only one that is no default.
+    /// Creates the topic, and returns when the producer is warm. `setting` overrides one default.
     pub(super) fn start(
         job: &Job<'_>,
         cluster: &mut Cluster,
         setting: Option<String>,
     ) -> Result<Producer, MeasureError> {
         cluster.create((TOPIC.to_owned(), PARTITIONS))?;
-        let source = cluster.nodes[0].folder().join("Counting.java");
+        let source = cluster.nodes[0].dir().join("Counting.java");
         std::fs::write(&source, include_str!("Counting.java")).map_err(failed)?;
         let servers: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
         let cpus = &job.context.cpus;
@@ -44,22 +44,22 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Waits until every partition goes on; returns the longest gap on any of them since the last call.
+    /// Waits until every partition makes progress. Returns the longest gap on any of them since the last call.
     pub(super) fn gap_ms(&mut self) -> Result<u64, MeasureError> {
-        self.ask("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
+        self.send_command("gap")?.as_u64().ok_or_else(|| failed("the reported gap is not a number"))
     }
 
     /// Stops, reads the topic, and counts records: `acknowledged`, `errors`, `lost`, `doubled`, `reordered`.
     pub(super) fn finish(mut self) -> Result<Value, MeasureError> {
-        self.ask("finish")
+        self.send_command("finish")
     }
 
-    fn ask(&mut self, command: &str) -> Result<Value, MeasureError> {
+    fn send_command(&mut self, command: &str) -> Result<Value, MeasureError> {
         let (Some(stdin), Some(stdout)) = (&mut self.process.0.stdin, &mut self.process.0.stdout) else {
             return Err(failed("no pipes"));
         };
         writeln!(stdin, "{command}").map_err(failed)?;
-        // One line answers one command, so the buffer takes nothing of the next answer.
+        // Each command gets one line, so the temporary buffer cannot swallow part of the next response.
         let line = BufReader::new(stdout).lines().next().ok_or_else(|| failed("it has ended"))?.map_err(failed)?;
         serde_json::from_str(&line).map_err(|_| failed(&line))
     }

@@ -45,6 +45,9 @@ pub(super) struct FileData {
     /// The sequence number of the change that a synchronous write made durable, by sector. A sync that was submitted
     /// earlier must not overwrite it.
     synced_by_write: BTreeMap<u64, u64>,
+    /// How many syncs were submitted, and the number of the latest that has completed. Syncs can overtake each other.
+    sync_count: u64,
+    last_completed_sync: u64,
     /// Versions since the last sync of each sector that has some, oldest first; the last is what readers see.
     volatile: BTreeMap<u64, Vec<Version>>,
     pub(super) len: u64,
@@ -57,6 +60,7 @@ pub(super) struct FileData {
 
 /// A snapshot of what a sync makes durable, taken when it is submitted.
 pub(super) struct SyncSnapshot {
+    number: u64,
     sectors: Vec<(u64, u64, Sector)>,
     len: u64,
     /// The last change of the length that is covered.
@@ -159,15 +163,20 @@ impl FileData {
         self.lengths.push(LengthChange { seq, bytes: len, is_truncation: true });
     }
 
-    pub(super) fn sync_snapshot(&self) -> SyncSnapshot {
+    pub(super) fn sync_snapshot(&mut self) -> SyncSnapshot {
+        self.sync_count += 1;
         let last = self.volatile.iter().filter_map(|(index, versions)| Some((*index, versions.last()?)));
         let live = last.filter(|(_, version)| !version.abandoned);
         let sectors = live.map(|(index, version)| (index, version.seq, version.data.clone())).collect();
         let lengths_upto = self.lengths.last().map_or(0, |change| change.seq);
-        SyncSnapshot { sectors, len: self.len, lengths_upto }
+        SyncSnapshot { number: self.sync_count, sectors, len: self.len, lengths_upto }
     }
 
     pub(super) fn sync(&mut self, snapshot: SyncSnapshot) {
+        if snapshot.number < self.last_completed_sync {
+            return;
+        }
+        self.last_completed_sync = snapshot.number;
         for (index, seq, data) in snapshot.sectors {
             if self.synced_by_write.get(&index).is_some_and(|newer| *newer > seq) {
                 continue;
@@ -427,6 +436,18 @@ mod tests {
             file.sync(snapshot);
         });
         assert_eq!(got, BTreeSet::from([b"b".to_vec(), b"c".to_vec()]));
+    }
+
+    #[test]
+    fn a_sync_that_was_overtaken_undoes_nothing() {
+        let got = outcomes(b"a", |file| {
+            file.write(0, b"b", 2, || true);
+            let earlier = file.sync_snapshot();
+            file.write(0, b"c", 3, || true);
+            let later = file.sync_snapshot();
+            [later, earlier].into_iter().for_each(|snapshot| file.sync(snapshot));
+        });
+        assert_eq!(got, BTreeSet::from([b"c".to_vec()]));
     }
 
     #[test]

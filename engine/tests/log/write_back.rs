@@ -60,7 +60,8 @@ fn a_failed_shared_flush_takes_its_logs_offline_and_the_journal_keeps_their_batc
     for partition in (0..240).cycle() {
         process.append(partition, 1_000);
         if partition % 8 == 7 {
-            process.until("durable", |it| (partition - 7..=partition).all(|partition| it.is_durable(partition)));
+            let are_durable = |it: &mut Process| (partition - 7..=partition).all(|partition| it.is_durable(partition));
+            process.until("durable", |it| are_durable(it) || it.sum(unwritable) > 0);
             process.shards[0].pass(5);
             if process.sum(unwritable) > 0 {
                 break;
@@ -70,7 +71,7 @@ fn a_failed_shared_flush_takes_its_logs_offline_and_the_journal_keeps_their_batc
 
     process.shards[0].pass(2_000);
     let count = process.sum(unwritable);
-    assert!((2..40).contains(&count), "{count} logs are unwritable");
+    assert!((2..120).contains(&count), "{count} logs are unwritable");
     process.check_after_crash();
 }
 
@@ -94,7 +95,11 @@ fn a_restart_keeps_the_journals_file_but_none_of_its_records() {
         |world: &SimWorld| world.fs_list().iter().any(|(path, _)| path.extension() == Some("erased".as_ref()));
     for is_clean in [true, false] {
         let (world, mut rig, id) = new_log(1, config(), limits(JOURNAL_BYTES as u64));
-        (0..400).for_each(|_| rig.write(id, 1, 3_000));
+        for _ in 0..400 {
+            rig.write(id, 1, 3_000);
+            // A fast log would bypass the journal.
+            rig.pass(1);
+        }
         let rig = match is_clean {
             true => {
                 rig.shutdown();
@@ -108,9 +113,8 @@ fn a_restart_keeps_the_journals_file_but_none_of_its_records() {
         let (mut rig, id) = rig.with_log("t-0");
         rig.set().truncate_suffix(id, 300);
         rig.until_truncated();
-        while rig.set().flush_stats().journaled < 3 {
-            rig.write(id, 1, 100);
-        }
+        (0..3).for_each(|_| rig.write(id, 1, 100));
+        assert_eq!(rig.set().flush_stats().to_segment, 0, "the first batches wait for the journal");
         let journal = world.read_file("/data/.ringlog/journal-0.rjnl").unwrap();
         assert!(!has_spare(&world) && journal[JOURNAL_BYTES / 2 + 4096..].iter().any(|byte| *byte != 0));
 

@@ -23,7 +23,8 @@ pub(crate) fn check(data: &Path) -> Result<(), LogDirsError> {
 
 /// The first block of the large files: recovery checks the rest of a journal, and the reserve only holds space.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let is_large = path.extension() == Some("rjnl".as_ref()) || path.ends_with(reserve::FILE);
+    let is_large =
+        path.file_name().is_some_and(|name| name.to_string_lossy().contains(".rjnl")) || path.ends_with(reserve::FILE);
     let bytes_max = if is_large { BLOCK as u64 } else { FILE_BYTES_MAX };
     let mut bytes = Vec::new();
     File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;

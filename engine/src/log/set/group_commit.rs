@@ -64,7 +64,10 @@ impl LogSet {
 
         // A journal is created on demand, once enough group commits would have used one.
         let with_journal = Load { journal: JournalAccess::Open, ..load };
-        if plan == Plan::Segment && may_use_journal(log) && self.policy.plan(&with_journal) == Plan::Journal {
+        if matches!(plan, Plan::Segment | Plan::Wait(Wait::Journal))
+            && may_use_journal(log)
+            && self.policy.plan(&with_journal) == Plan::Journal
+        {
             self.count_journal_demand(log.dir.log_dir);
         }
     }
@@ -73,6 +76,7 @@ impl LogSet {
         let Some(writer) = log.writers.back() else { unreachable!("a log with waiting batches has a writer") };
         let (dir, unsubmitted_bytes) = (&self.dirs[log.dir.log_dir], writer.unsubmitted_bytes());
         let journal = match may_use_journal(log) && dir.journal.accepts(unsubmitted_bytes) {
+            false if may_use_journal(log) && dir.journal.is_imminent() => JournalAccess::AfterBacklog,
             false => JournalAccess::Closed,
             // A segment whose directory entry is not durable yet can use the journal only if the journal can record its
             // creation, and the batches fit its preallocated space: the file cannot grow until that entry is durable.

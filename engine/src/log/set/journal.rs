@@ -47,6 +47,8 @@ pub(super) struct ShardJournal {
     /// Unwritable logs with pins, which they never release.
     unwritable: Vec<LogId>,
     file: JournalFile,
+    /// The shard has looked for the file of the last journal.
+    has_sought_spare: bool,
     /// A failure to create the journal has been logged.
     has_warned: bool,
 }
@@ -94,7 +96,7 @@ impl ShardJournal {
     }
 
     /// Queues the log until fewer bytes are in flight. No timer is needed: the shard has a record in flight, whose
-    /// completion wakes it.
+    /// completion wakes it, or the journal is [imminent](Self::is_imminent).
     pub(super) fn wait_at_in_flight_limit(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.journal.is_waiting, true) {
             self.waiting.push_back(log.id);
@@ -104,7 +106,15 @@ impl ShardJournal {
     /// Whether a waiting log can continue, because the shard is below the in-flight limit or the journal takes no more
     /// records.
     pub(super) fn can_admit(&self) -> bool {
-        !self.waiting.is_empty() && (self.status.submittable_bytes > 0 || self.status.record_bytes_max == 0)
+        !self.waiting.is_empty()
+            && !self.is_imminent()
+            && (self.status.submittable_bytes > 0 || self.status.record_bytes_max == 0)
+    }
+
+    /// Whether the journal is a few disk operations from taking records. Logs wait for it, because thousands of their
+    /// own flushes would delay each of those operations by seconds.
+    pub(super) fn is_imminent(&self) -> bool {
+        self.status.has_spare || (self.status.phase == Phase::Open && self.file.is_opening())
     }
 
     pub(super) fn record_unwritable(&mut self, log: &Log) {
@@ -129,8 +139,8 @@ impl ShardJournal {
     }
 
     fn schedule(&self, log: &Log) -> Schedule {
-        let (interval_bytes, blocked_below) = (self.status.flush_interval_bytes(), self.status.blocked_below);
-        Schedule { stagger: log.stagger(), interval_bytes, blocked_below }
+        let Status { position, blocked_below, .. } = self.status;
+        Schedule { stagger: log.stagger(), interval_bytes: self.status.flush_interval_bytes(), position, blocked_below }
     }
 
     fn release_pins(&mut self, log: &mut Log, is_released: impl Fn(&Pin) -> bool) {
@@ -213,6 +223,10 @@ impl LogSet {
         steps.into_iter().for_each(|step| self.start_journal_io(index, step));
         self.set_journal_status(index, status);
         self.open_journal(index);
+
+        // A released pin can leave one that is due already, and a ring that waits for it sends no notification.
+        let DirState { journal, write_backs, .. } = &mut self.dirs[index];
+        write_backs.needs_poll |= !write_backs.awaits_slot() && journal.pins.count_due(status.position, 1) > 0;
     }
 
     /// Updates this shard's view of the journal, and flushes the logs whose pins keep it from reusing its space.
@@ -230,7 +244,7 @@ impl LogSet {
             Phase::Open => {
                 for id in Vec::from_iter(journal.pins.older_than(status.blocked_below)) {
                     let Some(log) = self.logs.get_any_mut(id) else { continue };
-                    journal.pins.make_due((id, &mut log.journal.pins));
+                    journal.pins.make_due((id, &mut log.journal.pins), status.position);
                 }
                 write_backs.needs_poll = true;
             }

@@ -183,6 +183,7 @@ impl LogSet {
             self.startup.add_unverified(log.id, start..log.offsets.first_readable());
         }
 
+        self.seek_spare_journal(self.dirs.index_of(log.name.data_dir()));
         let id = self.insert(log);
         self.schedule_checkpoint(id);
         id

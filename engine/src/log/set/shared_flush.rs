@@ -144,9 +144,8 @@ impl LogSet {
             self.pause_shared_flushes(index);
         }
 
-        // A released pin can leave one that is due already.
-        let DirState { shared_flush: flush, journal, write_backs, .. } = &mut self.dirs[index];
-        (journal.needs_poll, write_backs.needs_poll) = (true, true);
+        let DirState { shared_flush: flush, journal, .. } = &mut self.dirs[index];
+        journal.needs_poll = true;
         let is_awaited = flush.slow_at.take().is_some();
         for Covered { id, base, upto } in std::mem::take(&mut flush.covered) {
             let Some(log) = self.logs.get_any_mut(id).filter(|log| log.dir.log_dir == index) else { continue };

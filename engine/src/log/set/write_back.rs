@@ -52,6 +52,11 @@ impl ShardWriteBacks {
         !self.running.is_empty()
     }
 
+    /// Whether the device will notify this shard of a free slot.
+    pub(super) fn awaits_slot(&self) -> bool {
+        self.reported_waiting > 0
+    }
+
     pub(super) fn request(&mut self, log: &mut Log) {
         if !std::mem::replace(&mut log.write_back.is_queued, true) {
             self.queue.push_back(log.id);
@@ -198,7 +203,7 @@ impl LogSet {
         // The closer any resource is to running out, the more write-backs may compete with group commits.
         let urgencies = [
             journal.pins.summary().oldest.map(|oldest| journal.status.urgency(oldest)),
-            journal.pins.summary().sweep_due.map(|due| journal.status.lead(due)),
+            journal.pins.summary().sweep_due.map(|due| (2 * journal.status.lead(due)).saturating_sub(1000)),
             memory_urgency,
             Some(device.overdue_bytes() * 1000 / OVERDUE_BYTES_MAX),
             Some((waiting.saturating_sub(QUEUE_URGENT.start) * 1000 / QUEUE_URGENT.len()) as u64),

@@ -84,7 +84,7 @@ pub(crate) enum JournalAccess {
     Open,
     /// It can take them once their segment has preallocated space for the write-back.
     AfterAllocation,
-    /// It can take them once fewer bytes are in flight to it.
+    /// It can take them once fewer bytes are in flight to it, or once it has opened.
     AfterBacklog,
     /// There is no usable journal, or this log may not use it.
     Closed,

@@ -13,7 +13,7 @@ use crate::log::set::ops::LogOp;
 use crate::log::set::tasks::DirOutcome;
 use crate::log::shortage::Shortage;
 use crate::log::write::journal::file::{self, CreateOptions, Created};
-use crate::log::write::journal::{Phase, Step};
+use crate::log::write::journal::{Phase, Step, spare};
 use crate::time::Mono;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,10 +37,17 @@ impl JournalFile {
     pub(super) fn is_open(&self) -> bool {
         matches!(self, JournalFile::Open(_))
     }
+
+    /// Whether it is being opened, or will be for the first time in this poll.
+    pub(super) fn is_opening(&self) -> bool {
+        matches!(self, JournalFile::Opening | JournalFile::Closed { retry_at: Mono(0) })
+    }
 }
 
 /// The result of a task on the journal's file.
 pub(in crate::log::set) enum FileOutcome {
+    /// Whether the last journal's file was kept.
+    SpareSought(bool),
     Created(io::Result<Created>),
     Opened(io::Result<Rc<OpenFile>>),
     /// The result holds the new size of the ring.
@@ -88,6 +95,15 @@ impl LogSet {
     /// applies to all shards. Releases up to 0.3 refuse such a journal, which a clean shutdown removes.
     pub fn allow_journaled_creation(&self, is_allowed: bool) {
         self.dirs.iter().for_each(|dir| dir.device.with(|state, _| state.journal.allows_creations = is_allowed));
+    }
+
+    /// Looks once for the file of the last journal in the log directory `index`, which has logs from before the restart.
+    pub(in crate::log::set) fn seek_spare_journal(&mut self, index: usize) {
+        let dir = &mut self.dirs[index];
+        if !std::mem::replace(&mut dir.journal.has_sought_spare, true) {
+            let (io, journal) = (self.io.clone(), names::journal(&dir.path, self.devices.number()));
+            self.spawn_journal_task(index, async move { FileOutcome::SpareSought(spare::exists(&io, &journal).await) });
+        }
     }
 
     /// Counts a group commit that went to its segment file only because there is no journal. After enough of those, it
@@ -176,6 +192,8 @@ impl LogSet {
         let data = dir.path.display();
         dir.journal.needs_poll = true;
         match outcome {
+            FileOutcome::SpareSought(false) => {}
+            FileOutcome::SpareSought(true) => dir.device.with(|state, _| state.journal.handle_spare_found()),
             FileOutcome::Created(Ok(created)) => dir.device.with(|state, _| state.journal.handle_created(created)),
             FileOutcome::Created(Err(error)) => {
                 let is_transient = Shortage::of(&error).is_some();

@@ -33,6 +33,8 @@ pub(crate) struct Pins {
 pub(crate) struct Schedule {
     pub(crate) stagger: Stagger,
     pub(crate) interval_bytes: u64,
+    /// The ring's position. Nothing becomes due before it, which would make producers wait.
+    pub(crate) position: u64,
     /// Pins below this ring position block the ring, so they are due at once.
     pub(crate) blocked_below: u64,
 }
@@ -122,15 +124,19 @@ impl Pins {
         true
     }
 
-    fn index(&mut self, id: LogId, log: &mut LogPins, Schedule { stagger, interval_bytes, blocked_below }: Schedule) {
+    fn index(&mut self, id: LogId, log: &mut LogPins, schedule: Schedule) {
         let Some(oldest) = log.pins.first() else { return };
-        // When the journal grows, the logs are spread over the longer interval.
-        let is_staggered = std::mem::replace(&mut log.interval_bytes, interval_bytes) == interval_bytes;
-        log.due = match is_staggered {
-            _ if oldest.position < blocked_below => 0,
-            true => oldest.position + interval_bytes,
-            false => stagger.next_due_position(oldest.position, interval_bytes),
+        let Schedule { stagger, interval_bytes, position, blocked_below } = schedule;
+        let due = if oldest.position < blocked_below {
+            position
+        } else if interval_bytes <= log.interval_bytes + log.interval_bytes / 8 {
+            oldest.position + interval_bytes
+        } else {
+            // The log is new, or the journal has grown. Either way it is spread over the whole interval.
+            log.interval_bytes = interval_bytes;
+            stagger.next_due_position(oldest.position, interval_bytes)
         };
+        log.due = due.max(position);
         self.by_age.insert((oldest.position, id));
         self.by_due.insert((log.due, id));
     }
@@ -146,11 +152,11 @@ impl Pins {
         self.by_due.pop_first().map(|(_, id)| id)
     }
 
-    /// Makes the log's flush due at once, unless it has begun.
-    pub(crate) fn make_due(&mut self, (id, log): (LogId, &mut LogPins)) {
-        if self.by_due.remove(&(log.due, id)) {
-            log.due = 0;
-            self.by_due.insert((0, id));
+    /// Makes the log's flush due at `position` at the latest, unless it has begun.
+    pub(crate) fn make_due(&mut self, (id, log): (LogId, &mut LogPins), position: u64) {
+        if log.due > position && self.by_due.remove(&(log.due, id)) {
+            log.due = position;
+            self.by_due.insert((position, id));
         }
     }
 
@@ -176,7 +182,7 @@ mod tests {
     use super::*;
 
     fn schedule(interval_bytes: u64) -> Schedule {
-        Schedule { stagger: Stagger::of(&[0; 16], 0), interval_bytes, blocked_below: 0 }
+        Schedule { stagger: Stagger::of(&[0; 16], 0), interval_bytes, position: 0, blocked_below: 0 }
     }
 
     fn pin(position: u64, upto: u64) -> Pin {
@@ -219,6 +225,6 @@ mod tests {
         assert_eq!((pins.summary().oldest, pins.summary().next_due), (Some(1 << 20), Some(2 << 20)));
 
         pins.release((id, &mut log), |_| true, schedule);
-        assert_eq!((pins.summary(), log.is_empty()), (PinSummary { progress: 3, ..PinSummary::default() }, true));
+        assert_eq!((pins.summary(), log.is_empty()), (PinSummary { progress: 4, ..PinSummary::default() }, true));
     }
 }

@@ -31,6 +31,8 @@ use std::time::Duration;
 pub(crate) struct Journal {
     policy: FlushPolicy,
     state: State,
+    /// See [`Status::has_spare`].
+    has_spare: bool,
     queue: Queue,
     /// Indexed by [`ShardIndex`].
     shards: Vec<ShardState>,
@@ -119,6 +121,7 @@ impl Journal {
         Journal {
             policy,
             state,
+            has_spare: false,
             queue: Queue::default(),
             shards: Vec::new(),
             external_prefix: None,
@@ -134,7 +137,7 @@ impl Journal {
 
     pub(crate) fn status(&self) -> Status {
         match &self.state {
-            State::Absent { .. } | State::Creating { .. } => Status::default(),
+            State::Absent { .. } | State::Creating { .. } => Status { has_spare: self.has_spare, ..Status::default() },
             State::Failed { removal, .. } => {
                 let is_permanent = *removal == Removal::Failed || self.is_stuck();
                 Status { phase: if is_permanent { Phase::Failed } else { Phase::Failing }, ..Status::default() }
@@ -148,6 +151,7 @@ impl Journal {
                 let accepts_creation_records = open.accepts_creation_records;
                 Status {
                     phase: Phase::Open,
+                    has_spare: false,
                     record_bytes_max,
                     accepts_creation_records,
                     submittable_bytes: 0,
@@ -185,6 +189,14 @@ impl Journal {
         let file_bytes = (*commits_left == 0 && now >= *retry_at).then_some(*file_bytes)?;
         self.state = State::Creating { file_bytes };
         Some(file_bytes)
+    }
+
+    /// The last journal's file was found. It is too late for that once a creation has begun.
+    pub(crate) fn handle_spare_found(&mut self) {
+        if let State::Absent { commits_left, retry_at: Mono(0), .. } = &mut self.state {
+            (*commits_left, self.has_spare) = (0, true);
+            self.notify_all();
+        }
     }
 
     /// The file exists durably, so the journal opens.
@@ -504,7 +516,7 @@ impl Journal {
     }
 
     fn change_state(&mut self, state: State) {
-        self.state = state;
+        (self.state, self.has_spare) = (state, false);
         self.notify_all();
     }
 

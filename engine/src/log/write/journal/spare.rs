@@ -63,6 +63,13 @@ pub(crate) async fn prepare(io: &Io, log_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether there is an erased file for `journal`.
+pub(crate) async fn exists(io: &Io, journal: &Path) -> bool {
+    let Some(log_dir) = log_dir_of(journal) else { return false };
+    let entries = file_ops::list(io, &names::spares(log_dir)).await.unwrap_or_default();
+    entries.iter().any(|entry| matches!(parse(&entry.name), Some((_, ERASED))))
+}
+
 /// Moves the erased file for `journal` to `to`, if there is one whose ring can grow to `file_bytes`. Returns the bytes
 /// of the ring that are written. Any other such file is removed.
 pub(super) async fn take(io: &Io, journal: &Path, file_bytes: u64, to: &Path) -> io::Result<Option<u64>> {
@@ -78,6 +85,8 @@ pub(super) async fn take(io: &Io, journal: &Path, file_bytes: u64, to: &Path) ->
             // It has another hard link.
             file_ops::unlink(io, to).await?;
         } else {
+            // The old name must not return for a file that has records again.
+            file_ops::sync_dir(io, &names::spares(log_dir)).await?;
             marks::reached!("engine: a journal was kept across a restart");
             taken = Some(bytes);
         }

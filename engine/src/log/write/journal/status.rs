@@ -36,6 +36,8 @@ pub(crate) struct PinSummary {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Status {
     pub(crate) phase: Phase,
+    /// There is no journal yet, but it will be made from the [last one's file](super::spare) on the first demand.
+    pub(crate) has_spare: bool,
     /// The size of the largest record that the journal takes, or 0 if it takes none.
     pub(crate) record_bytes_max: u64,
     /// The journal accepts creation records.
